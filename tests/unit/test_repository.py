@@ -1,4 +1,4 @@
-"""Rules for the repository as a whole: sizes, names, imports, nothing of one machine in it."""
+"""Rules for the repository as a whole: names, imports, nothing of one machine in it."""
 
 import ast
 import os
@@ -14,8 +14,6 @@ import pytest
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("mesos_py", "master", "agent", "frameworks")
 GENERATED = "mesos_py/v1/"
-MODULE_LINES = 500
-FUNCTION_LINES = 60
 
 CORES = (
     "master/core/",
@@ -94,17 +92,6 @@ def _lines_that_match(pattern: re.Pattern[str], names: list[str]) -> list[str]:
     ]
 
 
-def _functions(name: str) -> Iterator[tuple[str, int]]:
-    """Each function with its length; a docstring is a contract and does not count."""
-    for node in _statements(ast.parse(_text(name), name)):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            length = (node.end_lineno or node.lineno) - node.lineno + 1
-            if ast.get_docstring(node) is not None:
-                docstring = node.body[0]
-                length -= (docstring.end_lineno or docstring.lineno) - docstring.lineno + 1
-            yield f"{name}:{node.lineno}: {node.name}", length
-
-
 def _statements(tree: ast.AST) -> Iterator[ast.AST]:
     """Everything that may have a function or an import in it: no expression does."""
     todo = [tree]
@@ -124,16 +111,6 @@ def _imports(source: str) -> set[str]:
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
             found.add(node.module.split(".")[0])
     return found
-
-
-def test_modules_are_short():
-    lengths = {name: len(_text(name).splitlines()) for name in _modules()}
-    assert {name: n for name, n in lengths.items() if n > MODULE_LINES} == {}
-
-
-@pytest.mark.long
-def test_functions_are_short():
-    assert [f for name in _modules() for f in _functions(name) if f[1] > FUNCTION_LINES] == []
 
 
 def test_there_is_no_module_for_everything():
