@@ -214,6 +214,36 @@ size_bytes: Final = Kind(
     (int,),
 )
 
+_MEGABYTES = re.compile(
+    r"\+?((?:\d{1,40}(?:\.\d{0,400})?|\.\d{1,400})(?:E[+-]?\d{1,3})?)\s*(?:([KMGTP])I?B?|(B))?",
+    re.ASCII,
+)
+
+
+def parse_megabytes(given: str) -> float:
+    """Convert "2GB", "2g" or "512MiB" to MB (powers of 1024); a bare number is MB.
+
+    Raises ValueError.
+    """
+    compact = given.strip().upper()
+    match = _MEGABYTES.fullmatch(compact)
+    if match is None:
+        raise ValueError("must not be negative" if compact.startswith("-") else "is not a size")
+    size = Decimal(match[1]) * _SIZE_UNITS[match[3] or f"{match[2] or 'M'}B"]
+    if size > MAX_INTEGER:
+        raise ValueError(f"is larger than {MAX_INTEGER} bytes")
+    return float(size / _SIZE_UNITS["MB"])
+
+
+megabytes: Final = Kind(
+    "megabytes",
+    "MB",
+    "a number of MB, or a size such as 512MB, 2GB",
+    parse_megabytes,
+    lambda v: f"{Decimal(repr(v)).normalize():f}",
+    (int, float),
+)
+
 
 @dataclass(frozen=True)
 class Rate:

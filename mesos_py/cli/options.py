@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 
 import click
 
-from mesos_py.config_kinds import Kind, duration_s, size_bytes
+from mesos_py.config_kinds import Kind, duration_s, megabytes, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
 
 if TYPE_CHECKING:
@@ -41,6 +41,7 @@ class KindType(click.ParamType[Any]):
 
 
 DURATION: Final = KindType(duration_s)
+MEGABYTES: Final = KindType(megabytes)
 SIZE: Final = KindType(size_bytes)
 
 master_option: Final = click.option(

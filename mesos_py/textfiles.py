@@ -1,0 +1,89 @@
+"""Read text files that users write: configuration, credentials, schedules."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import os
+import tomllib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+from mesos_py.errors import InvalidValue
+
+MAX_BYTES: Final = 16 * 2**20
+MAX_DEPTH: Final = 64
+
+# UTF-32 comes first: its little-endian mark starts with that of UTF-16.
+_ENCODINGS: Final = (
+    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "UTF-32"),
+    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "UTF-16"),
+)
+
+
+def read_text(field: str, path: str | os.PathLike[str], *, max_bytes: int = MAX_BYTES) -> str:
+    """Read a file or pipe of at most `max_bytes` and decode it with `decode_text`.
+
+    Raises InvalidValue naming `field` and the path, never the content.
+    """
+    name = os.fspath(path)
+    try:
+        with Path(name).open("rb") as file:
+            data = file.read(max_bytes + 1)
+    except (OSError, ValueError) as error:
+        reason = getattr(error, "strerror", None) or str(error)
+        raise InvalidValue(field, name, f"cannot be read: {reason}") from error
+    if len(data) > max_bytes:
+        raise InvalidValue(field, name, f"is larger than {max_bytes} bytes")
+    return decode_text(field, data, source=name)
+
+
+def decode_text(field: str, data: bytes, *, source: str) -> str:
+    """Decode UTF-8, or the encoding that a byte order mark names, and convert line ends to LF."""
+    encoding = next((name for marks, name in _ENCODINGS if data.startswith(marks)), "UTF-8")
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError as error:
+        reason = f"cannot be read: invalid {encoding} at byte {error.start}"
+        raise InvalidValue(field, source, reason) from None
+    if "\0" in text:
+        raise InvalidValue(field, source, "cannot be read: contains a null character")
+    return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
+
+
+def parse_json(field: str, text: str, *, source: str | None = None) -> Any:
+    """Parse JSON nested at most `MAX_DEPTH` levels deep.
+
+    Raises InvalidValue, which shows `source` (a file name) instead of the text if given.
+    """
+    return _parse(field, text, source, "JSON", json.loads)
+
+
+def parse_toml(field: str, text: str, *, source: str | None = None) -> dict[str, Any]:
+    """Parse TOML, with the same limit and errors as `parse_json`."""
+    return dict(_parse(field, text, source, "TOML", tomllib.loads))
+
+
+def _parse(
+    field: str, text: str, source: str | None, language: str, loads: Callable[[str], Any]
+) -> Any:
+    try:
+        content = loads(text.removeprefix("\ufeff"))
+        _check_depth(content)
+    except RecursionError:
+        reason = f"nested more than {MAX_DEPTH} levels deep"
+    except ValueError as error:
+        reason = str(error)
+    else:
+        return content
+    shown = text if source is None else source
+    raise InvalidValue(field, shown, f"is not valid {language}: {reason}")
+
+
+def _check_depth(content: object, depth: int = 1) -> None:
+    if isinstance(content, (dict, list)):
+        if depth > MAX_DEPTH:
+            raise RecursionError
+        for item in content.values() if isinstance(content, dict) else content:
+            _check_depth(item, depth + 1)
