@@ -24,14 +24,16 @@ class User(NamedTuple):
 class Users:
     """Looks up users.  `known` never blocks; `find` may, and is for a thread."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, switch: bool = True) -> None:
+        """Resolve every name to the agent's own user if `switch` is false."""
+        self._switch = switch
         self._me = User(os.geteuid(), os.getegid(), None)
         self._groups = set(os.getgroups()) | {os.getegid()}
         self._found: dict[str, tuple[float, User]] = {}
 
     def known(self, name: str) -> User | None:
         """The user if no look-up is needed."""
-        if not name:
+        if not name or not self._switch:
             return self._me
         kept = self._found.get(name)
         if kept is None or kept[0] < time.monotonic():

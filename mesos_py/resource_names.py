@@ -1,0 +1,20 @@
+"""Detect misspelt resource names, which would otherwise pass as custom resources."""
+
+from __future__ import annotations
+
+import difflib
+from typing import Final
+
+STANDARD: Final = ("cpus", "mem", "disk", "ports", "gpus")
+_SYNONYMS: Final = {"cores": "cpus", "memory": "mem", "ram": "mem"}
+
+
+def likely_meant(name: str) -> str | None:
+    """Return the standard resource that `name` looks like a misspelling of, if any."""
+    if name in STANDARD:
+        return None
+    lower = name.lower()
+    # The cutoff matches "cpu" and "disks" but not "tpus".
+    near = difflib.get_close_matches(lower, STANDARD, n=1, cutoff=0.8)
+    near += [each for each in STANDARD if sorted(each) == sorted(lower)]
+    return near[0] if near else _SYNONYMS.get(lower)
