@@ -42,6 +42,8 @@ DEFAULT_MASTER: Final = "127.0.0.1:5060"
 FOLLOW_PATIENCE_S: Final = 30.0
 _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 2.0
+# A stream that lasted longer than gRPC's connect timeout was healthy, even without data.
+_QUIET_STREAM_S: Final = 25.0
 
 
 class LogPart(NamedTuple):
@@ -55,12 +57,23 @@ class OperatorClient:
     """The master that leads: among `host:port[,host:port...]`, or by `zk://.../path`.
 
     `timeout_s` is for each call as a whole, whatever it takes to find the leader.
+    `election_timeout_s` is extra time for an election that is in progress: ZooKeeper names
+    a leader that does not respond, or only masters that do not lead respond.
     Not thread-safe; `close` it, or use it in a `with`.
     """
 
-    def __init__(self, master: str = DEFAULT_MASTER, *, timeout_s: float = 10.0) -> None:
+    def __init__(
+        self,
+        master: str = DEFAULT_MASTER,
+        *,
+        timeout_s: float = 10.0,
+        election_timeout_s: float = 0.0,
+    ) -> None:
         self._where = parse_where(master)
         self.timeout_s = timeout_s
+        self.election_timeout_s = election_timeout_s
+        # Whether the last search found signs of an election.
+        self._electing = False
         self._leader: Address | None = None
         self._channels: dict[Address, grpc.Channel] = {}
 
@@ -342,6 +355,7 @@ class OperatorClient:
         # A master that has just started learns of the task when its agent comes back.
         known = False
         while True:
+            began_s = time.monotonic()
             try:
                 for chunk in self._chunks(request):
                     again = known = True
@@ -352,6 +366,8 @@ class OperatorClient:
                 return
             except (Unavailable, NotLeader, NotFound) as error:
                 lost = not isinstance(error, NotFound)
+                if self._leader is not None and time.monotonic() - began_s > _QUIET_STREAM_S:
+                    retry.reset()
                 if not again or not (lost or known) or not retry.pause():
                     raise error
                 known = known or lost
@@ -379,6 +395,28 @@ class OperatorClient:
         return self._at_leader(lambda stub, within_s: stub.Execute(call, timeout=within_s))
 
     def _at_leader(self, use: Callable[[OperatorServiceStub, float], T]) -> T:
+        try:
+            return self._search(use)
+        except MasterUnreachable:
+            if not (self._electing and self.election_timeout_s):
+                raise
+        self._wait_for_election()
+        return self._search(use)
+
+    def _wait_for_election(self) -> None:
+        """Poll with a read-only call, because the caller's may not be safe to repeat."""
+        probe = pb.Call(type=pb.Call.GET_WEIGHTS)
+        retry = _Retry(self.election_timeout_s)
+        while True:
+            try:
+                self._search(lambda stub, within_s: stub.Execute(probe, timeout=within_s))
+                return
+            except MasterUnreachable:
+                if not (self._electing and retry.pause()):
+                    raise
+
+    def _search(self, use: Callable[[OperatorServiceStub, float], T]) -> T:
+        self._electing = False
         deadline = time.monotonic() + self.timeout_s
         search = new_search(self._where, self._leader, deadline)
         failures: list[str] = []
@@ -392,6 +430,8 @@ class OperatorClient:
                 if not isinstance(error, (MasterUnreachable, NotLeader)):
                     raise error from raw
                 failures.append(str(error))
+                if isinstance(error, NotLeader) or not isinstance(self._where, list):
+                    self._electing = True
                 if isinstance(error, NotLeader) and error.leader:
                     search.redirected(parse_address(error.leader))
             else:
@@ -409,18 +449,20 @@ class OperatorClient:
 
 
 class _Retry:
-    """Growing pauses, for at most `patience_s` since the last sign of life."""
+    """Growing pauses, for at most `patience_s` from the first failure after a reset."""
 
     def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
         self.reset()
 
     def reset(self) -> None:
-        self._until = time.monotonic() + self._patience_s
+        self._until: float | None = None
         self._pause_s = _FIRST_PAUSE_S
 
     def pause(self) -> bool:
         """Wait a little; False, at once, if there is no more time."""
+        if self._until is None:
+            self._until = time.monotonic() + self._patience_s
         if time.monotonic() + self._pause_s > self._until:
             return False
         time.sleep(self._pause_s)

@@ -377,6 +377,12 @@ async def write(call: grpc.aio.StreamStreamCall[M, Any], message: M) -> bool:
 def _by_code(code: grpc.StatusCode, details: str, peer: str) -> errors.MesosPyError:
     said = _clipped(details, _MAX_DETAILS) or "no reason given"
     match code:
+        case grpc.StatusCode.UNAVAILABLE if "parsing HTTP/2" in said or "http1.x" in said:
+            return errors.Unavailable(
+                f"cannot reach {peer}: it does not speak gRPC; if this is the HTTP port "
+                "(--http-port), use the gRPC port instead (--port, 5060 by default on a master)",
+                address=peer,
+            )
         case grpc.StatusCode.UNAVAILABLE:
             # gRPC's text nests; the operating system's reason stands last.
             reason = said.rsplit("Failed to connect to remote host: ", 1)[-1]

@@ -18,6 +18,9 @@ from mesos_py.v1 import types_pb2
 
 # All peers of a master hear of its successor at once; they come within this time.
 NEWS_SPREAD_S: Final = 0.25
+# How long commands and frameworks wait for an election that is in progress.  A dead leader
+# is replaced when its session expires, and ZooKeeper grants at most 40 to 60 s by default.
+ELECTION_TIMEOUT_S: Final = 120.0
 
 
 class Detector(ABC):

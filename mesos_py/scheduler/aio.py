@@ -65,6 +65,7 @@ class SchedulerClient(SchedulerCalls):
         implicit_acknowledgements: bool = True,
         standby: bool = False,
         connect_timeout_s: float | None = None,
+        election_timeout_s: float = 0.0,
         stop_timeout_s: float = STOP_TIMEOUT_S,
         on_disconnected: Callable[[str], None] | None = None,
         timeouts: LinkTimeouts = LINK_TIMEOUTS,
@@ -83,6 +84,7 @@ class SchedulerClient(SchedulerCalls):
         standby: if another instance of the framework is active, wait behind it (STANDBY),
             and take over when it goes (SUBSCRIBED).  All instances say so; the framework's
             id must be given.  Who has only waited ends alone: `stop` is no TEARDOWN then.
+        election_timeout_s: added to `connect_timeout_s` if an election is in progress.
         connect_timeout_s: give up (MasterUnreachable) when the first subscription (or the
             place among the standbys) takes longer; None: never.
         stop_timeout_s: how long to try to deliver TEARDOWN.
@@ -97,10 +99,12 @@ class SchedulerClient(SchedulerCalls):
             )
         if connect_timeout_s is not None:
             checks.seconds("connect_timeout_s", connect_timeout_s)
+        checks.seconds("election_timeout_s", election_timeout_s)
         shared = _session(framework, clock or SystemClock(), implicit_acknowledgements, standby)
         super().__init__(shared, implicit_acknowledgements)
         self._detector, self._dial = lines.parse(master)
         self._connect_timeout_s = connect_timeout_s
+        self._election_timeout_s = election_timeout_s
         self._stop_timeout_s = stop_timeout_s
         self._timeouts = timeouts
         self._on_disconnected = on_disconnected
@@ -126,6 +130,7 @@ class SchedulerClient(SchedulerCalls):
             self._inbox.room,
             timeouts=self._timeouts,
             connect_timeout_s=self._connect_timeout_s,
+            election_timeout_s=self._election_timeout_s,
             stop_timeout_s=self._stop_timeout_s,
             random=random.random,
         )

@@ -40,6 +40,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         implicit_acknowledgements: bool = True,
         standby: bool = False,
         connect_timeout_s: float | None = None,
+        election_timeout_s: float = 0.0,
         stop_timeout_s: float = STOP_TIMEOUT_S,
         timeouts: LinkTimeouts = LINK_TIMEOUTS,
         clock: Clock | None = None,
@@ -57,6 +58,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         standby: this is one of several instances of the framework, all started alike, of
             which one is active and the others wait to take over (`Scheduler.standby`).
             The framework's id must be given, the same in all of them.
+        election_timeout_s: added to `connect_timeout_s` if an election is in progress.
         connect_timeout_s: give up (MasterUnreachable) when the first subscription (or the
             place among the standbys) takes longer; None: never.
         stop_timeout_s: how long `stop` tries to deliver TEARDOWN.
@@ -69,6 +71,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
             implicit_acknowledgements=implicit_acknowledgements,
             standby=standby,
             connect_timeout_s=connect_timeout_s,
+            election_timeout_s=election_timeout_s,
             stop_timeout_s=stop_timeout_s,
             timeouts=timeouts,
             clock=clock,

@@ -16,6 +16,7 @@ from mesos_py import logs
 from mesos_py.address import Address, parse_address
 from mesos_py.conversation import Conversation
 from mesos_py.election import Backoff, Detector, Patience, rest
+from mesos_py.election.standalone import StandaloneDetector
 from mesos_py.errors import (
     InvalidValue,
     MasterUnreachable,
@@ -70,6 +71,7 @@ class SchedulerLink:
         connect_timeout_s: float | None,
         stop_timeout_s: float,
         random: Callable[[], float],
+        election_timeout_s: float = 0.0,
     ) -> None:
         self._shared = shared
         self._session = shared.session
@@ -79,6 +81,8 @@ class SchedulerLink:
         self._room = room
         self._timeouts = timeouts
         self._connect_timeout_s = connect_timeout_s
+        self._election_timeout_s = election_timeout_s
+        self._electing = False
         self._stop_timeout_s = stop_timeout_s
         self._backoff = Backoff(timeouts.backoff_first_s, timeouts.backoff_cap_s, random)
         # A master that has thousands of agents to answer may be this late.
@@ -127,6 +131,9 @@ class SchedulerLink:
             while self._wanted():
                 if (address := await self._unless_interrupted(self._detector.leader())) is None:
                     continue
+                if not isinstance(self._detector, StandaloneDetector):
+                    # A coordinator names a leader, so another may follow if it is dead.
+                    self._electing = True
                 pause_s = self._judge(address, await self._converse(address))
                 if pause_s:
                     await self._unless_interrupted(
@@ -269,6 +276,7 @@ class SchedulerLink:
             self._tried.setdefault(str(address), error.message)
         else:
             self._tried[str(address)] = error.message
+        self._electing |= isinstance(error, NotLeader)
         if isinstance(error, NotLeader) and self._follow(error, address):
             return 0
         self._detector.failed(address)
@@ -327,6 +335,11 @@ class SchedulerLink:
     def _expire(self) -> None:
         """The time for the first subscription is over."""
         if self._ever:
+            return
+        if self._electing and self._election_timeout_s:
+            extra_s, self._election_timeout_s = self._election_timeout_s, 0.0
+            self._connect_timeout_s = (self._connect_timeout_s or 0.0) + extra_s
+            self._timers.append(asyncio.get_running_loop().call_later(extra_s, self._expire))
             return
         self._expired = True
         self._interrupt.set()
