@@ -15,12 +15,13 @@ from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import grpc.aio
 
 from agent.api.inotify import Changes
 from agent.api.opening import opened
+from agent.api.output import OutputReader
 from agent.containers import sandbox
 from agent.core.effects import TaskKey
 from agent.core.records import Place
@@ -44,7 +45,7 @@ NOT_YET_S: Final = 0.1
 # looked for so often, and not for so long: on a machine that stood still nothing arrived.
 ON_ITS_WAY_LOOKS: Final = 20
 
-Context = grpc.aio.ServicerContext[agent_pb2.ReadLogRequest, agent_pb2.LogChunk]
+Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class FileService(AgentFilesServicer):
@@ -68,6 +69,7 @@ class FileService(AgentFilesServicer):
         self._agent_id = agent_id
         self._find = find
         self._followers: dict[TaskKey, set[asyncio.Event]] = {}
+        self._output = OutputReader(work_dir, find, self._open)
 
     def task_ended(self, key: TaskKey) -> None:
         """Followers of its files stop at the end of what is there."""
@@ -84,6 +86,17 @@ class FileService(AgentFilesServicer):
             await rpc.abort(context, error)
         except OSError as error:
             log.error("reading a sandbox failed", error=error)
+            await rpc.abort(context, Unavailable(f"the agent cannot read it: {error.strerror}"))
+
+    async def ReadOutput(
+        self, request: agent_pb2.OutputRequest, context: Context
+    ) -> agent_pb2.OutputResponse:
+        try:
+            return await self._output.read(request)
+        except MesosPyError as error:
+            await rpc.abort(context, error)
+        except OSError as error:
+            log.error("reading task output failed", error=error)
             await rpc.abort(context, Unavailable(f"the agent cannot read it: {error.strerror}"))
 
     async def _read(self, request: agent_pb2.ReadLogRequest) -> AsyncIterator[agent_pb2.LogChunk]:

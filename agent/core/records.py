@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, TypeAlias
 from agent.core.effects import ExecutorKey, TaskKey
 from agent.core.health import Check, fill
 from mesos_py.clock import Now
+from mesos_py.output import FOLLOWED_LABEL
 from mesos_py.resources import EMPTY, Resources
 from mesos_py.states import is_terminal
 from mesos_py.v1 import types_pb2 as pb
@@ -229,6 +230,15 @@ class Executor:
     def default(self) -> bool:
         """Whether it is the agent's own for groups."""
         return self.info is not None and self.info.type == pb.ExecutorInfo.DEFAULT
+
+    @property
+    def output_followed(self) -> bool:
+        """Whether a task asks that its output is kept until it has been delivered."""
+        return any(
+            label.key == FOLLOWED_LABEL
+            for task in self.tasks.values()
+            for label in task.info.labels.labels
+        )
 
     def log_places(self) -> Iterator[tuple[str, tuple[str, ...]]]:
         """Where there is a stdout and a stderr of it: names, and directories."""

@@ -72,6 +72,12 @@ class SandboxFlags:
         check=between(1, MAX_PARTS),
         help="How many rotated parts of a log are kept beside it",
     )
+    max_log_backlog_bytes: int = flag(
+        2 << 30,
+        kind=config.size_bytes,
+        help="Output that `mesos-py run` has not read yet is exempt from rotation "
+        "up to this size per log",
+    )
 
     def sandbox_limits(self) -> keeper.Limits:
         return keeper.Limits(
@@ -81,7 +87,9 @@ class SandboxFlags:
                 interval_s=self.disk_watch_interval_s,
             ),
             rotation=rotation.Limits(
-                max_bytes=self.max_log_size_bytes, max_parts=self.max_log_files
+                max_bytes=self.max_log_size_bytes,
+                max_parts=self.max_log_files,
+                max_backlog_bytes=self.max_log_backlog_bytes,
             ),
         )
 

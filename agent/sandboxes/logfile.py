@@ -45,6 +45,10 @@ class Cuts:
     cut: int = 0
     # Of the parts 1, 2 ...
     parts: list[Extent] = field(default_factory=list)
+    # ReadOutput has delivered everything before this position.
+    delivered: int = 0
+    # Rotation had to truncate the file, which loses concurrent writes without a trace.
+    lossy: bool = False
 
 
 class LogFile:
@@ -67,6 +71,14 @@ class LogFile:
         os.close(self.fd)
         if self._directory >= 0:
             os.close(self._directory)
+
+    @property
+    def lossy(self) -> bool:
+        return self._cuts.lossy
+
+    def mark_delivered(self, position: int) -> None:
+        """Allow rotation to discard the bytes before `position`."""
+        self._cuts.delivered = position
 
     def bounds(self) -> tuple[int, int, int]:
         """The first position that is still there, that of the file itself, and the end."""
@@ -98,8 +110,7 @@ class LogFile:
     def _read(self, at: int, count: int) -> tuple[int, bytes]:
         cut = self._cuts.cut
         # The oldest one that ends behind `at`.
-        for number in range(len(self._cuts.parts), 0, -1):
-            part = self._cuts.parts[number - 1]
+        for number, part in reversed(list(enumerate(self._cuts.parts, 1))):
             start = max(at, part.start)
             if at < cut and start < part.start + part.size:
                 length = min(count, part.start + part.size - start)

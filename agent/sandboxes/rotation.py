@@ -5,6 +5,8 @@ than allowed, what is in it is copied to "stdout.1" (older parts move on, the ol
 and then cut off its front.  On ext4 and xfs that is one step in which no byte is lost
 (fallocate, COLLAPSE_RANGE); elsewhere the file is truncated right after the last byte was
 copied, and what the task writes in between, some microseconds, is lost.
+
+A followed log (`mesos-py run`) keeps its undelivered bytes in the file, up to a backlog limit.
 """
 
 from __future__ import annotations
@@ -16,8 +18,9 @@ import errno
 import os
 import stat
 import threading
+import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -28,14 +31,19 @@ from mesos_py.metrics import Metrics
 
 log = logs.get("agent.sandboxes")
 
+# Large, growing logs are checked often enough for a writer of this speed.
+_FAST_BYTES_PER_S: Final = 1 << 30
+_MIN_PAUSE_S: Final = 0.01
+# All others are checked less often as their number grows, but at least this often.
 SWEEP_EVERY_S: Final = 2.0
+_SWEEP_S_PER_CONTAINER: Final = 0.002
 CHUNK_BYTES: Final = 1 << 20
 # Logs that were rotated or read; older ones are counted anew from what is on the disk.
 MAX_KNOWN: Final = 10_000
 _COLLAPSE_RANGE: Final = 0x08
 _NAMES: Final = (sandbox.STDOUT, sandbox.STDERR)
 _COPYING: Final = ".rotating-"
-# A part holds at most so many times the size at which a log is rotated.
+# A log that is rotated in one piece keeps at most this many times the size limit.
 _MOST: Final = 2
 _NO_COPY_RANGE: Final = frozenset(
     {errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP, errno.EBADF}
@@ -48,10 +56,14 @@ class Limits:
 
     max_bytes: int = 100 << 20
     max_parts: int = 3
+    max_backlog_bytes: int = 2 << 30
 
 
 class Placed(Protocol):
     """What is known of a live container."""
+
+    @property
+    def output_followed(self) -> bool: ...
 
     def log_places(self) -> Iterator[tuple[str, tuple[str, ...]]]:
         """The directories beneath the work directory that have a stdout and a stderr of
@@ -74,8 +86,9 @@ class Rotator:
         self._live = live
         self._lock = threading.Lock()
         self._known: OrderedDict[tuple[str, str], Cuts] = OrderedDict()
-        # Containers whose logs could not be rotated: said once.
-        self._failed: set[str] = set()
+        self._running: Container[str] = ()
+        # Containers whose logs could not be rotated: logged once, and when to try again.
+        self._failed: dict[str, float] = {}
         self._rotations = metrics.counter("log_rotations_total", "Logs of tasks rotated")
 
     def cuts(self, container_id: str, name: str, directory: int) -> Cuts:
@@ -90,24 +103,46 @@ class Rotator:
             # Whoever was faster may have rotated it already.
             cuts = self._known.setdefault(key, found)
             if len(self._known) > MAX_KNOWN:
-                self._known.popitem(last=False)
+                oldest = next(iter(self._known))
+                if oldest[0] in self._running:
+                    # Its readers and the rotation must keep sharing one object.
+                    self._known.move_to_end(oldest)
+                else:
+                    del self._known[oldest]
         return cuts
 
     async def run(self) -> None:
         """Until it is cancelled."""
+        pause_s = min(max(self._limits.max_bytes / _FAST_BYTES_PER_S, _MIN_PAUSE_S), SWEEP_EVERY_S)
+        due: Mapping[str, tuple[str, ...]] = {}
+        followed: set[str] = set()
+        full_sweep_s = 0.0
         while self._limits.max_bytes:
-            await asyncio.sleep(SWEEP_EVERY_S)
-            # A copy: the loop changes it while the thread looks.
-            live = dict(place for each in self._live().values() for place in each.log_places())
+            await asyncio.sleep(pause_s)
+            if time.monotonic() >= full_sweep_s:
+                live = self._live()
+                # Copies: the loop changes them while the thread looks.
+                due = dict(place for each in live.values() for place in each.log_places())
+                followed = {name for name, each in live.items() if each.output_followed}
+                self._running = due
+                self._failed = {name: at for name, at in self._failed.items() if name in due}
+                interval_s = min(len(due) * _SWEEP_S_PER_CONTAINER, SWEEP_EVERY_S)
+                full_sweep_s = time.monotonic() + interval_s
             try:
-                await asyncio.to_thread(self.sweep, live)
+                if due:
+                    due = await asyncio.to_thread(self.sweep, due, followed)
             except Exception as error:
                 log.exception("rotation of logs failed", error=error)
+                await asyncio.sleep(SWEEP_EVERY_S)
 
-    def sweep(self, live: Mapping[str, tuple[str, ...]]) -> None:
-        """Look at the logs of these containers, and rotate those that are too large."""
-        self._failed &= live.keys()
+    def sweep(
+        self, live: Mapping[str, tuple[str, ...]], followed: Container[str] = ()
+    ) -> dict[str, tuple[str, ...]]:
+        """Rotate the logs that are too large, and return the containers to check again soon."""
+        busy = {}
         for container_id, parts in live.items():
+            if self._failed.get(container_id, 0.0) > time.monotonic():
+                continue
             place = "/".join((self._work_dir, *parts))
             for name in _NAMES:
                 # All above the sandbox is the agent's: only the name itself may be a link.
@@ -116,35 +151,82 @@ class Rotator:
                 except OSError:
                     continue
                 if stat.S_ISREG(found.st_mode) and found.st_size > self._limits.max_bytes:
-                    self._rotate(container_id, parts, name)
+                    self._rotate(container_id, parts, name, container_id in followed)
+                known = self._known.get((container_id, name))
+                written = found.st_size + (known.cut if known else 0)
+                if (
+                    written > self._limits.max_bytes // 8
+                    and time.time() - found.st_mtime < SWEEP_EVERY_S
+                ):
+                    busy[container_id] = parts
+        return busy
 
-    def _rotate(self, container_id: str, parts: tuple[str, ...], name: str) -> None:
+    def _rotate(self, container_id: str, parts: tuple[str, ...], name: str, followed: bool) -> None:
         try:
             with (
                 sandbox.opened(self._work_dir) as root,
                 sandbox.closing(sandbox.open_directory(root, parts)) as directory,
             ):
-                rotate(directory, name, self.cuts(container_id, name, directory), self._limits)
+                cuts = self.cuts(container_id, name, directory)
+                count = enforce_limits(directory, name, cuts, self._limits, followed=followed)
         except OSError as error:
             if container_id not in self._failed:
-                self._failed.add(container_id)
                 log.warning("log cannot be rotated", container=container_id, file=name, error=error)
+            self._failed[container_id] = time.monotonic() + SWEEP_EVERY_S
             return
-        self._rotations.inc()
-        log.debug("log rotated", container=container_id, file=name)
+        if count:
+            self._rotations.inc(count)
+            log.debug("log rotated", container=container_id, file=name)
 
 
-def rotate(directory: int, name: str, cuts: Cuts, limits: Limits) -> None:
-    """Move what the log holds into its parts.  Raises OSError; it is whole then."""
+def enforce_limits(directory: int, name: str, cuts: Cuts, limits: Limits, *, followed: bool) -> int:
+    """Rotate an oversized log and return the number of parts made.  Raises OSError."""
+    with _opened(directory, name) as (fd, found):
+        block = os.fstatvfs(fd).f_bsize
+        lossless = _can_collapse(fd)
+    if not lossless:
+        if followed and found.st_size <= limits.max_backlog_bytes:
+            return 0
+        rotate(directory, name, cuts, limits)
+        return 1
+    movable = found.st_size - 1
+    if followed:
+        overflow = found.st_size - limits.max_backlog_bytes
+        movable = min(movable, max(cuts.delivered - cuts.cut, overflow, 0))
+    part = max(block, limits.max_bytes // block * block)
+    count = min(movable // part, limits.max_parts)
+    # Parts that would be deleted at once are not copied.
+    skipped = (movable // part - count) * part
+    for _ in range(count):
+        rotate(directory, name, cuts, limits, (skipped, skipped + part))
+        skipped = 0
+    return count
+
+
+@contextlib.contextmanager
+def _opened(directory: int, name: str) -> Iterator[tuple[int, os.stat_result]]:
     flags = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     with sandbox.closing(os.open(name, flags, dir_fd=directory)) as fd:
         found = os.fstat(fd)
         if not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
-            raise OSError(errno.EACCES, "is no regular file, or has other names", name)
-        block = os.fstatvfs(fd).f_bsize
-        # Not all of it: the range that is cut out must end before the end.
-        whole = (found.st_size - 1) // block * block
-        start = max(0, whole - _MOST * limits.max_bytes)
+            raise OSError(errno.EACCES, "is not a regular file, or has hard links", name)
+        yield fd, found
+
+
+def rotate(
+    directory: int, name: str, cuts: Cuts, limits: Limits, span: tuple[int, int] | None = None
+) -> None:
+    """Move a block-aligned `span` of the file (default: its end) into a new part.
+
+    Bytes before the span are discarded.  Raises OSError; the log is unchanged then.
+    """
+    with _opened(directory, name) as (fd, found):
+        if span is None:
+            block = os.fstatvfs(fd).f_bsize
+            # Not all of it: the range that is cut out must end before the end.
+            whole = (found.st_size - 1) // block * block
+            span = max(0, whole - min(_MOST, limits.max_parts) * limits.max_bytes), whole
+        start, whole = span
         copying = _COPYING + name
         out = _new(directory, copying, found)
         with sandbox.closing(out):
@@ -159,6 +241,7 @@ def rotate(directory: int, name: str, cuts: Cuts, limits: Limits) -> None:
                     _rename(directory, copying, part_name(name, 1))
                     at = whole
                     if not _collapse(fd, whole):
+                        cuts.lossy = True
                         at = _copy_to_the_end(fd, out, whole)
                         os.ftruncate(fd, 0)
                     cuts.parts.insert(0, Extent(cuts.cut + start, at - start))
@@ -223,9 +306,19 @@ def _collapse(fd: int, length: int) -> bool:
     return bool(libc.fallocate(fd, _COLLAPSE_RANGE, offset(0), offset(length)) == 0)
 
 
+def _can_collapse(fd: int) -> bool:
+    """Probe with an unaligned range, which file systems with support reject as invalid."""
+    ctypes.set_errno(0)
+    _collapse(fd, 1)
+    return ctypes.get_errno() == errno.EINVAL
+
+
 def _shift(directory: int, name: str, cuts: Cuts, keep: int) -> None:
     """Each part becomes the next older one; what is too old goes."""
     del cuts.parts[keep - 1 :]
+    # Renaming over an existing file makes ext4 flush the new one, which stalls the rotation.
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(part_name(name, keep), dir_fd=directory)
     for number in range(keep, 1, -1):
         with contextlib.suppress(FileNotFoundError):
             _rename(directory, part_name(name, number - 1), part_name(name, number))

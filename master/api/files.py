@@ -10,7 +10,8 @@ from master.api.agents import AgentChannels, address_of
 from master.core.cluster import Cluster
 from master.core.records import Task
 from mesos_py import rpc
-from mesos_py.errors import NotFound, Unavailable
+from mesos_py.errors import NotFound, Refused, Unavailable
+from mesos_py.ids import check_id
 from mesos_py.states import short_name
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
@@ -50,3 +51,34 @@ class LogRelay:
                 yield chunk
         except grpc.aio.AioRpcError as error:
             raise rpc.from_rpc_error(error, f"agent {agent.info.hostname} at {address}") from error
+
+    async def read_output(
+        self, c: Cluster, request: agent_pb2.OutputRequest
+    ) -> agent_pb2.OutputResponse:
+        """Relay ReadOutput.  It is routed by agent, because the task history is bounded.
+
+        Raises Unavailable while the agent may reconnect, NotFound if it is lost, and Refused
+        if it is connected but does not respond at its advertised address.
+        """
+        agent_id = check_id("agent_id", request.agent_id.value)
+        agent = c.agents.get(agent_id)
+        if agent is None:
+            # Without a registry, a new master does not know which agents to expect.
+            if agent_id in c.expected or agent_id in c.admissions or not c.options.durable:
+                raise Unavailable(f"agent {agent_id} is not registered")
+            raise NotFound("agent", agent_id, "has left the cluster")
+        name = f"agent {agent.info.hostname} at {address_of(agent)}"
+        if agent.unreachable is not None:
+            raise NotFound("agent", agent_id, "is unreachable")
+        if not agent.connected:
+            raise Unavailable(f"{name} is not connected")
+        stub: agent_pb2_grpc.AgentFilesAsyncStub = agent_pb2_grpc.AgentFilesStub(
+            self._channels.to(agent)
+        )
+        try:
+            return await stub.ReadOutput(request)
+        except grpc.aio.AioRpcError as raw:
+            error = rpc.from_rpc_error(raw, name)
+            if isinstance(error, Unavailable) and agent.connected:
+                raise Refused(error.message) from raw
+            raise error from raw

@@ -130,6 +130,14 @@ class OperatorFront(operator_pb2_grpc.OperatorServiceServicer):
         async for chunk in operator.ReadLog(request, context):
             yield chunk
 
+    async def ReadOutput(
+        self, request: agent_pb2.OutputRequest, context: Context
+    ) -> agent_pb2.OutputResponse:
+        operator = self._leading.operator
+        if operator is None:
+            await rpc.abort(context, self._leading.not_leader())
+        return await operator.ReadOutput(request, context)
+
     # ---- Without leading -------------------------------------------------------
 
     def get_health(self) -> op.Response:

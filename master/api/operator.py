@@ -112,6 +112,14 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         except MesosPyError as error:
             await rpc.abort(context, error)
 
+    async def ReadOutput(
+        self, request: agent_pb2.OutputRequest, context: Context
+    ) -> agent_pb2.OutputResponse:
+        try:
+            return await self._relay.read_output(self.cluster, request)
+        except MesosPyError as error:
+            await rpc.abort(context, error)
+
     # ---- Reading -----------------------------------------------------------
 
     def get_health(self, _: op.Call) -> op.Response:

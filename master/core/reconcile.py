@@ -97,6 +97,9 @@ def _send_known(
         status.executor_id.value = task.executor_id
     if task.statuses:
         latest = task.statuses[-1]
+        if is_terminal(state) and latest.HasField("exit_status"):
+            # This answer can overtake the agent's own update after a failover.
+            status.exit_status.CopyFrom(latest.exit_status)
         if latest.HasField("healthy"):
             status.healthy = latest.healthy
         if latest.HasField("check_status"):

@@ -23,6 +23,7 @@ class Exit(IntEnum):
     USAGE = 2
     UNREACHABLE = 3
     NOT_RUN = 4
+    INCOMPLETE = 5
     INTERNAL = 70
     TIMED_OUT = 124
     INTERRUPTED = 130
@@ -35,6 +36,7 @@ MEANING: Final = {
     Exit.USAGE: "wrong usage or bad input",
     Exit.UNREACHABLE: "no master could be reached",
     Exit.NOT_RUN: "run: a task never ran, or was lost",
+    Exit.INCOMPLETE: "run, logs: part of the output is missing",
     Exit.INTERNAL: "a bug in mesos-py (MESOS_PY_DEBUG=1 shows where)",
     Exit.TIMED_OUT: "run: not done within --timeout",
     Exit.INTERRUPTED: "interrupted (Ctrl-C)",

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 import click
 
 from mesos_py.cli import completing
+from mesos_py.cli.exits import Exit
 from mesos_py.cli.options import SIZE, with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
+from mesos_py.output import describe_gap
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -46,7 +48,7 @@ def command(
     lines: int | None,
     size: int | None,
     framework: str | None,
-) -> None:
+) -> int:
     """Show what TASK (an id, a name, or the beginning of an id) has written.
 
     Works for tasks that have ended, too, for as long as their agent keeps the sandbox.
@@ -65,18 +67,26 @@ def command(
         offset = offset_of_last_lines(client, found, name, lines)
     elif size is not None:
         offset = -size if size else end_of(client, found, name)
-    copy(client, found, name, offset=offset, follow=follow)
+    complete = copy(client, found, name, offset=offset, follow=follow)
+    return Exit.OK if complete else Exit.INCOMPLETE
 
 
-def copy(client: OperatorClient, task: Task, name: str, *, offset: int, follow: bool) -> None:
-    """Write the file to our stdout, flushed as it comes."""
+def copy(client: OperatorClient, task: Task, name: str, *, offset: int, follow: bool) -> bool:
+    """Write the file to our stdout, report gaps on stderr and return whether it had none."""
     parts = client.read_log(
         task.framework_id.value, task.task_id.value, name, offset=offset, follow=follow
     )
     out = sys.stdout.buffer
+    complete = True
     for part in parts:
+        if offset >= 0 and part.offset != offset:
+            complete = False
+            gap = describe_gap(offset, part.offset)
+            click.echo(f"mesos-py logs: {name} is incomplete: {gap}", err=True)
+        offset = part.offset + len(part.data)
         out.write(part.data)
         out.flush()
+    return complete
 
 
 def end_of(client: OperatorClient, task: Task, name: str) -> int:
@@ -93,17 +103,16 @@ def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: i
     look = FIRST_LOOK_BYTES
     while True:
         start = max(0, end - look)
-        parts = client.read_log(
-            task.framework_id.value,
-            task.task_id.value,
-            name,
-            offset=start,
-            length=end - start or 1,
-        )
-        data = b"".join(part.data for part in parts)[: end - start]
+        ids = task.framework_id.value, task.task_id.value
+        parts = list(client.read_log(*ids, name, offset=start, length=end - start or 1))
+        # Rotation may have discarded the bytes at `start`.
+        first = parts[0].offset if parts else start
+        data = b"".join(part.data for part in parts)[: max(0, end - first)]
         begin = last_lines_begin(data, lines)
-        if begin is not None or start == 0:
-            return start + (begin or 0)
+        if begin is not None:
+            return first + begin
+        if start == 0 or first > start:
+            return 0
         look *= 4
 
 

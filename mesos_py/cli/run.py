@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from mesos_py.cli.options import DURATION, master_option, naming_the_default, open_master
+from mesos_py.cli.options import DURATION, MEGABYTES, master_option, naming_the_default
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.variables import HELP as VARIABLES_HELP
 from mesos_py.cli.variables import require_text, variables_of
@@ -27,6 +27,7 @@ _NOT_IN_IDS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 10_000
+RETRY_DELAY_S: Final = 0.5
 
 
 @click.command(
@@ -44,8 +45,16 @@ MAX_INSTANCES: Final = 10_000
     help="How many times to run it, side by side.",
 )
 @click.option("--cpus", type=float, default=1, show_default=True, help="Cores for each.")
-@click.option("--mem", type=float, default=128, show_default=True, help="MB of memory for each.")
-@click.option("--disk", type=float, default=0, help="MB of disk for each.")
+@click.option(
+    "--mem",
+    type=MEGABYTES,
+    default="128",
+    show_default=True,
+    help="Memory for each: MB, or a size such as 2GB.",
+)
+@click.option(
+    "--disk", type=MEGABYTES, default="0", help="Disk for each: MB, or a size such as 2GB."
+)
 @click.option("--gpus", type=int, default=0, help="GPUs for each.")
 @click.option(
     "--ports",
@@ -113,6 +122,12 @@ MAX_INSTANCES: Final = 10_000
     help="Run an instance that fails or is lost again, up to N times.",
 )
 @click.option(
+    "--retry-delay",
+    "retry_delay_s",
+    type=DURATION,
+    help="Pause before the first retry; it doubles up to 60s.  [default: 500ms]",
+)
+@click.option(
     "--timeout",
     "timeout_s",
     type=DURATION,
@@ -149,7 +164,7 @@ MAX_INSTANCES: Final = 10_000
     default=None,
     help="Begin each line of output with its task's name.  [default: if there are several]",
 )
-@click.option("-q", "--quiet", is_flag=True, help="Nothing on stderr but the tasks' own.")
+@click.option("-q", "--quiet", is_flag=True, help="Print no messages, except about missing output.")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def command(master: str | None, **options: Any) -> int:
     """Run COMMAND on the cluster, show its output as it comes, and end as it ends.
@@ -159,7 +174,8 @@ def command(master: str | None, **options: Any) -> int:
 
     The exit code is the command's own (128 and the signal for one that a signal ended);
     of several instances the first that is not 0, in their order; 4 for a task that never
-    ran or was lost.  Ctrl-C ends the tasks and waits for that; a second one does not.
+    ran or was lost; 5 if output is missing.
+    Ctrl-C ends the tasks and waits for that; a second one does not.
 
     The command finds MESOS_PY_INSTANCE (0, 1 ...) and MESOS_PY_INSTANCES in its
     environment.
@@ -169,7 +185,8 @@ def command(master: str | None, **options: Any) -> int:
     from mesos_py import logs
     from mesos_py.cli.running.job import Job
     from mesos_py.cli.running.runner import CONNECT_S, Runner
-    from mesos_py.operator import DEFAULT_MASTER
+    from mesos_py.election.zookeeper.url import is_zookeeper
+    from mesos_py.operator import DEFAULT_MASTER, OperatorClient
     from mesos_py.v1.operator_pb2 import Call
 
     job = Job(spec_of(options))
@@ -180,9 +197,11 @@ def command(master: str | None, **options: Any) -> int:
 
     logs.setup("error")
     with naming_the_default(master):
-        # A subscription waits for a master; who types a command does not want to.
-        with open_master(master, CONNECT_S) as client:
-            client.execute(Call(type=Call.GET_HEALTH))
+        # Fail at once for addresses where nothing listens.  Any master answers GET_HEALTH,
+        # and the subscription then waits for a leader.
+        if not is_zookeeper(settings.master):
+            with OperatorClient(settings.master, timeout_s=CONNECT_S) as client:
+                client.execute(Call(type=Call.GET_HEALTH))
         return asyncio.run(go())
 
 
@@ -208,6 +227,9 @@ def spec_of(options: dict[str, Any]) -> Spec:
     container = container_of(options)
     if container is not None:
         fit(to_run, container)
+    delay_s = options.get("retry_delay_s")
+    if delay_s is not None and not options["retry"]:
+        raise InvalidValue("--retry-delay", delay_s, "requires --retry")
     return Spec(
         name=name,
         ids=f"{_NOT_IN_IDS.sub('_', name)}-{secrets.token_hex(3)}",
@@ -217,6 +239,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         instances=options["instances"],
         ports=options["ports"],
         retries=options["retry"],
+        retry_delay_s=RETRY_DELAY_S if delay_s is None else delay_s,
         health=health_of(options),
     )
 

@@ -972,3 +972,131 @@ class LogChunk(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LogChunk: _TypeAlias = LogChunk  # noqa: Y015
+
+@_typing.final
+class OutputRequest(_message.Message):
+    """Reads stdout and stderr of many tasks on one agent.  The client holds all positions, so
+    a call can be repeated after any restart.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Cursor(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        PATH_FIELD_NUMBER: _builtins.int
+        OFFSET_FIELD_NUMBER: _builtins.int
+        task_id: _builtins.str
+        path: _builtins.str
+        """"stdout" or "stderr"."""
+        offset: _builtins.int
+        """The client has received all bytes before this position."""
+        def __init__(
+            self,
+            *,
+            task_id: _builtins.str = ...,
+            path: _builtins.str = ...,
+            offset: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["offset", b"offset", "path", b"path", "task_id", b"task_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    AGENT_ID_FIELD_NUMBER: _builtins.int
+    FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+    CURSORS_FIELD_NUMBER: _builtins.int
+    WAIT_SECONDS_FIELD_NUMBER: _builtins.int
+    wait_seconds: _builtins.float
+    """Above 0 (at most 30): return no chunks; wait up to this long for a cursor to be ready."""
+    @_builtins.property
+    def agent_id(self) -> _types_pb2.AgentID: ...
+    @_builtins.property
+    def framework_id(self) -> _types_pb2.FrameworkID: ...
+    @_builtins.property
+    def cursors(self) -> _containers.RepeatedCompositeFieldContainer[Global___OutputRequest.Cursor]:
+        """At most 512."""
+
+    def __init__(
+        self,
+        *,
+        agent_id: _types_pb2.AgentID | None = ...,
+        framework_id: _types_pb2.FrameworkID | None = ...,
+        cursors: _abc.Iterable[Global___OutputRequest.Cursor] | None = ...,
+        wait_seconds: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "framework_id", b"framework_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "cursors", b"cursors", "framework_id", b"framework_id", "wait_seconds", b"wait_seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OutputRequest: _TypeAlias = OutputRequest  # noqa: Y015
+
+@_typing.final
+class OutputResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Chunk(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        CURSOR_FIELD_NUMBER: _builtins.int
+        OFFSET_FIELD_NUMBER: _builtins.int
+        DATA_FIELD_NUMBER: _builtins.int
+        LAST_FIELD_NUMBER: _builtins.int
+        ERROR_FIELD_NUMBER: _builtins.int
+        MISSING_FIELD_NUMBER: _builtins.int
+        cursor: _builtins.int
+        """Index into the request's cursors."""
+        offset: _builtins.int
+        """Above the cursor's offset if rotation discarded bytes, below it if the file was truncated."""
+        data: _builtins.bytes
+        last: _builtins.bool
+        """No further chunk follows."""
+        error: _builtins.str
+        """With `last`: why the log may be incomplete."""
+        missing: _builtins.bool
+        """With `error`: the sandbox or the file does not exist."""
+        def __init__(
+            self,
+            *,
+            cursor: _builtins.int = ...,
+            offset: _builtins.int = ...,
+            data: _builtins.bytes = ...,
+            last: _builtins.bool = ...,
+            error: _builtins.str = ...,
+            missing: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["cursor", b"cursor", "data", b"data", "error", b"error", "last", b"last", "missing", b"missing", "offset", b"offset"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CHUNKS_FIELD_NUMBER: _builtins.int
+    READY_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def chunks(self) -> _containers.RepeatedCompositeFieldContainer[Global___OutputResponse.Chunk]:
+        """At most 1 MiB of data in total."""
+
+    @_builtins.property
+    def ready(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Cursors without a chunk that should be read again now.  All others are up to date."""
+
+    def __init__(
+        self,
+        *,
+        chunks: _abc.Iterable[Global___OutputResponse.Chunk] | None = ...,
+        ready: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunks", b"chunks", "ready", b"ready"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OutputResponse: _TypeAlias = OutputResponse  # noqa: Y015

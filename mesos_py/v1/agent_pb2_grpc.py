@@ -114,6 +114,11 @@ class AgentFilesStub:
                 request_serializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_agent__pb2.LogChunk.FromString,
                 _registered_method=True)
+        self.ReadOutput = channel.unary_unary(
+                '/mesos_py.v1.agent.AgentFiles/ReadOutput',
+                request_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
+                _registered_method=True)
 
 
 class AgentFilesServicer:
@@ -127,6 +132,12 @@ class AgentFilesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadOutput(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AgentFilesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -134,6 +145,11 @@ def add_AgentFilesServicer_to_server(servicer, server):
                     servicer.ReadLog,
                     request_deserializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.FromString,
                     response_serializer=mesos__py_dot_v1_dot_agent__pb2.LogChunk.SerializeToString,
+            ),
+            'ReadOutput': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadOutput,
+                    request_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -165,6 +181,33 @@ class AgentFiles:
             '/mesos_py.v1.agent.AgentFiles/ReadLog',
             mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
             mesos__py_dot_v1_dot_agent__pb2.LogChunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadOutput(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.agent.AgentFiles/ReadOutput',
+            mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
+            mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -64,6 +64,7 @@ class AgentFilesStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> AgentFilesAsyncStub: ...
     ReadLog: _grpc.UnaryStreamMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.LogChunk]
+    ReadOutput: _grpc.UnaryUnaryMultiCallable[_agent_pb2.OutputRequest, _agent_pb2.OutputResponse]
 
 @_typing.type_check_only
 class AgentFilesAsyncStub(AgentFilesStub):
@@ -73,6 +74,7 @@ class AgentFilesAsyncStub(AgentFilesStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ReadLog: _aio.UnaryStreamMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.LogChunk]  # type: ignore[assignment]
+    ReadOutput: _aio.UnaryUnaryMultiCallable[_agent_pb2.OutputRequest, _agent_pb2.OutputResponse]  # type: ignore[assignment]
 
 class AgentFilesServicer(metaclass=_abc_1.ABCMeta):
     """Served by each agent; the master relays to it, so that a client needs to
@@ -85,5 +87,12 @@ class AgentFilesServicer(metaclass=_abc_1.ABCMeta):
         request: _agent_pb2.ReadLogRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_agent_pb2.LogChunk], _abc.AsyncIterator[_agent_pb2.LogChunk]]: ...
+
+    @_abc_1.abstractmethod
+    def ReadOutput(
+        self,
+        request: _agent_pb2.OutputRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_agent_pb2.OutputResponse, _abc.Awaitable[_agent_pb2.OutputResponse]]: ...
 
 def add_AgentFilesServicer_to_server(servicer: AgentFilesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -45,6 +45,11 @@ class OperatorServiceStub:
                 request_serializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
                 response_deserializer=mesos__py_dot_v1_dot_agent__pb2.LogChunk.FromString,
                 _registered_method=True)
+        self.ReadOutput = channel.unary_unary(
+                '/mesos_py.v1.operator.OperatorService/ReadOutput',
+                request_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
+                response_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
+                _registered_method=True)
 
 
 class OperatorServiceServicer:
@@ -63,6 +68,14 @@ class OperatorServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadOutput(self, request, context):
+        """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
+        connected, but its advertised address does not respond.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_OperatorServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -75,6 +88,11 @@ def add_OperatorServiceServicer_to_server(servicer, server):
                     servicer.ReadLog,
                     request_deserializer=mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.FromString,
                     response_serializer=mesos__py_dot_v1_dot_agent__pb2.LogChunk.SerializeToString,
+            ),
+            'ReadOutput': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadOutput,
+                    request_deserializer=mesos__py_dot_v1_dot_agent__pb2.OutputRequest.FromString,
+                    response_serializer=mesos__py_dot_v1_dot_agent__pb2.OutputResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -131,6 +149,33 @@ class OperatorService:
             '/mesos_py.v1.operator.OperatorService/ReadLog',
             mesos__py_dot_v1_dot_agent__pb2.ReadLogRequest.SerializeToString,
             mesos__py_dot_v1_dot_agent__pb2.LogChunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadOutput(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/mesos_py.v1.operator.OperatorService/ReadOutput',
+            mesos__py_dot_v1_dot_agent__pb2.OutputRequest.SerializeToString,
+            mesos__py_dot_v1_dot_agent__pb2.OutputResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -37,6 +37,10 @@ class OperatorServiceStub:
     Execute: _grpc.UnaryUnaryMultiCallable[_operator_pb2.Call, _operator_pb2.Response]
     ReadLog: _grpc.UnaryStreamMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.LogChunk]
     """NOT_FOUND names the task; UNAVAILABLE says which agent is away."""
+    ReadOutput: _grpc.UnaryUnaryMultiCallable[_agent_pb2.OutputRequest, _agent_pb2.OutputResponse]
+    """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
+    connected, but its advertised address does not respond.
+    """
 
 @_typing.type_check_only
 class OperatorServiceAsyncStub(OperatorServiceStub):
@@ -44,6 +48,10 @@ class OperatorServiceAsyncStub(OperatorServiceStub):
     Execute: _aio.UnaryUnaryMultiCallable[_operator_pb2.Call, _operator_pb2.Response]  # type: ignore[assignment]
     ReadLog: _aio.UnaryStreamMultiCallable[_agent_pb2.ReadLogRequest, _agent_pb2.LogChunk]  # type: ignore[assignment]
     """NOT_FOUND names the task; UNAVAILABLE says which agent is away."""
+    ReadOutput: _aio.UnaryUnaryMultiCallable[_agent_pb2.OutputRequest, _agent_pb2.OutputResponse]  # type: ignore[assignment]
+    """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
+    connected, but its advertised address does not respond.
+    """
 
 class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -60,5 +68,15 @@ class OperatorServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_agent_pb2.LogChunk], _abc.AsyncIterator[_agent_pb2.LogChunk]]:
         """NOT_FOUND names the task; UNAVAILABLE says which agent is away."""
+
+    @_abc_1.abstractmethod
+    def ReadOutput(
+        self,
+        request: _agent_pb2.OutputRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_agent_pb2.OutputResponse, _abc.Awaitable[_agent_pb2.OutputResponse]]:
+        """UNAVAILABLE: the agent may reconnect.  NOT_FOUND: it is lost.  FAILED_PRECONDITION: it is
+        connected, but its advertised address does not respond.
+        """
 
 def add_OperatorServiceServicer_to_server(servicer: OperatorServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -3478,25 +3478,66 @@ class Volume(_message.Message):
             _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
             def WhichOneof(self, oneof_group: _WhichOneofArgType__type) -> _WhichOneofReturnType__type | None: ...
 
+        @_typing.final
+        class DockerVolume(_message.Message):
+            """A named volume, provided by a Docker volume driver."""
+
+            DESCRIPTOR: _descriptor.Descriptor
+
+            DRIVER_FIELD_NUMBER: _builtins.int
+            NAME_FIELD_NUMBER: _builtins.int
+            DRIVER_OPTIONS_FIELD_NUMBER: _builtins.int
+            driver: _builtins.str
+            name: _builtins.str
+            @_builtins.property
+            def driver_options(self) -> Global___Parameters: ...
+            def __init__(
+                self,
+                *,
+                driver: _builtins.str | None = ...,
+                name: _builtins.str = ...,
+                driver_options: Global___Parameters | None = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _typing.Literal["_driver", b"_driver", "_driver_options", b"_driver_options", "driver", b"driver", "driver_options", b"driver_options"]  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["_driver", b"_driver", "_driver_options", b"_driver_options", "driver", b"driver", "driver_options", b"driver_options", "name", b"name"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            _WhichOneofReturnType__driver: _TypeAlias = _typing.Literal["driver"]  # noqa: Y015
+            _WhichOneofArgType__driver: _TypeAlias = _typing.Literal["_driver", b"_driver"]  # noqa: Y015
+            _WhichOneofReturnType__driver_options: _TypeAlias = _typing.Literal["driver_options"]  # noqa: Y015
+            _WhichOneofArgType__driver_options: _TypeAlias = _typing.Literal["_driver_options", b"_driver_options"]  # noqa: Y015
+            @_typing.overload
+            def WhichOneof(self, oneof_group: _WhichOneofArgType__driver) -> _WhichOneofReturnType__driver | None: ...
+            @_typing.overload
+            def WhichOneof(self, oneof_group: _WhichOneofArgType__driver_options) -> _WhichOneofReturnType__driver_options | None: ...
+
         TYPE_FIELD_NUMBER: _builtins.int
+        DOCKER_VOLUME_FIELD_NUMBER: _builtins.int
         SANDBOX_PATH_FIELD_NUMBER: _builtins.int
         type: Global___Volume.Source.Type.ValueType
+        @_builtins.property
+        def docker_volume(self) -> Global___Volume.Source.DockerVolume: ...
         @_builtins.property
         def sandbox_path(self) -> Global___Volume.Source.SandboxPath: ...
         def __init__(
             self,
             *,
             type: Global___Volume.Source.Type.ValueType | None = ...,
+            docker_volume: Global___Volume.Source.DockerVolume | None = ...,
             sandbox_path: Global___Volume.Source.SandboxPath | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_sandbox_path", b"_sandbox_path", "_type", b"_type", "sandbox_path", b"sandbox_path", "type", b"type"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume", "_sandbox_path", b"_sandbox_path", "_type", b"_type", "docker_volume", b"docker_volume", "sandbox_path", b"sandbox_path", "type", b"type"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_sandbox_path", b"_sandbox_path", "_type", b"_type", "sandbox_path", b"sandbox_path", "type", b"type"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume", "_sandbox_path", b"_sandbox_path", "_type", b"_type", "docker_volume", b"docker_volume", "sandbox_path", b"sandbox_path", "type", b"type"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__docker_volume: _TypeAlias = _typing.Literal["docker_volume"]  # noqa: Y015
+        _WhichOneofArgType__docker_volume: _TypeAlias = _typing.Literal["_docker_volume", b"_docker_volume"]  # noqa: Y015
         _WhichOneofReturnType__sandbox_path: _TypeAlias = _typing.Literal["sandbox_path"]  # noqa: Y015
         _WhichOneofArgType__sandbox_path: _TypeAlias = _typing.Literal["_sandbox_path", b"_sandbox_path"]  # noqa: Y015
         _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
         _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__docker_volume) -> _WhichOneofReturnType__docker_volume | None: ...
         @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__sandbox_path) -> _WhichOneofReturnType__sandbox_path | None: ...
         @_typing.overload

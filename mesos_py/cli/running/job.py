@@ -4,13 +4,14 @@ is done, and with which exit code.  Pure: told of offers and statuses, answers.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
 from mesos_py.cli.exits import Exit, of_signal
+from mesos_py.output import FOLLOWED_LABEL
 from mesos_py.resources import Resources
 from mesos_py.states import (
     TASK_DROPPED,
@@ -36,6 +37,7 @@ from mesos_py.v1.types_pb2 import (
 )
 
 _SIGTERM: Final = 15
+MAX_RETRY_DELAY_S: Final = 60.0
 
 # The task never reached its agent, for no fault of its own: its offer had gone.
 _OFFER_GONE: Final = frozenset(
@@ -52,7 +54,7 @@ class Spec:
     """What is to be run.
 
     `each` is what one instance needs besides its ports; `ids` is what their task ids
-    begin with, unique for this run.
+    begin with, unique for this run.  `retry_delay_s` doubles with each retry.
     """
 
     name: str
@@ -64,6 +66,7 @@ class Spec:
     retries: int = 0
     container: ContainerInfo | None = None
     health: HealthCheck | None = None
+    retry_delay_s: float = 0.0
 
 
 class Stage(Enum):
@@ -90,6 +93,8 @@ class Instance:
     ran: bool = False
     code: int | None = None
     why: str = ""
+    # Whether a process of the present attempt was killed for lack of memory.
+    out_of_memory: bool = False
 
 
 @dataclass(frozen=True)
@@ -105,7 +110,8 @@ class Heard:
     """What a status meant.
 
     `again`: the instance waits for offers once more.  `own_code`: its process ended by
-    itself, with an exit code.
+    itself, with an exit code.  `ran`: this attempt had a process.  `delay_s`: if not zero,
+    call `Job.release` after that time.
     """
 
     instance: Instance
@@ -113,6 +119,9 @@ class Heard:
     again: bool
     own_code: bool
     text: str
+    ran: bool = False
+    out_of_memory: bool = False
+    delay_s: float = 0.0
 
 
 @dataclass
@@ -129,7 +138,10 @@ class Job:
             Instance(index, self._task_id(index, 0)) for index in range(self.spec.instances)
         ]
         self._by_task = {each.task_id: each for each in self.instances}
-        self._ended = 0
+        self._agents: dict[str, str] = {}
+        # Waiting instances, except those that are backing off.
+        self._queue = deque(self.instances)
+        self._counts = Counter({Stage.WAITING: len(self.instances)})
 
     # ---- Looking at it ---------------------------------------------------
 
@@ -144,7 +156,7 @@ class Job:
 
     @property
     def done(self) -> bool:
-        return self._ended == len(self.instances)
+        return self._counts[Stage.ENDED] == len(self.instances)
 
     @property
     def exit_code(self) -> int:
@@ -155,8 +167,7 @@ class Job:
 
     def counts(self) -> dict[str, int]:
         """How many are at each stage."""
-        found = Counter(each.stage for each in self.instances)
-        return {stage.value: found[stage] for stage in Stage}
+        return {stage.value: self._counts[stage] for stage in Stage}
 
     def title(self, instance: Instance) -> str:
         """What people know the instance by."""
@@ -166,8 +177,26 @@ class Job:
 
     def wants(self) -> list[tuple[str, Resources, int]]:
         """What is waited for, for `state_waiting`: name, amount, how many."""
-        count = len(self.waiting)
+        count = len(self._queue)
         return [(self.spec.name, self.spec.each, count)] if count else []
+
+    def needs(self) -> list[tuple[str, Resources, int]]:
+        """Return the total to hold, for `request_resources`: live and launchable instances."""
+        count = len(self._queue) + self._counts[Stage.LAUNCHED] + self._counts[Stage.RUNNING]
+        return [(self.spec.name, self.spec.each, count)] if count else []
+
+    def agent_of(self, task_id: str) -> str:
+        """Return the id of the agent on which a task was launched."""
+        return self._agents[task_id]
+
+    def is_live(self, task_id: str) -> bool:
+        """Return whether a task has been launched and has not ended."""
+        instance = self._by_task.get(task_id)
+        return (
+            instance is not None
+            and instance.task_id == task_id
+            and instance.stage in (Stage.LAUNCHED, Stage.RUNNING)
+        )
 
     # ---- Offers ----------------------------------------------------------
 
@@ -176,20 +205,20 @@ class Job:
 
         Room that is kept for short tasks is left to those who know how long theirs run."""
         rooms = [_Room(offer) for offer in offers]
-        waiting = [] if self.given_up is not None else self.waiting
+        waiting = self._queue
         usable = [room for room in rooms if not room.short and room.fits(self.spec)]
         while waiting and usable:
             for room in usable:
                 if not waiting:
                     break
-                room.tasks.append(self._launched(waiting.pop(0), room))
+                room.tasks.append(self._launched(waiting.popleft(), room))
             usable = [room for room in usable if room.fits(self.spec)]
         return [Answer(room.offer, room.tasks) for room in rooms]
 
     def _launched(self, instance: Instance, room: _Room) -> TaskInfo:
         resources, ports = room.take(self.spec)
-        instance.stage = Stage.LAUNCHED
-        instance.agent_id = room.offer.agent_id.value
+        self._move(instance, Stage.LAUNCHED)
+        instance.agent_id = self._agents[instance.task_id] = room.offer.agent_id.value
         instance.hostname = room.offer.hostname
         task = TaskInfo(
             name=self.title(instance),
@@ -199,6 +228,7 @@ class Job:
         )
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
+        task.labels.labels.add(key=FOLLOWED_LABEL)
         task.task_id.value = instance.task_id
         task.agent_id.value = instance.agent_id
         return task
@@ -227,27 +257,58 @@ class Job:
 
     def on_status(self, status: TaskStatus) -> Heard | None:
         """Take a status in; None for a task that is not (or no more) one of ours."""
-        instance = self._by_task.get(status.task_id.value)
-        if instance is None or instance.task_id != status.task_id.value:
+        if not self.is_live(status.task_id.value):
             return None
-        if instance.stage in (Stage.ENDED, Stage.WAITING):
-            return None
+        instance = self._by_task[status.task_id.value]
+        oom = status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
+        instance.out_of_memory |= oom
         if status.state in (TASK_RUNNING, TASK_KILLING):
-            instance.stage = Stage.RUNNING
+            self._move(instance, Stage.RUNNING)
             instance.ran = True
-        elif status.HasField("exit_status"):
+        elif status.HasField("exit_status") or status.state == TASK_FINISHED:
             instance.ran = True
+        ran, attempt = instance.ran, instance.attempt
         if status.state not in TERMINAL:
-            text = short_name(status.state)
-            return Heard(instance, ended=False, again=False, own_code=False, text=text)
-        text = self._ending(status)
+            text = f"out of memory: {status.message}" if oom else short_name(status.state)
+            return Heard(
+                instance,
+                ended=False,
+                again=False,
+                own_code=False,
+                text=text,
+                ran=ran,
+                out_of_memory=oom,
+            )
+        oom = instance.out_of_memory and status.state != TASK_FINISHED
+        text = self._ending(status) + (" (out of memory; raise --mem)" if oom else "")
         again = self._start_over(instance, status)
+        delay_s = self._retry_delay_s(attempt) if instance.attempt > attempt else 0.0
         if not again:
-            self._end(instance, code_of(status, ran=instance.ran), text)
+            self._end(instance, code_of(status, ran=ran), text)
+        elif not delay_s:
+            self.release(instance)
         own = status.state in (TASK_FINISHED, TASK_FAILED) and (
             status.exit_status.HasField("exit_code")
         )
-        return Heard(instance, ended=True, again=again, own_code=own, text=text)
+        return Heard(
+            instance,
+            ended=True,
+            again=again,
+            own_code=own,
+            text=text,
+            ran=ran,
+            out_of_memory=oom,
+            delay_s=delay_s,
+        )
+
+    def _retry_delay_s(self, attempt: int) -> float:
+        first_s = self.spec.retry_delay_s
+        return max(first_s, min(first_s * 2.0 ** min(attempt, 64), MAX_RETRY_DELAY_S))
+
+    def release(self, instance: Instance) -> None:
+        """End an instance's backoff, so that it takes the next offer."""
+        if instance.stage is Stage.WAITING:
+            self._queue.appendleft(instance)
 
     def _start_over(self, instance: Instance, status: TaskStatus) -> bool:
         if self.given_up is not None:
@@ -261,8 +322,8 @@ class Job:
         # A new id each time: late news of the old task must not be taken for news
         # of the new one.
         instance.launches += 1
-        instance.stage = Stage.WAITING
-        instance.ran = False
+        self._move(instance, Stage.WAITING)
+        instance.ran = instance.out_of_memory = False
         instance.task_id = self._task_id(instance.index, instance.launches)
         self._by_task[instance.task_id] = instance
         return True
@@ -277,6 +338,7 @@ class Job:
         """End the run with `code`; returns the instances whose tasks are to be killed."""
         if self.given_up is None:
             self.given_up = code
+        self._queue.clear()
         for each in self.waiting:
             self._end(each, Exit.NOT_RUN, "never ran")
         return self.live
@@ -291,10 +353,14 @@ class Job:
         )
 
     def _end(self, instance: Instance, code: int, why: str) -> None:
-        instance.stage = Stage.ENDED
+        self._move(instance, Stage.ENDED)
         instance.code = code
         instance.why = why
-        self._ended += 1
+
+    def _move(self, instance: Instance, stage: Stage) -> None:
+        self._counts[instance.stage] -= 1
+        self._counts[stage] += 1
+        instance.stage = stage
 
     def _task_id(self, index: int, launches: int) -> str:
         number = f"-{index}" if self.spec.instances > 1 else ""

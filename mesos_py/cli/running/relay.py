@@ -13,6 +13,7 @@ from mesos_py.address import Address, parse_address
 from mesos_py.election import parse_master
 from mesos_py.errors import NotFound, NotLeader, Unavailable
 from mesos_py.operator import advance
+from mesos_py.output import describe_gap
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
@@ -54,6 +55,22 @@ class Relay:
             return []
         return [text for each in answer.explain.frameworks for text in each.findings]
 
+    async def read_output(self, request: agent_pb2.OutputRequest) -> agent_pb2.OutputResponse:
+        """Make one ReadOutput call to the leader.  Raises MesosPyError."""
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                address = await self._detector.leader()
+        except TimeoutError:
+            raise NotLeader(None) from None
+        timeout_s = request.wait_seconds + PATIENCE_S
+        try:
+            return await self._stub(address).ReadOutput(request, timeout=timeout_s)
+        except grpc.aio.AioRpcError as raw:
+            error = rpc.from_rpc_error(raw, address)
+        if isinstance(error, (Unavailable, NotLeader)):
+            self._elsewhere(address, error)
+        raise error
+
     async def read(
         self, framework_id: str, task_id: str, path: str, *, known: bool
     ) -> AsyncIterator[bytes]:
@@ -62,22 +79,28 @@ class Relay:
         `known`: there is such a file; a master that has just started may not know of it
         before its agent is back.  Goes on where it was when a link breaks.  Raises
         Unavailable or NotFound when there was no sign of life for PATIENCE_S, and
-        NotFound at once for a file that is not known to be there.
+        NotFound at once for a file that is not known to be there.  A gap raises
+        NotFound at the end.
         """
         request = agent_pb2.ReadLogRequest(path=path, follow=True)
         request.framework_id.value = framework_id
         request.task_id.value = task_id
         loop = asyncio.get_running_loop()
         until, pause_s = loop.time() + PATIENCE_S, FIRST_PAUSE_S
+        gap = ""
         while True:
             address = await self._detector.leader()
             stream = self._stub(address).ReadLog(request)
             try:
                 async for chunk in stream:
                     known = True
+                    if chunk.offset != request.offset:
+                        gap = gap or describe_gap(request.offset, chunk.offset)
                     advance(request, chunk)
                     until, pause_s = loop.time() + PATIENCE_S, FIRST_PAUSE_S
                     yield chunk.data
+                if gap:
+                    raise NotFound("log", path, gap)
                 return
             except grpc.aio.AioRpcError as raw:
                 error = rpc.from_rpc_error(raw, address)

@@ -14,11 +14,15 @@ from mesos_py.cli.exits import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.copies import Copies
 from mesos_py.cli.running.job import Heard, Instance, Job
+from mesos_py.cli.running.multiplexer import Multiplexer
 from mesos_py.cli.running.progress import Bar
 from mesos_py.cli.running.relay import Relay
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.cli.running.sink import Sink
+from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.rpc import LinkTimeouts
 from mesos_py.scheduler import SchedulerClient
+from mesos_py.states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 
@@ -36,6 +40,11 @@ LOST_OUTPUT_S: Final = 3.0
 SAME_SIGNAL_S: Final = 0.5
 # Refused offers come back when they grow, or when we revive.
 REFUSE_S: Final = 3600.0
+# Each change of needs costs the master an allocation, so changes are coalesced.
+RESTATE_S: Final = 0.25
+RECONCILE_S: Final = 2.0
+# Reconnect well within FAILOVER_S, even if several addresses have to be tried.
+_TIMEOUTS: Final = LinkTimeouts(backoff_cap_s=1.0)
 
 
 @dataclass(frozen=True)
@@ -61,6 +70,8 @@ class Runner:
             settings.framework,
             settings.master,
             connect_timeout_s=CONNECT_S,
+            election_timeout_s=ELECTION_TIMEOUT_S,
+            timeouts=_TIMEOUTS,
             on_disconnected=lambda why: self._say(f"lost the master ({why}); trying again"),
         )
         self._bar = Bar(job) if settings.bar else None
@@ -69,24 +80,29 @@ class Runner:
         self._sink = Sink(self._bar.show if self._bar is not None and both else None)
         self._relay = Relay(settings.master)
         self._finished = asyncio.Event()
+        self._logs = Multiplexer(self._relay, job, self._say)
         self._copies = Copies(
-            self._relay, self._sink, self._say, self._nobody_reads, prefix=settings.prefix
+            self._logs, self._sink, self._warn, self._nobody_reads, prefix=settings.prefix
         )
         self._signalled_at: float | None = None
         self._launched_at = 0.0
         self._said = ""
+        # Live tasks that the current master has not confirmed, with their agents.
+        self._unconfirmed: dict[str, str] = {}
+        self._restating: asyncio.TimerHandle | None = None
 
     async def run(self) -> int:
         """Returns the exit code; raises what keeps it from running at all."""
         spec = self._job.spec
         self._launched_at = asyncio.get_running_loop().time()
         self._client.set_filters(hosts=self._settings.hosts or None, min_free=spec.each)
-        self._client.state_waiting(self._job.wants())
+        self._state_needs()
         helpers: list[asyncio.Task[None]] = []
         try:
             with on_ending_signals(self._on_signal):
                 async with self._client:
                     helpers.append(asyncio.create_task(self._explain()))
+                    helpers.append(asyncio.create_task(self._reconcile()))
                     if self._settings.timeout_s is not None:
                         helpers.append(asyncio.create_task(self._limit(self._settings.timeout_s)))
                     if self._bar is not None:
@@ -100,8 +116,9 @@ class Runner:
                 task.cancel()
             await asyncio.gather(*helpers, return_exceptions=True)
             await self._copies.close()
+            await self._logs.close()
             await self._relay.close()
-        return self._job.exit_code
+        return self._job.exit_code or (Exit.INCOMPLETE if self._copies.incomplete else Exit.OK)
 
     async def _until_finished(self) -> None:
         events = asyncio.create_task(self._events())
@@ -122,6 +139,8 @@ class Runner:
         async with contextlib.aclosing(iterator) as events:
             async for event in events:
                 match event.type:
+                    case Event.SUBSCRIBED:
+                        self._unconfirmed = {each.task_id: each.agent_id for each in self._job.live}
                     case Event.OFFERS:
                         self._offers(event.offers.offers)
                     case Event.UPDATE:
@@ -141,45 +160,74 @@ class Runner:
         self._state_wants()
 
     def _state_wants(self) -> None:
-        wants = self._job.wants()
-        self._client.state_waiting(wants)
-        if not wants:
+        if not self._job.wants():
             self._client.set_needs_offers(False)
+        if self._restating is None:
+            self._restating = asyncio.get_running_loop().call_later(RESTATE_S, self._state_needs)
+
+    def _state_needs(self) -> None:
+        self._restating = None
+        self._client.request_resources(self._job.needs())
+
+    def _revive(self) -> None:
+        if self._job.wants():
+            self._client.set_needs_offers(True)
+        self._state_wants()
+
+    def _release(self, instance: Instance) -> None:
+        self._job.release(instance)
+        self._revive()
+
+    async def _reconcile(self) -> None:
+        """Ask about unconfirmed tasks until the master answers.
+
+        A new master never reports the tasks of an agent that died during the failover, and
+        does not answer while that agent may still reconnect.
+        """
+        while True:
+            await asyncio.sleep(RECONCILE_S)
+            if self._unconfirmed and self._client.connected:
+                self._client.reconcile_tasks(self._unconfirmed.items())
 
     def _update(self, status: TaskStatus) -> None:
         if self._job.is_stray(status):
             self._client.kill_task(status.task_id, status.agent_id)
             return
         task_id = status.task_id.value
+        self._unconfirmed.pop(task_id, None)
         heard = self._job.on_status(status)
         if heard is None:
             return
-        if heard.instance.ran or (heard.ended and status.source != TaskStatus.SOURCE_MASTER):
-            self._follow(task_id, heard.instance)
-        if heard.ended:
+        instance, loop = heard.instance, asyncio.get_running_loop()
+        title = self._job.title(instance)
+        exited = status.state in (TASK_FINISHED, TASK_FAILED, TASK_KILLED)
+        lost = heard.ended and not exited and status.source == TaskStatus.SOURCE_MASTER
+        if heard.ran or (heard.ended and not lost):
+            framework_id = self._client.framework_id
+            self._copies.follow(framework_id, task_id, instance.index, title, ran=heard.ran)
+        if heard.ended or heard.out_of_memory:
             self._tell(heard)
-            if status.source == TaskStatus.SOURCE_MASTER:
-                title = self._job.title(heard.instance)
-                asyncio.get_running_loop().call_later(
-                    LOST_OUTPUT_S, self._copies.give_up, task_id, title
-                )
-        if heard.again:
-            self._client.state_waiting(self._job.wants())
-            self._client.set_needs_offers(True)
+        if lost:
+            loop.call_later(LOST_OUTPUT_S, self._copies.give_up, task_id, title)
+        if heard.delay_s:
+            loop.call_later(heard.delay_s, self._release, instance)
+        elif heard.again:
+            self._revive()
+        if heard.ended:
+            self._state_wants()
         if self._job.done:
             self._finished.set()
-
-    def _follow(self, task_id: str, instance: Instance) -> None:
-        framework_id, title = self._client.framework_id, self._job.title(instance)
-        self._copies.follow(framework_id, task_id, instance.index, title, ran=instance.ran)
 
     def _tell(self, heard: Heard) -> None:
         instance = heard.instance
         title = self._job.title(instance)
         where = f" (on {instance.hostname})" if instance.hostname else ""
         if heard.again:
-            self._say(f"{title}: {heard.text}{where}; trying again")
-        elif instance.code and (len(self._job.instances) > 1 or not heard.own_code):
+            when = f" in {heard.delay_s:g} s" if heard.delay_s else ""
+            self._say(f"{title}: {heard.text}{where}; trying again{when}")
+        elif heard.out_of_memory or (
+            instance.code and (len(self._job.instances) > 1 or not heard.own_code)
+        ):
             self._say(f"{title}: {heard.text}{where}")
 
     # ---- Giving up -------------------------------------------------------
@@ -202,8 +250,7 @@ class Runner:
         self._state_wants()
         if self._job.done:
             self._finished.set()
-        else:
-            asyncio.get_running_loop().call_later(KILL_WAIT_S, self._abandon)
+        asyncio.get_running_loop().call_later(KILL_WAIT_S if live else LOST_OUTPUT_S, self._abandon)
 
     def _nobody_reads(self) -> None:
         discard_stdout()
@@ -211,6 +258,8 @@ class Runner:
 
     def _abandon(self) -> None:
         """Wait for nothing more: the teardown ends what is left."""
+        if self._copies.pending:
+            self._warn("the remaining output was not read")
         self._copies.cancel()
         self._finished.set()
 
@@ -230,7 +279,7 @@ class Runner:
             if pause_s > 0.1:
                 continue
             pause_s = EXPLAIN_AGAIN_S
-            if self._job.waiting and self._client.connected:
+            if self._job.wants() and self._client.connected:
                 await self._say_why()
 
     async def _say_why(self) -> None:
@@ -243,11 +292,16 @@ class Runner:
             self._say(f"waiting{which}: {text}")
 
     def _say(self, text: str) -> None:
-        if self._settings.quiet:
-            return
+        if not self._settings.quiet:
+            self._warn(text)
+
+    def _warn(self, text: str) -> None:
+        """Print a message that --quiet does not suppress."""
         line = f"mesos-py run: {' '.join(text.split())}\n"
         if self._bar is not None:
             self._bar.show(line.encode())
         else:
-            sys.stderr.write(line)
-            sys.stderr.flush()
+            # A closed stderr must not keep the run from ending its tasks.
+            with contextlib.suppress(OSError):
+                sys.stderr.write(line)
+                sys.stderr.flush()

@@ -22,14 +22,29 @@ class Sink:
         """With `show` (a terminal with a progress bar), that gets all of it."""
         self._show = show
         self._locks = {"stdout": asyncio.Lock(), "stderr": asyncio.Lock()}
+        # Writes that wait for the thread, and the task that will flush them together.
+        self._batches: dict[str, tuple[list[bytes], asyncio.Task[OSError | None]]] = {}
 
     async def write(self, name: str, data: bytes) -> None:
-        """Write to "stdout" or "stderr" and flush.  Raises BrokenPipeError."""
+        """Write to "stdout" or "stderr" and flush.  Raises OSError."""
+        if self._show is not None:
+            self._show(data)
+            return
+        if name not in self._batches:
+            self._batches[name] = ([], asyncio.create_task(self._flush(name)))
+        parts, flushed = self._batches[name]
+        parts.append(data)
+        if (error := await asyncio.shield(flushed)) is not None:
+            raise error
+
+    async def _flush(self, name: str) -> OSError | None:
         async with self._locks[name]:
-            if self._show is not None:
-                self._show(data)
-                return
-            await asyncio.to_thread(_write, _stream(name), data)
+            parts, _ = self._batches.pop(name)
+            try:
+                await asyncio.to_thread(_write, _stream(name), b"".join(parts))
+            except OSError as error:
+                return error
+        return None
 
 
 def _stream(name: str) -> BinaryIO:
@@ -37,7 +52,9 @@ def _stream(name: str) -> BinaryIO:
 
 
 def _write(stream: BinaryIO, data: bytes) -> None:
-    stream.write(data)
+    # With PYTHONUNBUFFERED the stream is raw and may accept only a part.
+    while data:
+        data = data[stream.write(data) :]
     stream.flush()
 
 
@@ -50,11 +67,11 @@ class Prefixed:
 
     def lines(self, data: bytes) -> bytes:
         """The lines that are complete now, ready to be written."""
-        *whole, self._rest = (self._rest + data).split(b"\n")
-        if len(self._rest) > MAX_LINE:
-            whole.append(self._rest)
-            self._rest = b""
-        return b"".join(self._prefix + line + b"\n" for line in whole)
+        whole, newline, self._rest = (self._rest + data).rpartition(b"\n")
+        ready = b""
+        if newline:
+            ready = self._prefix + whole.replace(b"\n", b"\n" + self._prefix) + b"\n"
+        return ready + self.end() if len(self._rest) > MAX_LINE else ready
 
     def end(self) -> bytes:
         """What remains: a last line that has no end gets one, for the next to begin anew."""

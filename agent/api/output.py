@@ -1,0 +1,152 @@
+"""ReadOutput: stdout and stderr of many tasks in one call.
+
+No file stays open between calls, so the number of followed tasks is not limited by file
+descriptors or inotify instances.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from agent.core.effects import TaskKey
+from agent.core.records import Place
+from agent.sandboxes.logfile import LogFile, part_name
+from mesos_py.errors import InvalidValue, MesosPyError, NotFound
+from mesos_py.ids import check_id
+from mesos_py.output import FILES, MAX_CURSORS, MAX_RESPONSE_BYTES, MAX_WAIT_S
+from mesos_py.v1.agent_pb2 import OutputRequest, OutputResponse
+
+_FIRST_POLL_S: Final = 0.005
+_MAX_POLL_S: Final = 0.1
+# Polling slows down with the number of waiting cursors, to bound its CPU cost.
+_POLL_S_PER_CURSOR: Final = 0.001
+# Larger logs are always opened, so that rotation learns how much was delivered.
+_SMALL_BYTES: Final = 64 * 1024
+
+
+class _Cursor(NamedTuple):
+    key: TaskKey
+    name: str
+    offset: int
+    # Looked up before reading: whatever an ended task wrote is in the file by then.
+    place: Place | None
+
+    @property
+    def ended(self) -> bool:
+        return self.place is None or self.place.ended
+
+
+class OutputReader:
+    """Serves ReadOutput.  `open_log` is called in worker threads."""
+
+    def __init__(
+        self,
+        work_dir: str,
+        find: Callable[[TaskKey], Place | None],
+        open_log: Callable[[TaskKey, Place | None, list[str]], LogFile],
+    ) -> None:
+        self._work_dir = work_dir
+        self._find = find
+        self._open_log = open_log
+        self._waiting = 0
+
+    async def read(self, request: OutputRequest) -> OutputResponse:
+        """Answer one call.  Raises InvalidValue, or OSError if the client should retry."""
+        _validate(request)
+        if not request.wait_seconds:
+            return await asyncio.to_thread(self._read_all, self._cursors(request))
+        self._waiting += len(request.cursors)
+        try:
+            return OutputResponse(ready=await self._wait(request))
+        finally:
+            self._waiting -= len(request.cursors)
+
+    def _cursors(self, request: OutputRequest) -> list[_Cursor]:
+        cursors = []
+        for each in request.cursors:
+            key = (request.framework_id.value, each.task_id)
+            cursors.append(_Cursor(key, each.path, each.offset, self._find(key)))
+        return cursors
+
+    async def _wait(self, request: OutputRequest) -> list[int]:
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + request.wait_seconds
+        pause_s = max(_FIRST_POLL_S, len(request.cursors) * _POLL_S_PER_CURSOR)
+        while True:
+            await asyncio.sleep(min(pause_s, deadline - loop.time()))
+            ready = await asyncio.to_thread(self._ready, self._cursors(request))
+            if ready or loop.time() >= deadline:
+                return ready
+            pause_s = min(2 * pause_s, max(_MAX_POLL_S, self._waiting * _POLL_S_PER_CURSOR))
+
+    def _ready(self, cursors: list[_Cursor]) -> list[int]:
+        return [
+            index
+            for index, cursor in enumerate(cursors)
+            if cursor.ended or self._read_one(cursor, 1) is not None
+        ]
+
+    def _read_all(self, cursors: list[_Cursor]) -> OutputResponse:
+        response = OutputResponse()
+        budget = MAX_RESPONSE_BYTES
+        for index, cursor in enumerate(cursors):
+            if not budget:
+                response.ready.append(index)
+            elif (chunk := self._read_one(cursor, budget)) is not None:
+                chunk.cursor = index
+                budget -= len(chunk.data)
+                response.chunks.append(chunk)
+        return response
+
+    def _read_one(self, cursor: _Cursor, limit: int) -> OutputResponse.Chunk | None:
+        """Read the next chunk, or return None if a running task has written nothing new."""
+        if self._unchanged(cursor):
+            return OutputResponse.Chunk(offset=cursor.offset, last=True) if cursor.ended else None
+        try:
+            file = self._open_log(cursor.key, cursor.place, [cursor.name])
+        except MesosPyError as error:
+            if not cursor.ended:
+                return None
+            missing = isinstance(error, NotFound)
+            return OutputResponse.Chunk(
+                offset=cursor.offset, last=True, error=error.message, missing=missing
+            )
+        with contextlib.closing(file):
+            _, cut, end = file.bounds()
+            at = cursor.offset if cursor.offset <= end else cut
+            file.mark_delivered(at)
+            at, data = file.read(at, min(limit, end - at))
+            chunk = OutputResponse.Chunk(offset=at, data=data)
+            chunk.last = cursor.ended and at + len(data) >= end
+            if chunk.last and file.lossy:
+                chunk.error = "rotation truncated the file while the task was writing to it"
+        return chunk if data or cursor.ended or at != cursor.offset else None
+
+    def _unchanged(self, cursor: _Cursor) -> bool:
+        """Check cheaply for the common case: a small, unrotated log that was read in full."""
+        place = cursor.place
+        # A task can replace an inner directory with a symlink, so it needs the careful path.
+        if place is None or place.inner or cursor.offset > _SMALL_BYTES:
+            return False
+        path = "/".join((self._work_dir, *place.sandbox, cursor.name))
+        try:
+            size = os.lstat(path).st_size
+        except OSError:
+            return False
+        return size == cursor.offset and not os.path.lexists(part_name(path, 1))
+
+
+def _validate(request: OutputRequest) -> None:
+    check_id("framework_id", request.framework_id.value)
+    if not 0 < len(request.cursors) <= MAX_CURSORS:
+        raise InvalidValue("cursors", len(request.cursors), f"must be 1 to {MAX_CURSORS}")
+    if not 0 <= request.wait_seconds <= MAX_WAIT_S:
+        raise InvalidValue("wait_seconds", request.wait_seconds, f"must be 0 to {MAX_WAIT_S:g}")
+    for cursor in request.cursors:
+        check_id("cursors.task_id", cursor.task_id)
+        if cursor.path not in FILES:
+            raise InvalidValue("cursors.path", cursor.path, "must be stdout or stderr")

@@ -1,0 +1,19 @@
+"""Limits and conventions of the ReadOutput call, shared by its client and the agent."""
+
+from __future__ import annotations
+
+from typing import Final
+
+FILES: Final = ("stdout", "stderr")
+MAX_CURSORS: Final = 512
+MAX_RESPONSE_BYTES: Final = 1 << 20
+MAX_WAIT_S: Final = 30.0
+# Log rotation keeps the output of a task with this label until ReadOutput has delivered it.
+FOLLOWED_LABEL: Final = "mesos_py.output_followed"
+
+
+def describe_gap(expected: int, found: int) -> str:
+    """Explain why a log continues at position `found` instead of `expected`."""
+    if found < expected:
+        return f"the file was truncated after byte {expected}"
+    return f"log rotation discarded {found - expected} bytes after byte {expected}"
