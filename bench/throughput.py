@@ -1,4 +1,5 @@
-"""Tasks of `true` per second through one agent, with many in flight."""
+"""Tasks of `true` per second through one agent, with many in flight: by the SDK and by
+`mesos-py run`."""
 
 from __future__ import annotations
 
@@ -13,6 +14,7 @@ from typing import Final
 
 import psutil
 
+from bench import run_command
 from bench.processes import BenchFailed, cpu_seconds, processes
 from bench.report import Result, Row
 from bench.stats import Spread
@@ -58,7 +60,26 @@ def run(quick: bool) -> Result:
             "scheduler": [os.getpid()],
         }
         found = asyncio.run(measure(address, pids, runs, tasks, directly))
-    return result(found)
+        # Alternate, so that both see the same state of the agent's work directory.
+        rounds = []
+        for _ in range(1 if quick else 3):
+            small, large = (tasks // 2, tasks) if quick else (1000, 10_000)
+            sdk_rate = asyncio.run(sdk_rate_of(address, large))
+            samples = [run_command.measure(address, count, CPUS) for count in (small, large)]
+            rounds.append(run_command.Round(sdk_rate, *samples))
+    made = result(found)
+    run_command.add_to(made, rounds)
+    return made
+
+
+async def sdk_rate_of(master: str, tasks: int) -> float:
+    """Run tasks in a new framework and return the tasks per second."""
+    framework = FrameworkInfo(name="bench-throughput")
+    async with (
+        SchedulerClient(framework, master, connect_timeout_s=10) as client,
+        asyncio.timeout(WITHIN_S),
+    ):
+        return tasks / await Crowd(client).run_all(tasks)
 
 
 async def measure(
