@@ -10,6 +10,8 @@ MAX_RESPONSE_BYTES: Final = 1 << 20
 MAX_WAIT_S: Final = 30.0
 # Log rotation keeps the output of a task with this label until ReadOutput has delivered it.
 FOLLOWED_LABEL: Final = "mesos_py.output_followed"
+# A command task with this label writes to pipes instead of directly to its log files.
+PIPED_LABEL: Final = "mesos_py.output_piped"
 
 
 def describe_gap(expected: int, found: int) -> str:

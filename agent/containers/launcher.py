@@ -38,15 +38,17 @@ from agent.containers.warden import OnAgentLoss
 from agent.containers.warden_client import WardenClient, attach, forget_word
 from agent.containers.within import Within
 from agent.core.effects import ContainerSpec, Signal
-from agent.core.nested import is_mark
+from agent.core.nested import is_mark, size_of
 from agent.core.records import Exit
 from agent.core.recovery import SavedContainer
-from agent.core.sandbox_paths import links_of
+from agent.core.sandbox_paths import links_of, named_volumes_of
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import NOTHING, Limitation, Preparation
 from agent.volumes.links import VolumeLinks
+from agent.volumes.named import link_named_volumes
 from mesos_py import logs
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import MesosPyError, Refused
+from mesos_py.output import PIPED_LABEL
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
@@ -85,6 +87,7 @@ class Launcher:
         self._held: list[list[Any]] = []
         # Whether the warden was started by an earlier run of this agent.
         self._inherited = False
+        self._warden_version = wire.VERSION
         self._strays = Strays(self._ended, self._events.containers_told)
         self._losses_s: deque[float] = deque(maxlen=QUICK_RESTARTS)
         self._restart: asyncio.Task[None] | None = None
@@ -126,6 +129,7 @@ class Launcher:
             warden = WardenClient(self)
             await warden.take_over(attached)
             self.within.possible = attached.version >= wire.WITHIN
+            self._warden_version = attached.version
             warden.send(["on_agent_loss", self._on_agent_loss.value, self._recovery_timeout_s])
             self._inherited = True
             self._use(warden)
@@ -195,7 +199,10 @@ class Launcher:
 
     def _go_on(self, container: Held, spec: ContainerSpec) -> None:
         user = self.users.known(spec.user)
-        plain = not spec.volumes and (spec.container is None or not spec.container.volumes)
+        plain = not spec.volumes and (
+            spec.container is None
+            or not (spec.container.volumes or spec.container.HasField("tty_info"))
+        )
         if user is not None and not self.isolating.active and plain:
             self._request(container, spec, user, NOTHING)
             return
@@ -264,8 +271,11 @@ class Launcher:
     def _prepare(self, spec: ContainerSpec) -> tuple[User, Preparation]:
         """In a thread.  Raises MesosPyError, OSError, or what an isolator raises."""
         user = self.users.find(spec.user)
-        links = links_of("container", spec.container or pb.ContainerInfo())
-        if not self.isolating.active and not links and not spec.volumes:
+        info = spec.container or pb.ContainerInfo()
+        size_of("container.tty_info", info.tty_info)  # validates
+        if info.HasField("tty_info") and self._warden_version < wire.RELAY:
+            raise Refused("container.tty_info: the warden is too old; drain and restart the agent")
+        if not self.isolating.active and not info.volumes and not spec.volumes:
             return user, NOTHING
         where = "/".join((self._work_dir, *spec.sandbox))
         with (
@@ -275,7 +285,8 @@ class Launcher:
             place = Place(here, where, user.uid, user.gid)
             # First, for what else is shown may be in one of them.
             self._volumes.show(spec.volumes, place)
-            volume_links.show(links, place)
+            link_named_volumes(named_volumes_of("container", info), self._work_dir, place)
+            volume_links.show(links_of("container", info), place)
         if not self.isolating.active:
             return user, NOTHING
         return user, self.isolating.prepare(described(spec, where, user.uid, user.gid))
@@ -322,6 +333,13 @@ class Launcher:
             namespaces=list(extra.namespaces),
             rlimits=list(extra.rlimits),
         )
+        if spec.container is not None and spec.container.HasField("tty_info"):
+            size = spec.container.tty_info.window_size
+            request["tty"] = (size.rows, size.columns)
+        elif any(label.key == PIPED_LABEL for each in spec.holders for label in each.labels.labels):
+            request["piped"] = True
+            if self._warden_version < wire.RELAY:
+                log.warning("warden is too old for piped output", container=spec.container_id)
         container.request = request
         self.probes.about_to_start(request, spec.holders)
         self._send(["start", request])
@@ -488,6 +506,7 @@ class Launcher:
         warden = WardenClient(self)
         await warden.start(self._work_dir, self._on_agent_loss, self._recovery_timeout_s)
         self.within.possible = True
+        self._warden_version = wire.VERSION
         self._use(warden)
 
     def _use(self, warden: WardenClient) -> None:

@@ -20,6 +20,7 @@ import termios
 from typing import Any, Final, NoReturn, NotRequired, TypedDict
 
 from agent.containers import sandbox
+from agent.containers.relay import fork_onto_pipes, fork_onto_terminal
 
 # All of them: what whoever started the agent ignores (a shell does so with INT and QUIT
 # of what it runs in the background), what we ignore ourselves, and what Python does.
@@ -55,6 +56,10 @@ class StartRequest(TypedDict):
     rlimits: list[tuple[int, int, int]]
     # Its input is a terminal, which is to be that of its session.
     terminal: NotRequired[bool]
+    # Rows and columns of a new terminal whose output goes to its stdout.
+    tty: NotRequired[tuple[int, int]]
+    # Without a terminal: its output reaches the logs through pipes.
+    piped: NotRequired[bool]
     # Others may be started beside it later (probes.py).
     probed: NotRequired[bool]
 
@@ -93,6 +98,11 @@ class Spawner:
                 for name in (sandbox.STDOUT, sandbox.STDERR):
                     fds.append(_opened_output(directory, name, request))
                 stdio = (self.null, fds[1], fds[2])
+            else:
+                # Checks copy their task's request, but have streams of their own.
+                request = request.copy()
+                request.pop("tty", None)
+                request.pop("piped", None)
             os.fchdir(directory)
             try:
                 return self._start(request, stdio, _JOIN_S if joins else None)
@@ -104,7 +114,8 @@ class Spawner:
 
     def _start(self, request: StartRequest, stdio: Stdio, patience_s: float | None) -> int:
         special = request["user"] or request["enter"] or request["namespaces"]
-        forked = bool(special or request["rlimits"] or request.get("terminal"))
+        relayed = "tty" in request or request.get("piped")
+        forked = bool(special or request["rlimits"] or request.get("terminal") or relayed)
         exe, env = request["exe"], request["env"]
         candidates = _candidates(exe, env)
         failure: OSError | None = None
@@ -250,10 +261,9 @@ def _child(
         stage = ""
         for target, source in enumerate(stdio):
             os.dup2(source, target)
-        if request.get("terminal"):
-            stage = "cannot take the terminal"
-            fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-            stage = ""
+        stage = "cannot open pipes" if request.get("piped") else "cannot take the terminal"
+        _attach_streams(request)
+        stage = ""
         for each in _TO_DEFAULT:
             signal.signal(each, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_SETMASK, ())
@@ -264,6 +274,15 @@ def _child(
         os.write(writing, f"{errno.EINVAL} {stage}".encode())
     finally:
         os._exit(127)
+
+
+def _attach_streams(request: StartRequest) -> None:
+    if request.get("terminal"):
+        fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+    elif "tty" in request:
+        fork_onto_terminal(*request["tty"])
+    elif request.get("piped"):
+        fork_onto_pipes()
 
 
 def _enter(file: str) -> None:

@@ -252,7 +252,7 @@ def _started(
     arguments = [str(theirs.fileno()), work_dir, on_agent_loss.value, str(recovery_timeout_s)]
     return subprocess.Popen(
         # -S and -E: none of the packages of this environment, so it starts fast.
-        [sys.executable, "-S", "-X", "utf8", "-m", "agent.containers.warden", *arguments],
+        [sys.executable, "-P", "-S", "-X", "utf8", "-m", "agent.containers.warden", *arguments],
         env={"PATH": os.environ.get("PATH", ""), "PYTHONPATH": root},
         cwd="/",
         stdin=subprocess.DEVNULL,

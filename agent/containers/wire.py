@@ -41,9 +41,11 @@ _LENGTH: Final = struct.Struct(">I")
 # Far above any batch; a length beyond it means that the stream is not ours.
 MAX_FRAME: Final = 256 * 1024 * 1024
 # Of this protocol: an agent may meet the warden that its earlier version has started.
-VERSION: Final = 2
+VERSION: Final = 3
 # Since when it has containers within others.
 WITHIN: Final = 2
+# The first version that gives tasks a terminal or pipes.
+RELAY: Final = 3
 # In the work directory: where an agent that is started again finds its warden, and what
 # a warden has left to tell that had nothing more to wait for.
 SOCKET_NAME: Final = "warden.sock"

@@ -25,6 +25,7 @@ from agent.core.state import AgentState
 from mesos_py.clock import Now
 from mesos_py.conversions import with_reserved, with_volumes_as
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.local_hosts import agent_name
 from mesos_py.resources import EMPTY, Resources
 from mesos_py.states import is_terminal
 from mesos_py.v1 import checkpoint_pb2
@@ -446,7 +447,7 @@ def require_compatible(
     Raises InvalidValue.
     """
     way_out = "; `--recover cleanup` ends what runs and forgets this agent"
-    if old.hostname != new.hostname:
+    if agent_name(old.hostname) != agent_name(new.hostname):
         text = f"was {old.hostname!r} when this agent registered{way_out}"
         raise InvalidValue("hostname", new.hostname, text)
     if not saved:

@@ -19,6 +19,7 @@ from mesos_py.v1 import types_pb2 as pb
 MAX_DEPTH: Final = 64
 # What the agent itself puts into sandboxes: logs, with their earlier parts, and directories.
 _RESERVED: Final = re.compile(rf"(std(out|err)(\.\d+)?|{TASKS}|{CONTAINERS})", re.ASCII)
+_VOLUME_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,254}")
 _SANDBOX_PATH: Final = pb.Volume.Source.SandboxPath
 _NO_MOUNTS: Final = "this agent mounts nothing into containers that are not dockerd's"
 
@@ -36,6 +37,51 @@ class Link:
     of_parent: bool
 
 
+@dataclass(frozen=True)
+class NamedVolume:
+    """A DOCKER_VOLUME of the `local` driver.  `where` is the volume's field."""
+
+    where: str
+    name: str
+    container_path: str
+
+    @property
+    def link_path(self) -> str:
+        """The path of its link in the sandbox."""
+        absolute = self.container_path.startswith("/")
+        return f"volumes/{self.name}" if absolute else self.container_path
+
+
+def named_volumes_of(field: str, container: pb.ContainerInfo) -> list[NamedVolume]:
+    """List the named volumes of a container that Docker does not run.  Raises InvalidValue."""
+    return [
+        _named_volume(f"{field}.volumes[{number}]", volume)
+        for number, volume in enumerate(container.volumes)
+        if _is_named(volume)
+    ]
+
+
+def _is_named(volume: pb.Volume) -> bool:
+    other = volume.HasField("image") or volume.HasField("host_path")
+    return volume.source.type == pb.Volume.Source.DOCKER_VOLUME and not other
+
+
+def _named_volume(where: str, volume: pb.Volume) -> NamedVolume:
+    source, field = volume.source.docker_volume, f"{where}.source.docker_volume"
+    docker_only = "requires a container of type DOCKER"
+    if not _VOLUME_NAME.fullmatch(source.name):
+        raise InvalidValue(f"{field}.name", source.name, f"must match {_VOLUME_NAME.pattern}")
+    if source.driver not in ("", "local"):
+        raise InvalidValue(f"{field}.driver", source.driver, docker_only)
+    if options := source.driver_options.parameter:
+        raise InvalidValue(f"{field}.driver_options", options[0].key, docker_only)
+    if volume.mode != pb.Volume.RW:
+        raise InvalidValue(f"{where}.mode", name_of(pb.Volume.Mode, volume.mode), docker_only)
+    named = NamedVolume(where, source.name, volume.container_path)
+    names_of_link(f"{where}.container_path", named.link_path)
+    return named
+
+
 def links_of(field: str, container: pb.ContainerInfo, *, in_group: bool = False) -> list[Link]:
     """The links that the volumes of a container come to, if dockerd does not run it.
 
@@ -46,6 +92,7 @@ def links_of(field: str, container: pb.ContainerInfo, *, in_group: bool = False)
     return [
         _link(f"{field}.volumes[{number}]", volume, in_group)
         for number, volume in enumerate(container.volumes)
+        if in_group or not _is_named(volume)
     ]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Set
 from typing import Final
 
-from agent.core.sandbox_paths import links_of
+from agent.core.sandbox_paths import links_of, named_volumes_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
@@ -64,6 +64,7 @@ def _missing_in_group(task: pb.TaskInfo) -> str | None:
 def _missing_volume(container: pb.ContainerInfo, *, in_group: bool = False) -> str | None:
     try:
         links_of("container", container, in_group=in_group)
+        named_volumes_of("container", container)
     except InvalidValue as error:
         return error.message
     return None
@@ -95,12 +96,11 @@ def _missing_for_any(container: pb.ContainerInfo) -> str | None:
         return (
             "this agent gives containers the namespaces of its isolators only (asked: linux_info)"
         )
-    if container.HasField("tty_info"):
-        return "this agent gives containers no terminal (asked for tty_info)"
     in_docker = container.volumes if container.type == pb.ContainerInfo.DOCKER else ()
     for volume in in_docker:
+        named = volume.source.type == pb.Volume.Source.DOCKER_VOLUME
         for name in ("image", "source"):
-            if volume.HasField(name):
+            if volume.HasField(name) and not (named and name == "source"):
                 return f"this agent mounts no {name} (asked for at {volume.container_path!r})"
     if container.docker.HasField("volume_driver"):
         driver = container.docker.volume_driver

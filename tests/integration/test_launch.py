@@ -1,5 +1,6 @@
 """Command tasks on a real agent: states, what they are given, what is left of them."""
 
+import json
 import os
 import sys
 from collections.abc import Iterator
@@ -7,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from mesos_py.http import jsonpb
 from mesos_py.resources import Resources
 from mesos_py.states import TASK_ERROR, TASK_FAILED, TASK_FINISHED, TASK_RUNNING
-from mesos_py.v1.types_pb2 import TaskStatus
+from mesos_py.v1.types_pb2 import TASK_KILLED, ContainerInfo, TaskStatus
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework, pid_of, what
 from tests.kit.waiting import gone, until
@@ -279,3 +281,59 @@ def test_a_task_is_listed_with_what_it_was_launched_with(cluster, framework):
     assert listed.state == TASK_FAILED
     assert listed.statuses[-1].exit_status.exit_code == 4
     assert listed.launched_time <= listed.ended_time
+
+
+# --- terminals and named volumes ------------------------------------------------
+
+
+def launch_in(framework: Framework, command, **container) -> str:
+    offer = framework.offer()
+    task = framework.task(command, offer)
+    text = json.dumps({"type": "MESOS", **container})
+    task.container.CopyFrom(jsonpb.loads(ContainerInfo, text.encode()))
+    framework.driver.launch_tasks(offer, task, filters=0)
+    return task.task_id.value
+
+
+def test_a_terminal_has_its_size_and_all_output_reaches_stdout(cluster, framework):
+    command = "stty size; echo err >&2; echo tty > /dev/tty; seq 20000; exit 7"
+    task_id = launch_in(framework, command, tty_info={"window_size": {"rows": 30, "columns": 90}})
+    assert framework.status(task_id, TASK_FAILED).exit_status.exit_code == 7
+    numbers = [str(number) for number in range(1, 20001)]
+    assert log(cluster, framework, task_id).splitlines() == ["30 90", "err", "tty", *numbers]
+
+
+def test_a_task_on_a_terminal_gets_its_grace_period_and_reports_its_signal(cluster, framework):
+    command = "trap 'echo bye; kill -USR1 $$' TERM; echo ready; while :; do sleep 0.05; done"
+    task_id = launch_in(framework, command, tty_info={})
+    framework.status(task_id, TASK_RUNNING)
+    until(lambda: "ready" in log(cluster, framework, task_id))
+    framework.driver.kill_task(task_id)
+    assert "SIGUSR1" in framework.status(task_id, TASK_KILLED).message
+    assert log(cluster, framework, task_id).endswith("bye\r\n")
+
+
+def test_launch_failures_on_a_terminal_are_explained(framework):
+    missing = launch_in(framework, ["no-such-program"], tty_info={})
+    assert "cannot run 'no-such-program'" in framework.status(missing, TASK_FAILED).message
+    huge = launch_in(framework, "true", tty_info={"window_size": {"rows": 70000, "columns": 1}})
+    assert "window_size.rows: 70000" in framework.status(huge, TASK_FAILED).message
+
+
+def test_a_named_volume_outlives_its_task_and_an_absolute_path_is_reported(cluster, framework):
+    def volumes(path):
+        source = {"type": "DOCKER_VOLUME", "docker_volume": {"driver": "local", "name": "dags"}}
+        return [{"container_path": path, "mode": "RW", "source": source}]
+
+    writer = launch_in(framework, "printf kept > data/file", volumes=volumes("data"))
+    framework.status(writer, TASK_FINISHED)
+    assert log(cluster, framework, writer, "stderr") == ""
+    # Airflow's provider sends a `docker` block with both container types.
+    airflow = {
+        "docker": {"image": "airflow", "network": "BRIDGE", "privileged": "true"},
+        "tty_info": {},
+    }
+    reader = launch_in(framework, "cat volumes/dags/file", volumes=volumes("/dags/"), **airflow)
+    framework.status(reader, TASK_FINISHED)
+    assert log(cluster, framework, reader) == "kept"
+    assert "'/dags/' is not mounted" in log(cluster, framework, reader, "stderr")

@@ -23,10 +23,9 @@ def task(container: str, *, executor: bool = False) -> pb.TaskInfo:
             "by dockerd",
         ),
         ('{"type":"MESOS","linux_info":{"share_pid_namespace":true}}', "linux_info"),
-        ('{"type":"DOCKER","docker":{"image":"b"},"tty_info":{}}', "tty_info"),
         (
             '{"type":"DOCKER","docker":{"image":"b"},"volumes":[{"container_path":"/v","mode":"RW",'
-            '"source":{"type":"DOCKER_VOLUME","docker_volume":{"name":"v"}}}]}',
+            '"source":{"type":"CSI_VOLUME"}}]}',
             "no source (asked for at '/v')",
         ),
         (
@@ -52,6 +51,8 @@ def test_what_is_not_there_is_named(container, why, executor):
     "container",
     [
         '{"type":"MESOS"}',
+        '{"type":"MESOS","tty_info":{}}',
+        '{"type":"DOCKER","docker":{"image":"b"},"tty_info":{}}',
         '{"type":"MESOS","mesos":{}}',
         '{"type":"DOCKER","docker":{"image":"b"}}',
         '{"type":"DOCKER","docker":{"image":"b"},"volumes":'
@@ -61,3 +62,20 @@ def test_what_is_not_there_is_named(container, why, executor):
 )
 def test_what_is_there_is_not_refused(container):
     assert missing_for(task(container), {"docker"}) is None
+
+
+@pytest.mark.parametrize(
+    ("source", "path", "mode", "why"),
+    [
+        ({"name": "../x"}, "v", "RW", "docker_volume.name: '../x'"),
+        ({"name": "x", "driver": "rexray"}, "v", "RW", "docker_volume.driver: 'rexray'"),
+        ({"name": "x", "driver_options": {"parameter": [{"key": "o"}]}}, "v", "RW", "options: 'o'"),
+        ({"name": "x"}, "v", "RO", "mode: 'RO'"),
+        ({"name": "x"}, "../v", "RW", "container_path: '../v'"),
+    ],
+)
+def test_unsupported_named_volumes_are_refused_by_field(source, path, mode, why):
+    made = task('{"type":"MESOS"}')
+    named = pb.Volume.Source(type=pb.Volume.Source.DOCKER_VOLUME, docker_volume=source)
+    made.container.volumes.add(container_path=path, mode=mode, source=named)
+    assert why in (missing_for(made, set()) or "")

@@ -1,0 +1,95 @@
+"""Run a task on a pseudo-terminal or on pipes, and copy its output to the sandbox's logs.
+
+The container's first process becomes a relay, so the streams survive restarts of the
+agent and the warden.  The warden imports this module: no mesos_py, no grpc.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import resource
+import selectors
+import signal
+import termios
+from typing import Final, NoReturn
+
+_READ_BYTES: Final = 65536
+# Enough to empty the kernel's buffer, but finite if a background process keeps writing.
+_LAST_READS: Final = 256
+
+
+def fork_onto_terminal(rows: int, columns: int) -> None:
+    """Fork, and return in a child whose standard streams are a new terminal.
+
+    The caller must lead a session.  It relays the output and exits as the child does.
+    """
+    controller, terminal = os.openpty()
+    termios.tcsetwinsize(terminal, (rows, columns))
+    fcntl.ioctl(terminal, termios.TIOCSCTTY, 0)
+    _fork({controller: 1}, [terminal])
+    for target in range(3):
+        os.dup2(terminal, target)
+
+
+def fork_onto_pipes() -> None:
+    """Fork, and return in a child whose stdout and stderr are pipes.
+
+    Unlike a log file, a pipe is not truncated by `> /dev/stdout`.
+    """
+    (out, child_out), (err, child_err) = os.pipe(), os.pipe()
+    _fork({out: 1, err: 2}, [child_out, child_err])
+    os.dup2(child_out, 1)
+    os.dup2(child_err, 2)
+
+
+def _fork(routes: dict[int, int], child_ends: list[int]) -> None:
+    """Return in the child.  The parent copies each source of `routes` to its target."""
+    # Signals go to the whole process group; the relay must outlive the task.
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    child = os.fork()
+    if not child:
+        return
+    # No exec closes the warden's descriptors.  The child's ends stay open, so that reads
+    # do not fail when the task closes its streams.
+    signal.set_wakeup_fd(-1)
+    inherited = {int(entry.name) for entry in os.scandir("/proc/self/fd")}
+    for fd in inherited - {0, 1, 2, *routes, *child_ends}:
+        with contextlib.suppress(OSError):
+            os.close(fd)
+    selector, exited = selectors.PollSelector(), os.pidfd_open(child)
+    for fd in (exited, *routes):
+        os.set_blocking(fd, False)
+        selector.register(fd, selectors.EVENT_READ)
+    while exited not in (ready := [key.fd for key, _ in selector.select()]):
+        for source in ready:
+            _copy(source, routes[source])
+    for source, target in routes.items():
+        for _ in range(_LAST_READS):
+            if not _copy(source, target):
+                break
+    _exit_like(child)
+
+
+def _exit_like(child: int) -> NoReturn:
+    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    if code < 0:
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        with contextlib.suppress(OSError):  # SIGKILL has no handler
+            signal.signal(-code, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [-code])
+        os.kill(os.getpid(), -code)
+    os._exit(code)
+
+
+def _copy(source: int, target: int) -> bool:
+    """Copy one read and return whether there was any data."""
+    try:
+        data = os.read(source, _READ_BYTES)
+    except BlockingIOError:
+        return False
+    rest = data
+    while rest:
+        rest = rest[os.write(target, rest) :]
+    return bool(data)

@@ -1,0 +1,37 @@
+"""DOCKER_VOLUME volumes of containers that Docker does not run: directories on the agent."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterable
+from typing import Final
+
+from agent.containers import sandbox
+from agent.containers.volume_links import Place, link_volume, make_source
+from agent.core.sandbox_paths import NamedVolume
+
+DIRECTORY: Final = "named-volumes"
+
+
+def link_named_volumes(volumes: Iterable[NamedVolume], work_dir: str, place: Place) -> None:
+    """Create missing volumes and link them into a sandbox.  Raises InvalidValue or OSError."""
+    owner = place.uid, place.gid
+    for volume in volumes:
+        with sandbox.opened(work_dir) as root:
+            with contextlib.suppress(FileExistsError):
+                os.close(sandbox.new_directory(root, DIRECTORY, 0o755))
+            with sandbox.closing(sandbox.open_directory(root, [DIRECTORY])) as parent:
+                field = f"{volume.where}.source.docker_volume.name"
+                make_source(parent, volume.name, *owner, field=field)
+        field = f"{volume.where}.container_path"
+        target = f"{work_dir}/{DIRECTORY}/{volume.name}"
+        link_volume(place.fd, volume.link_path, target, *owner, field=field)
+        if volume.link_path != volume.container_path:
+            warning = (
+                f"mesos-py: warning: {field}: {volume.container_path!r} is not mounted, because "
+                f"a MESOS container uses the host's file system; volume {volume.name!r} is at "
+                f"$MESOS_SANDBOX/{volume.link_path}\n"
+            )
+            with sandbox.closing(sandbox.open_output(place.fd, sandbox.STDERR, *owner)) as log:
+                os.write(log, warning.encode())
