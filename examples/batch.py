@@ -205,7 +205,9 @@ def main(
         raise click.ClickException(f"{commands} has no commands")
     try:
         batch = Batch(jobs, Resources.of(cpus=cpus, mem=mem), retries, limit)
-        SchedulerDriver(batch, FrameworkInfo(name="batch"), master, connect_timeout_s=10).run()
+        SchedulerDriver(
+            batch, FrameworkInfo(name="batch"), master, connect_timeout_s=10, election_timeout_s=120
+        ).run()
     except MesosPyError as error:
         raise click.ClickException(str(error)) from error
     finally:

@@ -193,7 +193,9 @@ def main() -> None:
     scheduler = PrimeScheduler(NUMBERS)
     master = os.environ.get("MESOS_PY_MASTER", "127.0.0.1:5060")
     framework = FrameworkInfo(name="primes")
-    SchedulerDriver(scheduler, framework, master, connect_timeout_s=10).run()
+    SchedulerDriver(
+        scheduler, framework, master, connect_timeout_s=10, election_timeout_s=120
+    ).run()
     for number, count in sorted(scheduler.answers.items()):
         print(f"{count:,} primes below {number:,}")
 

@@ -45,4 +45,6 @@ class Hello(mesos_py.Scheduler):
 
 if __name__ == "__main__":
     master = os.environ.get("MESOS_PY_MASTER", "127.0.0.1:5060")
-    SchedulerDriver(Hello(5), FrameworkInfo(name="hello"), master, connect_timeout_s=10).run()
+    SchedulerDriver(
+        Hello(5), FrameworkInfo(name="hello"), master, connect_timeout_s=10, election_timeout_s=120
+    ).run()

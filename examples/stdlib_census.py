@@ -111,7 +111,9 @@ def take(census: Census, master: str, console: Console, patience_s: float) -> di
     counted: dict[str, Counts] = {}
     total = len(census.waiting)
     framework = FrameworkInfo(name="stdlib-census", failover_timeout=0)
-    driver = SchedulerDriver(census, framework, master, connect_timeout_s=10)
+    driver = SchedulerDriver(
+        census, framework, master, connect_timeout_s=10, election_timeout_s=120
+    )
     driver.state_waiting([("count", EACH, total)])
     bar = Progress(
         TextColumn("counting"), BarColumn(), MofNCompleteColumn(), console=console, transient=True

@@ -71,6 +71,9 @@ class FileService(AgentFilesServicer):
         self._followers: dict[TaskKey, set[asyncio.Event]] = {}
         self._output = OutputReader(work_dir, find, self._open)
 
+    def close(self) -> None:
+        self._output.close()
+
     def task_ended(self, key: TaskKey) -> None:
         """Followers of its files stop at the end of what is there."""
         for changed in self._followers.get(key, ()):

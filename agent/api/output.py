@@ -53,6 +53,11 @@ class OutputReader:
         self._find = find
         self._open_log = open_log
         self._waiting = 0
+        self._closed = asyncio.Event()
+
+    def close(self) -> None:
+        """End all long polls, so that the server can stop without cancelling them."""
+        self._closed.set()
 
     async def read(self, request: OutputRequest) -> OutputResponse:
         """Answer one call.  Raises InvalidValue, or OSError if the client should retry."""
@@ -77,7 +82,10 @@ class OutputReader:
         deadline = loop.time() + request.wait_seconds
         pause_s = max(_FIRST_POLL_S, len(request.cursors) * _POLL_S_PER_CURSOR)
         while True:
-            await asyncio.sleep(min(pause_s, deadline - loop.time()))
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(pause_s, deadline - loop.time())):
+                    await self._closed.wait()
+                return []
             ready = await asyncio.to_thread(self._ready, self._cursors(request))
             if ready or loop.time() >= deadline:
                 return ready

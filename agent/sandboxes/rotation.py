@@ -188,6 +188,13 @@ def enforce_limits(directory: int, name: str, cuts: Cuts, limits: Limits, *, fol
         if followed and found.st_size <= limits.max_backlog_bytes:
             return 0
         rotate(directory, name, cuts, limits)
+        # These parts can exceed the size limit, so fewer of them may fit.
+        while len(cuts.parts) > 1 and (
+            sum(part.size for part in cuts.parts) > limits.max_parts * limits.max_bytes
+        ):
+            cuts.parts.pop()
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(part_name(name, len(cuts.parts) + 1), dir_fd=directory)
         return 1
     movable = found.st_size - 1
     if followed:

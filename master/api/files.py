@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 
 import grpc.aio
@@ -77,6 +78,11 @@ class LogRelay:
         )
         try:
             return await stub.ReadOutput(request)
+        except asyncio.CancelledError:
+            # Closing the channel raises this too, in a task that was not cancelled.
+            if (task := asyncio.current_task()) is not None and task.cancelling():
+                raise
+            raise Unavailable(f"the connection to {name} was closed") from None
         except grpc.aio.AioRpcError as raw:
             error = rpc.from_rpc_error(raw, name)
             if isinstance(error, Unavailable) and agent.connected:

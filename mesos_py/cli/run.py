@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from mesos_py.cli.options import DURATION, MEGABYTES, master_option, naming_the_default
+from mesos_py.cli.options import DURATION, master_option, naming_the_default
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.variables import HELP as VARIABLES_HELP
 from mesos_py.cli.variables import require_text, variables_of
+from mesos_py.config_kinds import megabytes
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
 _NOT_IN_IDS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
+_OWN_STREAMS: Final = re.compile(r"/dev/std(out|err)|/(dev|proc/self)/fd/[12]")
 MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 10_000
 RETRY_DELAY_S: Final = 0.5
@@ -47,13 +49,13 @@ RETRY_DELAY_S: Final = 0.5
 @click.option("--cpus", type=float, default=1, show_default=True, help="Cores for each.")
 @click.option(
     "--mem",
-    type=MEGABYTES,
+    metavar="SIZE",
     default="128",
     show_default=True,
     help="Memory for each: MB, or a size such as 2GB.",
 )
 @click.option(
-    "--disk", type=MEGABYTES, default="0", help="Disk for each: MB, or a size such as 2GB."
+    "--disk", metavar="SIZE", default="0", help="Disk for each: MB, or a size such as 2GB."
 )
 @click.option("--gpus", type=int, default=0, help="GPUs for each.")
 @click.option(
@@ -164,6 +166,12 @@ RETRY_DELAY_S: Final = 0.5
     default=None,
     help="Begin each line of output with its task's name.  [default: if there are several]",
 )
+@click.option(
+    "--pipe/--no-pipe",
+    default=None,
+    help="Give the command pipes instead of log files, which `> /dev/stdout` would truncate.  "
+    "[default: if COMMAND names /dev/stdout or /dev/stderr]",
+)
 @click.option("-q", "--quiet", is_flag=True, help="Print no messages, except about missing output.")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def command(master: str | None, **options: Any) -> int:
@@ -217,6 +225,12 @@ def spec_of(options: dict[str, Any]) -> Spec:
     if not name.strip() or len(name) > MAX_NAME:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     amounts = {key: options[key] for key in ("cpus", "mem", "disk", "gpus")}
+    for key in ("mem", "disk"):
+        try:
+            amounts[key] = megabytes.read(options[key])
+        except ValueError as error:
+            reason = f"{error}; allowed: {megabytes.allowed}"
+            raise InvalidValue(f"--{key}", options[key], reason) from None
     try:
         each = Resources.of(**{key: value for key, value in amounts.items() if value != 0})
     except InvalidValue as error:
@@ -230,6 +244,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
     delay_s = options.get("retry_delay_s")
     if delay_s is not None and not options["retry"]:
         raise InvalidValue("--retry-delay", delay_s, "requires --retry")
+    piped = options.get("pipe")
     return Spec(
         name=name,
         ids=f"{_NOT_IN_IDS.sub('_', name)}-{secrets.token_hex(3)}",
@@ -240,6 +255,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         ports=options["ports"],
         retries=options["retry"],
         retry_delay_s=RETRY_DELAY_S if delay_s is None else delay_s,
+        piped=any(map(_OWN_STREAMS.search, words)) if piped is None else piped,
         health=health_of(options),
     )
 

@@ -1,6 +1,7 @@
 """Three masters, ZooKeeper, agents and a framework: whoever goes, the cluster goes on."""
 
 import contextlib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -177,3 +178,18 @@ def test_servers_of_zookeeper_are_replaced_one_after_the_other_under_running_tas
                 works(framework)
             still_there(masters, framework, running)
             end(framework, running)
+
+
+def test_commands_outlast_an_election_that_exceeds_their_timeout(tmp_path):
+    with Masters(tmp_path, count=2, zk_session_timeout="16s") as masters:
+        masters.start_agent("a", **BACK_SOON)
+        listed = ",".join(f"{LOOPBACK}:{each.port}" for each in masters.masters)
+        commands = [
+            [name, "--master", where, last]
+            for where in (masters.url, listed)
+            for name, last in (("run", "true"), ("agents", "--json"))
+        ]
+        masters.leader().kill()
+        with ThreadPoolExecutor(len(commands)) as pool:
+            results = list(pool.map(lambda words: masters.cli(*words), commands))
+        assert [each.code for each in results] == [0] * 4, results

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Final
 
 from mesos_py.cli.exits import Exit, of_signal
-from mesos_py.output import FOLLOWED_LABEL
+from mesos_py.output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.resources import Resources
 from mesos_py.states import (
     TASK_DROPPED,
@@ -67,6 +67,7 @@ class Spec:
     container: ContainerInfo | None = None
     health: HealthCheck | None = None
     retry_delay_s: float = 0.0
+    piped: bool = False
 
 
 class Stage(Enum):
@@ -229,6 +230,8 @@ class Job:
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
         task.labels.labels.add(key=FOLLOWED_LABEL)
+        if self.spec.piped:
+            task.labels.labels.add(key=PIPED_LABEL)
         task.task_id.value = instance.task_id
         task.agent_id.value = instance.agent_id
         return task

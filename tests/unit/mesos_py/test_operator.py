@@ -301,3 +301,34 @@ def test_a_log_that_is_not_there_is_not_found(client):
 def test_a_log_with_nothing_in_it_is_empty(master, client):
     master.files["t", "stdout"] = b""
     assert read(client) == b""
+
+
+# --- elections ----------------------------------------------------------------
+
+
+def test_an_election_is_waited_out_with_read_only_calls(master, nobody, no_pauses):
+    def sleep(seconds):
+        no_pauses.now += seconds
+        if no_pauses.now > 45:
+            master.failure = None
+
+    no_pauses.sleep = sleep
+    master.failure = NotLeader(nobody)
+    with OperatorClient(f"127.0.0.1:{master.port}", election_timeout_s=120) as client:
+        assert client.agents() == []
+    assert [call.type for call in master.calls].count(pb.Call.GET_AGENTS) == 2
+
+
+def test_an_election_that_never_ends_is_given_up(master, no_pauses):
+    master.failure = NotLeader(None)
+    with OperatorClient(f"127.0.0.1:{master.port}", election_timeout_s=20) as client:
+        with pytest.raises(MasterUnreachable):
+            client.agents()
+    assert 18 <= no_pauses.now <= 20
+
+
+def test_a_refused_connection_is_not_an_election(nobody, no_pauses):
+    with OperatorClient(nobody, election_timeout_s=120) as client:
+        with pytest.raises(MasterUnreachable):
+            client.agents()
+    assert no_pauses.now == 0

@@ -11,7 +11,7 @@ import pytest
 
 from agent.sandboxes import rotation
 from agent.sandboxes.logfile import START, Cuts, LogFile, cuts_on_disk
-from agent.sandboxes.rotation import Limits, Rotator, rotate
+from agent.sandboxes.rotation import Limits, Rotator, enforce_limits, rotate
 from mesos_py.metrics import Metrics
 
 LIMITS = Limits(max_bytes=10_000, max_parts=2)
@@ -264,3 +264,28 @@ def test_a_sweep_looks_at_all_and_touches_only_what_is_too_large(tmp_path):
     assert not (tmp_path / "small/stdout.1").exists()
     assert (tmp_path / "large/stdout.1").exists()
     assert metrics.snapshot()["log_rotations_total"] == 1
+
+
+@pytest.mark.parametrize("parts", [1, 3])
+def test_bursts_do_not_leave_more_than_the_cap(log, parts):
+    limits = Limits(max_bytes=16_384, max_parts=parts)
+    for lines in (20_000, 3000, 9000, 5000):
+        log.write(lines)
+        enforce_limits(log.directory, "stdout", log.cuts, limits, followed=False)
+        assert sum(each.stat().st_size for each in log.path.iterdir()) <= (parts + 1) * 16_384
+        first, data = log.all()
+        assert len(data) >= 16_384
+        assert data == text(0, log.written)[first:]
+
+
+def test_undelivered_output_is_kept_up_to_the_backlog_limit(log):
+    limits = Limits(max_bytes=8192, max_parts=1, max_backlog_bytes=150_000)
+    log.write(10_000)
+    for delivered in (0, 50_000):
+        log.cuts.delivered = delivered
+        enforce_limits(log.directory, "stdout", log.cuts, limits, followed=True)
+        assert log.all(delivered) == (delivered, text(delivered, 100_000))
+    log.write(20_000)
+    enforce_limits(log.directory, "stdout", log.cuts, limits, followed=True)
+    assert log.size("stdout") <= 150_000 + 8192
+    assert log.all(50_000)[0] > 50_000

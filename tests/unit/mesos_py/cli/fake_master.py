@@ -103,6 +103,9 @@ class FakeMaster(OperatorServiceServicer):
         kind = pb.Call.Type.Name(request.type)
         return getattr(self, f"_{kind.lower()}")(request)
 
+    def ReadOutput(self, request, context):
+        context.abort(grpc.StatusCode.UNIMPLEMENTED, "only ReadLog")
+
     def ReadLog(self, request, context) -> Iterator[agent_pb2.LogChunk]:
         self.reads.append(agent_pb2.ReadLogRequest.FromString(request.SerializeToString()))
         self.before_read(request)

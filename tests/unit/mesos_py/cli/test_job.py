@@ -362,3 +362,41 @@ def test_stages_are_counted():
     work.on_status(status(second, TASK_FINISHED))
     assert work.counts() == {"waiting": 1, "launched": 0, "running": 1, "ended": 1}
     assert work.instances[0].stage is Stage.RUNNING
+
+
+def test_retry_delays_double_up_to_a_minute_and_hold_the_instance_back():
+    work = job(retries=5, retry_delay_s=10)
+    delays = []
+    for _ in range(5):
+        (task_id,) = launch(work)
+        heard = hear(work, status(task_id, TASK_FAILED))
+        delays.append(heard.delay_s)
+        assert (launch(work), work.needs()) == ([], [])
+        work.release(heard.instance)
+    assert delays == [10, 20, 40, 60, 60]
+
+
+def test_a_backoff_that_ends_after_an_interrupt_launches_nothing():
+    work = job(retries=1, retry_delay_s=1)
+    heard = hear(work, status(launch(work)[0], TASK_FAILED))
+    work.give_up(130)
+    work.release(heard.instance)
+    assert (launch(work), work.done) == ([], True)
+
+
+def test_needs_count_live_and_waiting_instances():
+    work = job(instances=6)
+    first, *_ = launch(work, offer(0))
+    assert work.needs() == [("work", work.spec.each, 6)]
+    hear(work, status(first, TASK_FINISHED))
+    assert work.needs() == [("work", work.spec.each, 5)]
+
+
+def test_an_out_of_memory_kill_is_named_when_the_shell_survives_it():
+    work = job()
+    (task_id,) = launch(work)
+    reason = TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
+    assert hear(work, status(task_id, TASK_RUNNING, reason=reason)).out_of_memory
+    heard = hear(work, status(task_id, TASK_FAILED, exit_status={"exit_code": 137}))
+    assert heard.out_of_memory
+    assert "out of memory" in heard.text

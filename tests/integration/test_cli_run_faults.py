@@ -1,0 +1,137 @@
+"""`mesos-py run` under restarts, rotation, short histories and contention."""
+
+import contextlib
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.kit.cluster import Cluster
+from tests.kit.local import LIMIT_S, MESOS_PY, environment
+from tests.kit.waiting import until
+
+GAP = "stdout is incomplete: log rotation discarded"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("run-faults")
+    with Cluster(
+        directory,
+        max_completed_tasks_per_framework="2",
+        revocation_grace="100ms",
+        http_port_file=str(directory / "http-port"),
+    ) as made:
+        made.start_agent(
+            "a",
+            "cpus:2;mem:2048",
+            max_completed_executors="2",
+            max_log_size="64KB",
+            max_log_backlog="8MB",
+        )
+        yield made
+
+
+@contextlib.contextmanager
+def run(cluster, *words, stdout=subprocess.PIPE):
+    argv, env = [*MESOS_PY, "run", *words], environment(cluster.address)
+    with subprocess.Popen(argv, env=env, stdout=stdout, stderr=subprocess.PIPE, bufsize=0) as made:
+        try:
+            yield made
+        finally:
+            made.kill()
+
+
+def wait_for(path):
+    return f"until [ -e {path} ]; do sleep 0.05; done"
+
+
+def numbers(last):
+    return b"".join(b"%d\n" % number for number in range(1, last + 1))
+
+
+def test_output_arrives_for_tasks_that_the_daemons_have_forgotten(cluster):
+    ended = cluster.cli("run", "-n", "300", "--cpus", "0.02", "--mem", "8MB", "echo hi")
+    assert ended.code == 0
+    assert sorted(ended.out.splitlines()) == sorted(b"echo.%d | hi" % n for n in range(300))
+
+
+def test_rotation_keeps_output_for_a_slow_reader(cluster, tmp_path):
+    with run(cluster, f"seq 900000; sleep 0.3; touch {tmp_path}/done; sleep 0.3") as process:
+        until((tmp_path / "done").exists)
+        out, _ = process.communicate(timeout=LIMIT_S)
+    assert process.returncode == 0
+    assert out == numbers(900_000)
+
+
+def test_output_beyond_the_backlog_is_reported_even_when_quiet(cluster, tmp_path):
+    rotated = "until [ $(stat -c %s stdout) -lt 9000000 ]; do sleep 0.05; done"
+    command = f"head -c 20000000 /dev/zero; {rotated}; echo; echo end; touch {tmp_path}/done"
+    with run(cluster, "-q", "--name", "flood", command) as process:
+        until((tmp_path / "done").exists)
+        _, err = process.communicate(timeout=LIMIT_S)
+    assert (process.returncode, GAP in err.decode()) == (5, True)
+    whole = cluster.cli("logs", "flood")
+    assert (whole.code, GAP in whole.err) == (5, True)
+    tail = cluster.cli("logs", "--tail", "1", "flood")
+    assert (tail.code, tail.out) == (0, b"end\n")
+
+
+def test_redirecting_to_dev_stdout_truncates_nothing(cluster):
+    ended = cluster.cli("run", "seq 50000; echo a >&2; echo b > /dev/stdout; echo c > /dev/stderr")
+    assert (ended.code, ended.err) == (0, "a\nc\n")
+    assert ended.out == numbers(50_000) + b"b\n"
+
+
+def test_a_full_disk_is_reported(cluster):
+    with Path("/dev/full").open("wb") as full, run(cluster, "echo hi", stdout=full) as process:
+        _, err = process.communicate(timeout=LIMIT_S)
+    assert process.returncode == 5
+    assert err.endswith(b"cannot write to stdout: No space left on device\n")
+
+
+def test_the_http_port_as_master_gets_a_hint(cluster):
+    port = (cluster.directory / "http-port").read_text().strip()
+    ended = cluster.cli("run", "--master", f"127.0.0.1:{port}", "true")
+    assert (ended.code, "use the gRPC port" in ended.err) == (3, True), ended
+
+
+def test_a_guarantee_is_reclaimed_from_another_role(cluster, tmp_path):
+    command = f"echo; {wait_for(tmp_path / 'go')}"
+    with run(cluster, "--role", "dev", "-n", "2", command) as dev:
+        assert dev.stdout.readline() != dev.stdout.readline()
+        assert cluster.cli("roles", "set", "prod", "--guarantee", "cpus:1;mem:512").code == 0
+        assert cluster.cli("run", "--role", "prod", f"touch {tmp_path}/go").code == 0
+        dev.communicate(timeout=LIMIT_S)
+        assert dev.returncode == 0
+    assert cluster.cli("roles", "unset", "prod").code == 0
+
+
+def test_output_survives_restarts_of_master_and_agent(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        agent = cluster.start_agent(tasks_on_exit="keep", max_log_size="64KB")
+        command = f"seq 50000; {wait_for(tmp_path / 'go')}; seq 50001 200000; exit 3"
+        with run(cluster, command) as process:
+            first = b"".join(process.stdout.readline() for _ in range(50_000))
+            agent.stop()
+            (tmp_path / "go").touch()
+            cluster.restart_master()
+            agent.start()
+            rest, err = process.communicate(timeout=LIMIT_S)
+    assert process.returncode == 3, err
+    assert first + rest == numbers(200_000)
+
+
+def test_a_task_lost_during_a_failover_is_retried(tmp_path):
+    with Cluster(tmp_path, agent_reregister_timeout="1s") as cluster:
+        agent = cluster.start_agent()
+        command = "echo $MESOS_PY_ATTEMPT; [ $MESOS_PY_ATTEMPT = 1 ] || exec sleep 600"
+        with run(cluster, "--retry", "1", command) as process:
+            assert process.stdout.readline() == b"0\n"
+            cluster.master.kill()
+            agent.kill()
+            cluster.master.start()
+            cluster.start_agent("b")
+            out, err = process.communicate(timeout=LIMIT_S)
+    assert (process.returncode, out) == (0, b"1\n"), err
+    assert b"LOST" in err
