@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import grpc.aio
 
+from agent.advertised import Listening, warn_if_unreachable
 from agent.api.executor_service import ExecutorServer, ExecutorService
 from agent.api.executor_streams import ExecutorStreams
 from agent.api.files import FileService
@@ -31,6 +32,7 @@ from agent.containers.isolating import Isolating
 from agent.containers.launcher import Launcher
 from agent.containers.nested import Nested
 from agent.containers.router import Router
+from agent.containers.users import Users
 from agent.containers.warden import OnAgentLoss
 from agent.core.agent import AgentCore
 from agent.core.nested import Allowed
@@ -41,7 +43,7 @@ from agent.fetcher.fetcher import Fetcher
 from agent.flags import AgentFlags
 from agent.ids import RandomIds
 from agent.isolation import base as isolation
-from agent.resources import offered, parse_attributes, warn_of_taken_ports
+from agent.resources import offered, parse_attributes, parse_domain, warn_of_taken_ports
 from agent.sandboxes.keeper import SandboxKeeper
 from agent.volumes.eraser import Eraser
 from agent.volumes.keeper import VolumeKeeper
@@ -53,6 +55,7 @@ from mesos_py.clock import SystemClock
 from mesos_py.election import Backoff, Detector, parse_master
 from mesos_py.errors import InternalError, InvalidValue, MesosPyError, Refused
 from mesos_py.files import DirectoryLock, write_atomically
+from mesos_py.local_hosts import LOOPBACK, is_local_agent
 from mesos_py.metrics import Metrics
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
@@ -91,6 +94,7 @@ class AgentDaemon:
         self._agent_id = ""
         # Whether the port file is there: the agent has registered since it was started.
         self._shown = False
+        self._registered = asyncio.Event()
         self._resources = Resources()
         self._clean_up = contextlib.AsyncExitStack()
         self._shell: Shell | None = None
@@ -106,16 +110,17 @@ class AgentDaemon:
         flags = self.flags
         told_ip = _told_ip(flags)
         attributes = parse_attributes(flags.attributes)
+        domain = parse_domain(flags.domain) if flags.domain is not None else None
         isolation.resolve(flags.isolation)
         if flags.enforce_container_disk_quota and "disk" not in flags.isolation:
             reason = "nothing is measured without --isolation disk"
             raise InvalidValue("enforce-container-disk-quota", "true", reason)
         containerizers.check(flags.containerizers)
-        detector = parse_master(flags.master)
+        detector = parse_master(flags.master, session_timeout_s=flags.zk_session_timeout_s)
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(detector.close)
             stack.callback(DirectoryLock(self.work_dir).release)
-            self._resources = offered(flags.resources, self.work_dir)
+            self._resources = offered(flags.resources, self.work_dir, flags.default_role)
             self._checkpoint = Checkpoint(self.work_dir)
             stack.callback(self._end_checkpoint)
             warn_of_taken_ports(self._resources)
@@ -128,6 +133,7 @@ class AgentDaemon:
                 port=flags.advertise_port or self.port,
                 resources=self._resources.to_proto(),
                 attributes=attributes,
+                domain=domain,
             )
             await self._wire(stack, server, detector, info)
             self._clean_up = stack.pop_all()
@@ -169,6 +175,7 @@ class AgentDaemon:
         launcher = self._launcher = Launcher(
             work_dir, shell, fetcher, on_loss, flags.recovery_timeout_s
         )
+        launcher.users = Users(switch=flags.switch_user)
         link = self._link = MasterLink(detector, shell, _backoff(flags), os.urandom(8).hex())
         self._docker = containerizers.docker_launcher(
             dataclasses.asdict(flags), settings, shell, fetcher, metrics
@@ -199,6 +206,9 @@ class AgentDaemon:
         linking = asyncio.create_task(link.run())
         linking.add_done_callback(self._link_ended)
         stack.push_async_callback(_cancelled, linking)
+        listening = Listening(flags.ip, self.port, http.port)
+        check = warn_if_unreachable(info, listening, detector, self._registered)
+        stack.push_async_callback(_cancelled, asyncio.create_task(check))
 
     def _nested(self, shell: Shell, launcher: Launcher) -> Nested:
         allowed = Allowed(self.flags.nested_containers)
@@ -219,7 +229,9 @@ class AgentDaemon:
     ) -> AgentHttp:
         http = AgentHttp(self.work_dir, keeper.files, self.flags)
         stack.push_async_callback(http.close)
-        await http.serve(self.flags.ip, self.flags.http_port)
+        hostname = self.flags.hostname or ""
+        local = self.flags.ip == LOOPBACK and is_local_agent(hostname)
+        await http.serve(hostname if local else self.flags.ip, self.flags.http_port)
         http.count(metrics)
         return http
 
@@ -247,7 +259,9 @@ class AgentDaemon:
             boot_id=boot_id(),
             provided=isolation.provided(isolation.resolve(flags.isolation))
             | containerizers.provided(flags.containerizers),
-            default_executor=command_line(flags.fetcher_limits(), str(self.work_dir)),
+            default_executor=command_line(
+                flags.fetcher_limits(), str(self.work_dir), switch_user=flags.switch_user
+            ),
             python_path=python_path(),
         )
 
@@ -325,6 +339,7 @@ class AgentDaemon:
                 if self._docker is not None:
                     self._docker.recover(agent_id, ())
             self._shown = True
+            self._registered.set()
             if self.flags.port_file is not None:
                 write_atomically(self.flags.port_file, f"{self.port}\n")
         except MesosPyError as error:

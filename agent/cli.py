@@ -4,14 +4,30 @@ from __future__ import annotations
 
 import asyncio
 import os
-from typing import Any
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
 
 import click
 
 from agent.app import serve
 from agent.flags import ENV_PREFIX, AgentFlags
+from agent.isolation import names
 from agent.mesos_flags import TABLE
-from mesos_py import config, logs, mesos_flags
+from mesos_py import agent_resources, config, logs, mesos_flags
+from mesos_py.reserved import plain_name
+from mesos_py.resource_names import spelling_warnings
+
+# The isolators or containerizers that read a flag, by the first matching prefix of its name.
+_NEEDS: Final = {
+    "cgroups-enable-cfs": ("cgroups", "docker"),
+    "cgroups-pids-limit": ("cgroups", "docker"),
+    "cgroups-limit-swap": ("cgroups",),
+    "cgroups-io-max": ("cgroups",),
+    "container-disk-": ("disk",),
+    "network-": ("network",),
+    "docker-": ("docker",),
+}
 
 
 @click.command("agent", cls=mesos_flags.MesosCommand, short_help="Run an agent.")
@@ -23,10 +39,39 @@ def command(**options: Any) -> None:
     codes: 0 ended as asked; 1 the work directory or port is taken, or the master will
     never take this agent; 2 a flag is wrong; 70 a bug.
     """
-    flags, useless = mesos_flags.from_command(TABLE, AgentFlags, ENV_PREFIX, options, os.environ)
+    warnings: list[str] = []
+    flags, useless = mesos_flags.from_command(
+        TABLE, AgentFlags, ENV_PREFIX, options, os.environ, warnings.append
+    )
+    flags = review(flags, warnings.append)
+    # --log-level error must not hide that a setting is ignored.
+    logs.setup("warning", flags.log_format)
+    mesos_flags.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
-    mesos_flags.tell(useless)
     asyncio.run(serve(flags))
 
 
 command.table = TABLE
+
+
+def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
+    """Warn about settings that do less than they appear to, and return the flags to run with.
+
+    Raises InvalidValue.
+    """
+    isolation = names.select(flags.isolation, warn)
+    containerizers = tuple("posix" if name == "mesos" else name for name in flags.containerizers)
+    enabled = {*isolation, *containerizers}
+    for each in config.flags_of(AgentFlags):
+        needed = next((v for prefix, v in _NEEDS.items() if each.name.startswith(prefix)), ())
+        if needed and enabled.isdisjoint(needed) and getattr(flags, each.field) != each.default:
+            warn(f"--{each.name} has no effect unless {' or '.join(needed)} is enabled")
+    if isinstance(flags.docker_config, Path) and not os.access(
+        flags.docker_config / "config.json", os.R_OK
+    ):
+        warn(f"--docker-config: {flags.docker_config} has no readable config.json")
+    absent, given = agent_resources.parse(flags.resources, flags.default_role)
+    for warning in spelling_warnings("--resources", [*absent, *map(plain_name, given.names())]):
+        warn(warning)
+    port = mesos_flags.grpc_port(flags, warn)
+    return replace(flags, isolation=isolation, containerizers=containerizers, port=port)

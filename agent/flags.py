@@ -28,6 +28,12 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
         help="Where the master is: HOST:PORT, several, separated by commas, or where masters"
         " elect their leader: zk://[user:pass@]h1:p1,h2:p2/path",
     )
+    zk_session_timeout_s: float = flag(
+        10.0,
+        kind=config.duration_s,
+        check=between(1, 120),
+        help="ZooKeeper session timeout for following the leader",
+    )
     work_dir: Path = flag(
         config.REQUIRED,
         kind=config.path,
@@ -67,6 +73,23 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     )
     attributes: str = flag(
         "", kind=config.text, help="What else to tell frameworks, as rack:r1;zones:{a,b}"
+    )
+    default_role: str = flag(
+        "*",
+        kind=config.text,
+        check=config.not_empty,
+        help="Role that detected resources, and resources given without a role, are reserved for",
+    )
+    domain: str | None = flag(
+        None,
+        kind=config.text,
+        help="Fault domain for offers and offer constraints, as JSON:"
+        ' {"fault_domain":{"region":{"name":"r"},"zone":{"name":"z"}}}',
+    )
+    switch_user: bool = flag(
+        True,
+        kind=config.boolean,
+        help="Run tasks as the user that they or their framework name; if false, as the agent's",
     )
     isolation: tuple[str, ...] = flag(
         ("posix",), kind=config.text_list, help="Isolators that keep tasks to what they were given"

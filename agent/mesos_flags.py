@@ -5,34 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from agent.flags import ENV_PREFIX, AgentFlags
-from mesos_py.mesos_flags import MesosFlag, Table, path_of
-
-_NO_SUCH: Final = (
-    "there is no such protection yet, and an agent that lacks it must not seem to have it"
-)
-_OUTSIDE: Final = "logs go to stderr; whoever starts the daemon keeps them"
-_OURS_ALONE: Final = "tasks are started by the agent's own warden"
-_MODULES: Final = "modules of Mesos are C++ and cannot be loaded"
-# Isolators of Mesos by those here that do the same.
-_ISOLATORS: Final = {
-    "posix/cpu": "posix",
-    "posix/mem": "posix",
-    "posix/rlimits": "posix",
-    "posix/disk": "disk",
-    "disk/du": "disk",
-}
-
-
-def _isolation(names: str) -> str:
-    """cgroups/cpu,cgroups/mem,disk/du is cgroups,disk.
-
-    What is to be refused stays as it is: an unknown name, and one that is there twice.
-    """
-    given = [name.strip() for name in names.split(",")]
-    made = [
-        "cgroups" if name.startswith("cgroups/") else _ISOLATORS.get(name, name) for name in given
-    ]
-    return ",".join(dict.fromkeys(made) if len(set(given)) == len(given) else made)
+from agent.isolation.names import translate
+from mesos_py.mesos_common_flags import COMMON, NO_MODULES
+from mesos_py.mesos_flags import NOT_ENFORCED, MesosFlag, Table, ignored, path_of, refused
 
 
 def _containerizers(names: str) -> str:
@@ -47,27 +22,12 @@ TABLE: Final = Table(
             "master",
             "master",
             "zk://... as it is; of a HOST:PORT the port is that of gRPC here, 5060",
-            convert=path_of,
+            convert=lambda value: value.removeprefix("master@"),
         ),
-        MesosFlag("ip", "ip"),
-        MesosFlag(
-            "port",
-            "http-port",
-            "on the command line --port is the port of gRPC here, which masters of ours connect to",
-            env_only=True,
-        ),
-        MesosFlag("advertise_ip", "advertise-ip"),
-        MesosFlag("advertise_port", "advertise-http-port"),
-        MesosFlag("hostname", "hostname"),
-        MesosFlag("work_dir", "work-dir"),
+        *COMMON,
         MesosFlag("resources", "resources"),
         MesosFlag("attributes", "attributes"),
-        MesosFlag(
-            "isolation",
-            "isolation",
-            "cgroups/... is cgroups, posix/cpu and posix/mem are posix, disk/du is disk",
-            convert=_isolation,
-        ),
+        MesosFlag("isolation", "isolation", "see the isolator names below", convert=translate),
         MesosFlag("containerizers", "containerizers", "mesos is posix", convert=_containerizers),
         MesosFlag("cgroups_root", "cgroups-root"),
         MesosFlag("cgroups_enable_cfs", "cgroups-enable-cfs"),
@@ -90,39 +50,90 @@ TABLE: Final = Table(
         MesosFlag("fetcher_cache_size", "fetcher-cache-size"),
         MesosFlag("fetcher_stall_timeout", "fetcher-stall-timeout"),
         MesosFlag("frameworks_home", "frameworks-home"),
-        MesosFlag("logging_level", "log-level", convert=str.lower),
-        MesosFlag("log_dir", note=_OUTSIDE),
-        MesosFlag("external_log_file", note=_OUTSIDE),
-        MesosFlag("logbufsecs", note=_OUTSIDE),
-        MesosFlag("quiet", note=_OUTSIDE),
-        MesosFlag("strict", note="what cannot be recovered is told, and the rest goes on"),
-        MesosFlag("launcher", note=_OURS_ALONE),
-        MesosFlag("launcher_dir", note=_OURS_ALONE),
-        MesosFlag("runtime_dir", note=_OURS_ALONE),
-        MesosFlag("systemd_enable_support", note=_OURS_ALONE),
-        MesosFlag("cgroups_hierarchy", note="hierarchies are found where they are mounted"),
-        MesosFlag("docker", note="the agent talks to dockerd itself, by --docker-socket"),
-        MesosFlag("docker_remove_delay", note="containers go with their sandboxes"),
-        MesosFlag("docker_stop_timeout", note="a task's own grace counts"),
-        MesosFlag("docker_kill_orphans", note="containers that nobody knows are always ended"),
-        MesosFlag("fetcher_cache_dir", note="the cache is in the work directory"),
-        MesosFlag("http_command_executor", note="command tasks need no executor"),
-        MesosFlag("switch_user", note="tasks run as their user wherever the agent may do that"),
-        MesosFlag("reconfiguration_policy", note="what may change of an agent is in operations.md"),
-        MesosFlag(
-            "hostname_lookup", note="the host name is what --hostname says, or the machine's"
+        MesosFlag("default_role", "default-role"),
+        MesosFlag("domain", "domain"),
+        MesosFlag("switch_user", "switch-user"),
+        *ignored("strict", "recovery errors are logged and the agent continues"),
+        *ignored(
+            "launcher launcher_dir runtime_dir systemd_enable_support systemd_runtime_directory",
+            "tasks are started by the agent's own warden",
         ),
-        MesosFlag("credential", note=_NO_SUCH, refused=True),
-        MesosFlag("http_credentials", note=_NO_SUCH, refused=True),
-        MesosFlag("authenticate_http_readonly", note=_NO_SUCH, refused=True),
-        MesosFlag("authenticate_http_readwrite", note=_NO_SUCH, refused=True),
-        MesosFlag("authenticate_http_executors", note=_NO_SUCH, refused=True),
-        MesosFlag("acls", note=_NO_SUCH, refused=True),
-        MesosFlag("image_providers", note="images need dockerd: --containerizers", refused=True),
-        MesosFlag("modules", note=_MODULES, refused=True),
-        MesosFlag("modules_dir", note=_MODULES, refused=True),
-        MesosFlag("hooks", note=_MODULES, refused=True),
-        MesosFlag("resource_estimator", note=_MODULES, refused=True),
-        MesosFlag("qos_controller", note=_MODULES, refused=True),
+        *ignored("agent_features", "the agent's capabilities are not configurable"),
+        *ignored("agent_subsystems slave_subsystems", "use systemd to put the agent in a cgroup"),
+        *ignored("cgroups_hierarchy", "hierarchies are found where they are mounted"),
+        *ignored("cgroups_destroy_timeout", "removing a cgroup is retried until it succeeds"),
+        *ignored("cgroups_cpu_enable_pids_and_tids_count", "the cgroups isolator always counts"),
+        *ignored(
+            "cgroups_net_cls_primary_handle cgroups_net_cls_secondary_handles"
+            " perf_duration perf_events perf_interval",
+            "the net_cls and perf_event controllers are not used",
+        ),
+        *ignored("container_logger", "logs are rotated by --max-log-size and --max-log-files"),
+        *ignored("docker docker_mesos_image", "the agent talks to dockerd by --docker-socket"),
+        *ignored("docker_remove_delay", "containers go with their sandboxes"),
+        *ignored("docker_stop_timeout", "the task's own grace period applies"),
+        *ignored("docker_kill_orphans", "orphaned containers are always killed"),
+        *ignored(
+            "appc_simple_discovery_uri_prefix appc_store_dir docker_ignore_runtime docker_registry"
+            " docker_store_dir docker_volume_checkpoint_dir docker_volume_chown image_gc_config"
+            " image_provisioner_backend host_path_volume_force_creation",
+            "dockerd manages images and mounts",
+        ),
+        *ignored(
+            "default_container_dns default_container_shm_size executor_environment_variables",
+            "there is no agent-wide default; set it in the task",
+        ),
+        *ignored("sandbox_directory", "the mount point is fixed; tasks find it in MESOS_SANDBOX"),
+        *ignored("fetcher_cache_dir", "the cache is in the work directory"),
+        *ignored("hadoop_home", "the fetcher does not run the hadoop command"),
+        *ignored("gc_non_executor_container_sandboxes", "they are collected with their parent"),
+        *ignored("http_command_executor", "command tasks need no executor"),
+        *ignored("http_executor_domain_sockets domain_socket_location", "HTTP executors use TCP"),
+        *ignored("executor_reregistration_retry_interval", "v0 executors cannot connect"),
+        *ignored("ip6 ip6_discovery_command", "an agent has one address; --ip accepts IPv6"),
+        *ignored(
+            "network_cni_config_dir network_cni_metrics network_cni_plugins_dir"
+            " network_cni_root_dir_persist",
+            "CNI is not supported; see --isolation network",
+        ),
+        *ignored(
+            "csi_plugin_config_dir resource_provider_config_dir volume_gid_range",
+            "CSI, resource providers and shared volumes are not supported",
+        ),
+        *ignored(
+            "oversubscribed_resources_interval qos_correction_interval_min"
+            " revocable_cpu_low_priority",
+            "oversubscription is not supported",
+        ),
+        *ignored("reconfiguration_policy", "what may change of an agent is in operations.md"),
+        *ignored(
+            "authentication_backoff_factor authentication_timeout_max authentication_timeout_min",
+            "agents do not authenticate",
+        ),
+        # These exist only in Mesos builds with the optional isolators.
+        *ignored(
+            "ephemeral_ports_per_container eth0_name lo_name egress_unique_flow_per_container"
+            " egress_flow_classifier_parent network_enable_socket_statistics_summary"
+            " network_enable_socket_statistics_details network_enable_snmp_statistics"
+            " check_agent_port_range_only container_ports_watch_interval"
+            " container_ports_isolated_range xfs_project_range",
+            "the network/port_mapping, network/ports and disk/xfs isolators are not supported",
+        ),
+        *refused(
+            "credential http_credentials authenticate_http_executors jwt_secret_key"
+            " executor_secret_key allowed_capabilities bounding_capabilities"
+            " effective_capabilities allowed_devices nvidia_gpu_devices seccomp_config_dir"
+            " seccomp_profile_name disallow_sharing_agent_ipc_namespace"
+            " disallow_sharing_agent_pid_namespace enforce_container_ports"
+            " egress_rate_limit_per_container xfs_kill_containers",
+            NOT_ENFORCED,
+        ),
+        *refused("default_container_info", "not supported; tasks would run outside that container"),
+        *refused("image_providers", "images need dockerd: --containerizers"),
+        *refused("authenticatee", NO_MODULES, unless="crammd5"),
+        *refused("authorizer", NO_MODULES, unless="local"),
+        *refused(
+            "resource_estimator qos_controller secret_resolver disk_profile_adaptor", NO_MODULES
+        ),
     ),
 )

@@ -9,12 +9,12 @@ from typing import Final
 
 import psutil
 
-from mesos_py import logs, ranges
+from mesos_py import agent_resources, logs, ranges
 from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.http import jsonpb
 from mesos_py.ranges import Ranges
 from mesos_py.reserved import key_from, plain_name, role_of, stack_of
-from mesos_py.resources import MILLI, Resources, checked_ranges, is_nothing
+from mesos_py.resources import MILLI, Resources, checked_ranges
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent")
@@ -43,26 +43,20 @@ def detect(work_dir: Path) -> Resources:
     )
 
 
-def offered(text: str, work_dir: Path) -> Resources:
+def offered(text: str, work_dir: Path, default_role: str = "*") -> Resources:
     """What the agent offers: what `text` says, and for the rest what is detected.
 
     "cpus:4;mem:1024;ports:[31000-31099]", "cpus(ads):2" for what is reserved for the role
     ads, or JSON, a list of resources in the form of Mesos.  An amount of 0, or no range or
-    item, offers none of it, reserved or not.
+    item, offers none of it, reserved or not. Resources without a role get `default_role`.
     Raises InvalidResources.
     """
-    if text.lstrip().startswith("["):
-        absent, named = _of_json(text)
-    else:
-        absent, given = _without_nothing(text)
-        named = Resources.parse_reserved(given, "resources") if given else Resources()
-    found = detect(work_dir)
-    names = {*map(plain_name, named.names()), *absent}
-    merged = Resources(
-        {**{n: a for n, a in found.scalars.items() if n not in names}, **named.scalars},
-        {**{n: r for n, r in found.ranges.items() if n not in names}, **named.ranges},
-        named.sets,
+    found = detect(work_dir).renamed(
+        lambda name: key_from("default-role", pb.Resource(name=name, role=default_role))
     )
+    absent, named = agent_resources.parse(text, default_role)
+    names = {*map(plain_name, named.names()), *absent}
+    merged = found.only(lambda key: plain_name(key) not in names) + named
     _check(merged)
     if not merged:
         raise InvalidResources("resources", text, "leaves nothing to offer")
@@ -89,22 +83,6 @@ def _check(merged: Resources) -> None:
             spans = ranges.union(spans, some)
 
 
-def _of_json(text: str) -> tuple[set[str], Resources]:
-    """Of a list as JSON: the names that are given as nothing, and the rest.
-
-    Raises InvalidResources.
-    """
-    try:
-        listed = jsonpb.loads(
-            pb.Request, b'{"resources":' + text.encode(errors="surrogateescape") + b"}", "resources"
-        )
-    except InvalidValue as error:
-        raise InvalidResources(error.field, error.value, error.reason) from None
-    absent = {each.name for each in listed.resources if is_nothing(each)}
-    some = [each for each in listed.resources if not is_nothing(each)]
-    return absent, Resources.from_proto("resources", some)
-
-
 def taken_ports(offered: Ranges, kernels_own: str, reserved: str) -> Ranges:
     """Those of the offered ports that the kernel gives to whoever asks for any port.
 
@@ -120,36 +98,9 @@ def taken_ports(offered: Ranges, kernels_own: str, reserved: str) -> Ranges:
     return ranges.difference(offered, ranges.difference(offered, given))
 
 
-# Greedy: the role may hold parentheses.
-_NOTHING = re.compile(
-    r"\s*(?P<name>[A-Za-z][A-Za-z0-9_.-]*)\s*(\((?P<role>.*)\))?\s*:\s*"
-    r"(0+(\.0*)?|\[\s*\]|\{\s*\})\s*"
-)
-
-
-def _without_nothing(text: str) -> tuple[set[str], str]:
-    """The names of what is given as nothing, and the rest of the text."""
-    absent: set[str] = set()
-    kept: list[str] = []
-    for item in text.split(";"):
-        match = _NOTHING.fullmatch(item)
-        if match is None:
-            kept.append(item)
-            continue
-        name, role = match["name"], match["role"]
-        key = name
-        if role is not None:
-            key = key_from(f"resources.{name}", pb.Resource(name=name, role=role))
-        if key in absent:
-            raise InvalidResources("resources", key, "is given twice")
-        absent.add(key)
-    rest = ";".join(kept)
-    return {plain_name(key) for key in absent}, rest if rest.strip(" ;") else ""
-
-
 # ---- Attributes ---------------------------------------------------------------------
 
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,62}")
+_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_./-]{0,254}")
 _NUMBER = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)")
 _RANGE = re.compile(r"(\d{1,19})\s*-\s*(\d{1,19})")
 
@@ -162,7 +113,7 @@ def parse_attributes(text: str) -> list[pb.Attribute]:
     if len(text) > MAX_TEXT:
         raise InvalidValue("attributes", text, f"is longer than {MAX_TEXT} characters")
     found: dict[str, pb.Attribute] = {}
-    for item in filter(None, (part.strip() for part in text.split(";"))):
+    for item in filter(None, (part.strip() for part in re.split("[;\n]", text))):
         name, colon, value = (part.strip() for part in item.partition(":"))
         if not colon or not value:
             raise InvalidValue("attributes", item, "must be NAME:VALUE, such as rack:r1")
@@ -204,6 +155,14 @@ def _ranges(where: str, value: str) -> pb.Value.Ranges:
         pairs.append((int(match[1]), int(match[2])))
     spans: Ranges = checked_ranges(where, pairs)
     return pb.Value.Ranges(range=[pb.Value.Range(begin=b, end=e) for b, e in spans])
+
+
+def parse_domain(text: str) -> pb.DomainInfo:
+    """Parse a fault domain in the JSON form of Mesos. Raises InvalidValue."""
+    domain = jsonpb.loads(pb.DomainInfo, text.encode(errors="surrogateescape"), "domain")
+    if not (domain.fault_domain.region.name and domain.fault_domain.zone.name):
+        raise InvalidValue("domain", text, "must have a fault_domain with a region and a zone")
+    return domain
 
 
 def warn_of_taken_ports(resources: Resources) -> None:

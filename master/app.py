@@ -135,7 +135,11 @@ class MasterDaemon:
                 reason = "is what others would be told; give --advertise-ip"
                 raise InvalidValue("--ip", flags.ip, reason)
         if flags.credentials is not None:
-            self._credentials = read_credentials(flags.credentials, "--credentials")
+            credentials = read_credentials(flags.credentials, "--credentials")
+            if flags.authenticate_http_frameworks is not False:
+                self._credentials = credentials
+        elif flags.authenticate_http_frameworks:
+            raise InvalidValue("--authenticate-http-frameworks", "true", "requires --credentials")
         make_allocator(flags, parse_weights(flags.weights))
 
     async def _begin(self, stack: contextlib.AsyncExitStack, leadership: Leadership) -> None:

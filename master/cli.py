@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -12,6 +13,7 @@ from master.app import serve
 from master.flags import ENV_PREFIX, MasterFlags
 from master.mesos_flags import TABLE
 from mesos_py import config, logs, mesos_flags
+from mesos_py.resource_names import spelling_warnings
 
 
 @click.command("master", cls=mesos_flags.MesosCommand, short_help="Run a master.")
@@ -21,10 +23,34 @@ def command(**options: Any) -> None:
 
     Ends on SIGTERM or SIGINT; agents and schedulers go on and come back to the next one.
     """
-    flags, useless = mesos_flags.from_command(TABLE, MasterFlags, ENV_PREFIX, options, os.environ)
+    warnings: list[str] = []
+    flags, useless = mesos_flags.from_command(
+        TABLE, MasterFlags, ENV_PREFIX, options, os.environ, warnings.append
+    )
+    flags = review(flags, warnings.append)
+    # --log-level error must not hide that a setting is ignored.
+    logs.setup("warning", flags.log_format)
+    mesos_flags.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
-    mesos_flags.tell(useless)
     asyncio.run(serve(flags))
 
 
 command.table = TABLE
+
+
+def review(flags: MasterFlags, warn: config.Warn) -> MasterFlags:
+    """Warn about settings that do less than they appear to, and return the flags to run with."""
+    if flags.credentials is not None and flags.authenticate_http_frameworks is False:
+        warn("--credentials is unused because --authenticate-http-frameworks is false")
+    elif flags.credentials is not None:
+        warn(
+            "--credentials protects only the HTTP scheduler API; the gRPC port and the operator"
+            " API are still open to anyone who can reach them"
+        )
+    for warning in (
+        *spelling_warnings("--min-offer", (n for each in flags.min_offer for n in each.names())),
+        *spelling_warnings("--max-offer", flags.max_offer.names()),
+        *spelling_warnings("--scarce-resources", flags.scarce_resources),
+    ):
+        warn(warning)
+    return replace(flags, port=mesos_flags.grpc_port(flags, warn))

@@ -215,6 +215,12 @@ class MasterFlags(AllocationFlags):
         "info", kind=config.choice("debug", "info", "warning", "error"), help="What to log"
     )
     log_format: str = flag("text", kind=config.choice("text", "json"), help="How to log")
+    authenticate_http_frameworks: bool | None = flag(
+        None,
+        kind=config.boolean,
+        help="Require HTTP schedulers to authenticate; needs credentials (default: true if"
+        " credentials is given)",
+    )
 
 
 def parse_weights(items: tuple[str, ...]) -> dict[str, float]:
@@ -222,6 +228,8 @@ def parse_weights(items: tuple[str, ...]) -> dict[str, float]:
     weights: dict[str, float] = {}
     for item in items:
         role, equals, text = item.partition("=")
+        if role.strip() in weights:
+            raise InvalidValue("--weights", item, "names a role twice")
         try:
             weights[role.strip()] = float(text)
         except ValueError:

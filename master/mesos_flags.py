@@ -5,13 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from master.flags import ENV_PREFIX, MasterFlags
-from mesos_py.mesos_flags import MesosFlag, Table, path_of
-
-_NO_SUCH: Final = (
-    "there is no such protection yet, and a master that lacks it must not seem to have it"
-)
-_REGISTRY: Final = "with --zk the registry is kept in ZooKeeper, else in the work directory"
-_OUTSIDE: Final = "logs go to stderr; whoever starts the daemon keeps them"
+from mesos_py.mesos_common_flags import COMMON, NO_MODULES
+from mesos_py.mesos_flags import NOT_ENFORCED, MesosFlag, Table, ignored, path_of, refused
 
 
 def _allocator(name: str) -> str:
@@ -22,19 +17,8 @@ TABLE: Final = Table(
     MasterFlags,
     ENV_PREFIX,
     (
-        MesosFlag("zk", "zk", convert=path_of),
-        MesosFlag("zk_session_timeout", "zk-session-timeout"),
-        MesosFlag("ip", "ip"),
-        MesosFlag(
-            "port",
-            "http-port",
-            "on the command line --port is the port of gRPC here, which agents of ours connect to",
-            env_only=True,
-        ),
-        MesosFlag("advertise_ip", "advertise-ip"),
-        MesosFlag("advertise_port", "advertise-http-port"),
-        MesosFlag("hostname", "hostname"),
-        MesosFlag("work_dir", "work-dir"),
+        MesosFlag("zk", "zk"),
+        *COMMON,
         MesosFlag("offer_timeout", "offer-timeout"),
         MesosFlag("weights", "weights"),
         MesosFlag("allocator", "allocator", "hierarchical is drf", convert=_allocator),
@@ -52,42 +36,43 @@ TABLE: Final = Table(
         MesosFlag("max_completed_tasks_per_framework", "max-completed-tasks-per-framework"),
         MesosFlag("max_unreachable_tasks_per_framework", "max-unreachable-tasks-per-framework"),
         MesosFlag("credentials", "credentials", convert=path_of),
-        MesosFlag("logging_level", "log-level", convert=str.lower),
-        MesosFlag("quorum", note=_REGISTRY),
-        MesosFlag("registry", note=_REGISTRY),
-        MesosFlag("registry_fetch_timeout", note=_REGISTRY),
-        MesosFlag("registry_store_timeout", note=_REGISTRY),
-        MesosFlag("log_auto_initialize", note=_REGISTRY),
-        MesosFlag("log_dir", note=_OUTSIDE),
-        MesosFlag("external_log_file", note=_OUTSIDE),
-        MesosFlag("logbufsecs", note=_OUTSIDE),
-        MesosFlag("quiet", note=_OUTSIDE),
-        MesosFlag("allocation_interval", note="allocation follows each change, nothing is polled"),
-        MesosFlag("roles", note="any role may be used; `mesos-py roles` says what each may have"),
-        MesosFlag("cluster", note="a cluster has no name here"),
-        MesosFlag("root_submissions", note="tasks may run as any user, root among them"),
-        MesosFlag(
-            "hostname_lookup", note="the host name is what --hostname says, or the machine's"
+        MesosFlag("authenticate_http_frameworks", "authenticate-http-frameworks"),
+        MesosFlag("slave_removal_rate_limit", "agent-removal-rate-limit"),
+        MesosFlag("recovery_slave_removal_limit", "recovery-agent-removal-limit"),
+        MesosFlag("min_allocatable_resources", "min-offer"),
+        MesosFlag("fair_sharing_excluded_resource_names", "scarce-resources"),
+        *ignored(
+            "quorum registry registry_fetch_timeout registry_store_timeout log_auto_initialize",
+            "with --zk the registry is kept in ZooKeeper, else in the work directory",
         ),
-        MesosFlag("webui_dir", note="there are no web pages; `mesos-py` and the endpoints tell it"),
-        MesosFlag(
-            "authenticate_http_frameworks",
-            note="with --credentials every framework that comes over HTTP must say who it is",
+        *ignored(
+            "registry_gc_interval registry_max_agent_age registry_max_agent_count",
+            "registry retention is not configurable",
         ),
-        MesosFlag("http_framework_authenticators", note="basic authentication, by --credentials"),
-        MesosFlag("authenticate_frameworks", note=_NO_SUCH, refused=True),
-        MesosFlag("authenticate_agents", note=_NO_SUCH, refused=True),
-        MesosFlag("authenticate_slaves", note=_NO_SUCH, refused=True),
-        MesosFlag("authenticate_http_readonly", note=_NO_SUCH, refused=True),
-        MesosFlag("authenticate_http_readwrite", note=_NO_SUCH, refused=True),
-        MesosFlag("acls", note=_NO_SUCH, refused=True),
-        MesosFlag("firewall_rules", note=_NO_SUCH, refused=True),
-        MesosFlag("rate_limits", note=_NO_SUCH, refused=True),
-        MesosFlag("whitelist", note=_NO_SUCH, refused=True),
-        MesosFlag("modules", note="modules of Mesos are C++ and cannot be loaded", refused=True),
-        MesosFlag(
-            "modules_dir", note="modules of Mesos are C++ and cannot be loaded", refused=True
+        *ignored("allocation_interval", "allocation follows each change; see --allocation-window"),
+        *ignored("role_sorter user_sorter framework_sorter", "--allocator chooses the policy"),
+        *ignored("filter_gpu_resources", "GPU agents are always offered only with GPU_RESOURCES"),
+        *ignored("roles", "any role may be used; `mesos-py roles` sets what each may have"),
+        *ignored("cluster", "a cluster has no name here"),
+        *ignored("domain", "agents of every region are offered to every framework"),
+        *ignored("webui_dir", "there is no web UI"),
+        *ignored("authentication_v0_timeout", "v0 drivers cannot connect"),
+        *ignored("max_operator_event_stream_subscribers", "see --http-max-connections"),
+        *ignored("publish_per_framework_metrics", "the set of metrics is not configurable"),
+        *ignored(
+            "offer_constraints_re2_max_mem offer_constraints_re2_max_program_size",
+            "a pattern is limited to 1000 characters and 64 KB of memory",
         ),
-        MesosFlag("hooks", note="modules of Mesos are C++ and cannot be loaded", refused=True),
+        *refused(
+            "authenticate authenticate_frameworks authenticate_agents authenticate_slaves"
+            " authenticate_http rate_limits require_agent_domain registry_strict",
+            NOT_ENFORCED,
+        ),
+        *refused("root_submissions", NOT_ENFORCED, unless="true"),
+        *refused("whitelist", NOT_ENFORCED, unless="*"),
+        *refused("authenticators", NO_MODULES, unless="crammd5"),
+        *refused("authorizers", NO_MODULES, unless="local"),
+        *refused("http_framework_authenticators", NO_MODULES, unless="basic"),
+        *refused("master_contender", NO_MODULES),
     ),
 )

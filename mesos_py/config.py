@@ -19,14 +19,13 @@ import dataclasses
 import difflib
 import inspect
 import os
-import tomllib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, Final, Generic, TypeVar, cast, overload
 
 import click
 
+from mesos_py import textfiles
 from mesos_py.config_kinds import (
     Kind,
     Rate,
@@ -55,12 +54,17 @@ T = TypeVar("T")
 C = TypeVar("C")
 F = TypeVar("F", bound=Callable[..., Any])
 Check = Callable[[Any], None]
+Warn = Callable[[str], None]
 
 _METADATA: Final = "mesos_py.flag"
 # Units that a field's name ends with and a flag's text holds.
 _UNITS: Final = {"duration_s": "_s", "size_bytes": "_bytes"}
 # Never the name of a flag: the option that names the file.
 CONFIG: Final = "config"
+# Commands that may share one configuration file.
+_TABLES: Final = ("master", "agent", "mapreduce-tracker", "torque", "webfarm")
+# `mesos-py local` sets this for clients; it only looks like a flag of the master.
+_CLIENT_VARIABLE: Final = "MESOS_PY_MASTER_HTTP"
 
 
 @dataclass(frozen=True)
@@ -188,6 +192,11 @@ def flags_of(cls: type[Any]) -> list[Flag[Any]]:
     return found
 
 
+def print_warning(message: str) -> None:
+    """Write a warning to stderr, for use before logging is set up."""
+    click.echo(f"mesos-py: warning: {message}", err=True)
+
+
 def load(
     cls: type[C],
     env_prefix: str,
@@ -196,6 +205,8 @@ def load(
     environ: Mapping[str, str] | None = None,
     config_text: str | None = None,
     config_name: str = "the configuration file",
+    file_uris: bool = False,
+    warn: Warn = print_warning,
 ) -> C:
     """Make a `cls` from what was given, the first of these that has a flag winning:
     `command_line` (flag names, with - or _; None is "not given"), `environ`
@@ -206,9 +217,12 @@ def load(
     allowed.  All of the file is checked: a bad value in it does not wait for the
     day that an option is left out.  Of the environment only what counts is: programs
     set variables that nobody asked for, and an option must be able to help.
+
+    With `file_uris`, file://PATH stands for the content of that file, as in Mesos.
+    `warn` is called for tables that no command reads.
     """
-    flags = flags_of(cls)
-    in_file = _from_file(flags, table_of(env_prefix), config_text, config_name)
+    flags = [_with_file_uris(each) if file_uris else each for each in flags_of(cls)]
+    in_file = _from_file(flags, table_of(env_prefix), config_text, config_name, warn)
     on_line = _from_command_line(flags, command_line or {})
     open_flags = [each for each in flags if each.name not in on_line]
     layers = [in_file, _from_environment(open_flags, env_prefix, environ or {}), on_line]
@@ -251,6 +265,9 @@ def from_command(
     env_prefix: str,
     options: Mapping[str, object],
     environ: Mapping[str, str] = os.environ,
+    *,
+    file_uris: bool = False,
+    warn: Warn = print_warning,
 ) -> C:
     """`load` for a command with `click_options`: reads the file that --config (or the
     variable `<env_prefix>CONFIG`) names.  Other options among `options` are left alone.
@@ -258,11 +275,9 @@ def from_command(
     given = options.get(CONFIG) or environ.get(f"{env_prefix}CONFIG") or None
     config_text = None
     if given is not None:
-        try:
-            config_text = Path(str(given)).read_text(encoding="utf-8")
-        except (OSError, UnicodeDecodeError, ValueError) as error:
-            reason = getattr(error, "strerror", None) or str(error)
-            raise InvalidValue(CONFIG, str(given), f"cannot be read: {reason}") from error
+        config_text = textfiles.read_text(CONFIG, str(given).removeprefix("file://"))
+    for variable in unknown_variables(cls, env_prefix, environ):
+        warn(f"{variable} is ignored: there is no such flag")
     fields = {each.name for each in flags_of(cls)}
     command_line = {key: value for key, value in options.items() if key.replace("_", "-") in fields}
     return load(
@@ -272,6 +287,8 @@ def from_command(
         environ=environ,
         config_text=config_text,
         config_name=str(given or ""),
+        file_uris=file_uris,
+        warn=warn,
     )
 
 
@@ -294,7 +311,7 @@ def unknown_variables(cls: type[Any], env_prefix: str, environ: Mapping[str, str
     Not an error: Kubernetes sets `<SERVICE>_PORT_5050_TCP` and the like by itself.
     """
     known = {variable_of(env_prefix, each.name) for each in flags_of(cls)}
-    known.add(f"{env_prefix}CONFIG")
+    known.update((f"{env_prefix}CONFIG", _CLIENT_VARIABLE))
     return sorted(name for name in environ if name.startswith(env_prefix) and name not in known)
 
 
@@ -335,6 +352,16 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
     return click.option(f"--{each.name}", metavar=each.kind.metavar, help=described)
 
 
+def _with_file_uris(each: Flag[Any]) -> Flag[Any]:
+    if each.kind.name == path.name:
+        return each
+
+    def parse(given: str) -> Any:
+        return each.kind.parse(textfiles.expand_file_uri(each.name, given))
+
+    return dataclasses.replace(each, kind=dataclasses.replace(each.kind, parse=parse))
+
+
 def _from_command_line(flags: list[Flag[Any]], given: Mapping[str, object]) -> dict[str, Any]:
     known = {each.name: each for each in flags}
     values: dict[str, Any] = {}
@@ -359,25 +386,12 @@ def _from_environment(
 
 
 def _from_file(
-    flags: list[Flag[Any]], table: str, config_text: str | None, config_name: str
+    flags: list[Flag[Any]], table: str, config_text: str | None, config_name: str, warn: Warn
 ) -> dict[str, Any]:
     if config_text is None:
         return {}
-    try:
-        content = tomllib.loads(config_text)
-    # RecursionError: brackets nested without end.
-    except (tomllib.TOMLDecodeError, RecursionError) as error:
-        raise InvalidValue(CONFIG, config_name, f"is not valid TOML: {error}") from error
-    for key, value in content.items():
-        if not isinstance(value, dict):
-            raise InvalidValue(
-                key, config_name, f"stands outside of a table; put it under [{table}]"
-            )
-        # Tables of other daemons may share the file; a misspelt one of ours may not.
-        if key != table and difflib.get_close_matches(key, [table], cutoff=0.75):
-            raise InvalidValue(
-                CONFIG, config_name, f"unknown table [{key}]; did you mean [{table}]?"
-            )
+    content = textfiles.parse_toml(CONFIG, config_text, source=config_name)
+    _check_tables(content, table, config_name, warn)
     known = {each.name: each for each in flags}
     values: dict[str, Any] = {}
     for key, value in cast("dict[str, object]", content.get(table, {})).items():
@@ -386,6 +400,25 @@ def _from_file(
             raise _unknown(key, known, f"in {source}")
         values[key] = _value(known[key], value, f"{key} in {source}")
     return values
+
+
+def _check_tables(content: Mapping[str, object], table: str, config_name: str, warn: Warn) -> None:
+    for key, value in content.items():
+        if not isinstance(value, dict):
+            raise InvalidValue(
+                key, config_name, f"stands outside of a table; put it under [{table}]"
+            )
+        if key == table or key in _TABLES:
+            continue
+        name = key.lower().replace("slave", "agent")
+        instead = table not in content and (table in name or isinstance(value.get(table), dict))
+        if instead or difflib.get_close_matches(name, [table], cutoff=0.75):
+            raise InvalidValue(
+                CONFIG, config_name, f"unknown table [{key}]; did you mean [{table}]?"
+            )
+        warn(f"{config_name}: unknown table [{key}] is ignored")
+    if table not in content:
+        warn(f"{config_name} has no [{table}] table, so none of it is used")
 
 
 def _value(each: Flag[Any], given: object, source: str) -> Any:
@@ -444,6 +477,7 @@ __all__ = [
     "path",
     "percent",
     "port_number",
+    "print_warning",
     "rate",
     "reference_table",
     "size_bytes",

@@ -318,9 +318,12 @@ def _parse_list(given: str) -> tuple[str, ...]:
 
 
 def _parse_path(given: str) -> Path:
-    if not _parse_text(given).strip():
+    if not _parse_text(given).removeprefix("file://").strip():
         raise ValueError("must not be empty")
-    return Path(given).expanduser()
+    try:
+        return Path(given.removeprefix("file://")).expanduser()
+    except RuntimeError:
+        raise ValueError("names the home directory of an unknown user") from None
 
 
 text: Final = Kind("text", "TEXT", "text", _parse_text, str)

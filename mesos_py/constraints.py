@@ -14,6 +14,7 @@ from typing import Final
 import re2
 
 from mesos_py.errors import InvalidValue
+from mesos_py.local_hosts import agent_name
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
 
@@ -55,19 +56,21 @@ class Term:
         if self.attribute is not None and self.attribute in host.others:
             return self.predicate != "not_exists"
         value = self._value(host)
+        # Local agents also match by their alias.
+        alias = agent_name(host.hostname) if self.pseudo == HOSTNAME else value
         match self.predicate:
             case "exists":
                 return value is not None
             case "not_exists":
                 return value is None
             case "text_equals":
-                return value == self.operand
+                return self.operand in (value, alias)
             case "text_not_equals":
-                return value is not None and value != self.operand
+                return value is not None and self.operand not in (value, alias)
             case "text_matches":
-                return value is not None and self._matches(value)
+                return value is not None and any(map(self._matches, {value, alias or value}))
             case _:
-                return value is not None and not self._matches(value)
+                return value is not None and not any(map(self._matches, {value, alias or value}))
 
     def _value(self, host: Host) -> str | None:
         if self.attribute is not None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+LOOPBACK: Final = "127.0.0.1"
 MAX_AGENTS: Final = 1000
 
 
@@ -34,3 +35,8 @@ def agent_names(hostname: str) -> tuple[str, ...]:
     """Return every name that selects the agent with this host name."""
     alias = _ALIASES.get(hostname)
     return (hostname,) if alias is None else (hostname, alias)
+
+
+def listen_addresses(ip: str) -> tuple[str, ...]:
+    """Return the addresses to bind for `ip`: a local agent also answers at localhost."""
+    return (LOOPBACK, ip) if is_local_agent(ip) else (ip,)

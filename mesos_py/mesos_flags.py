@@ -9,21 +9,43 @@ Mesos takes `--name=value`, `--name`, `--no-name`, and MESOS_NAME in the environ
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from typing import Any, Final, Protocol, TypeVar
 
 import click
 
-from mesos_py import config, logs
+from mesos_py import config, logs, textfiles
+from mesos_py.address import PASSWORD_WARNING, has_password
 from mesos_py.config_kinds import boolean
 from mesos_py.errors import InvalidValue
+from mesos_py.version import VERSION
 
 log = logs.get("flags")
 
 ENV_PREFIX: Final = "MESOS_"
 _META: Final = "mesos_py.mesos_flags.notes"
+_META_PASSWORD: Final = "mesos_py.mesos_flags.password"
 _FALSE: Final = frozenset({"false", "0", "no", "off"})
+NOT_ENFORCED: Final = "requests a protection that mesos-py does not enforce"
+
+# LIBPROCESS_PORT is absent: the Mesos daemons overwrite it with their own port flag.
+_LIBPROCESS: Final = {
+    "LIBPROCESS_IP": "ip",
+    "LIBPROCESS_ADVERTISE_IP": "advertise_ip",
+    "LIBPROCESS_ADVERTISE_PORT": "advertise_port",
+}
+_LIBPROCESS_PROTECTION: Final = re.compile(
+    r"(LIBPROCESS_)?SSL_ENABLED|LIBPROCESS_SSL_(VERIFY|REQUIRE)_(CLIENT_|SERVER_)?CERT"
+    r"|LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
+    re.IGNORECASE,
+)
+# Forms that Mesos accepts besides ours: ".5", "5.", "1e-1", ".5secs".
+_LOOSE_NUMBER: Final = re.compile(
+    r"((?:\d{1,40}\.?\d{0,40}|\.\d{1,40})(?:[eE][+-]?\d{1,2})?)([a-z%]*)", re.ASCII
+)
 
 Convert = Callable[[str], str]
 C = TypeVar("C")
@@ -36,7 +58,7 @@ class MesosFlag:
     `ours`: the flag here that it is; None: it has no use, and `note` says why.  `refused`: a
     daemon that was told this does not start; `note` says why.  `convert` makes our value of
     theirs.  `env_only`: on the command line the name is one of ours already, with a meaning of
-    its own, so only the variable is taken.
+    its own, so only the variable is taken.  `unless`: the value that a refused flag may have.
     """
 
     name: str
@@ -45,6 +67,17 @@ class MesosFlag:
     refused: bool = False
     convert: Convert | None = None
     env_only: bool = False
+    unless: str = "false"
+
+
+def ignored(names: str, note: str) -> list[MesosFlag]:
+    """Declare space-separated flags that only produce a warning."""
+    return [MesosFlag(name, note=note) for name in names.split()]
+
+
+def refused(names: str, note: str, *, unless: str = "false") -> list[MesosFlag]:
+    """Declare space-separated flags that stop the daemon, except with the value `unless`."""
+    return [MesosFlag(name, note=note, refused=True, unless=unless) for name in names.split()]
 
 
 def path_of(value: str) -> str:
@@ -70,6 +103,7 @@ class Table:
         hidden = [each.name for each in flags if not each.ours and each.name in kinds]
         if unknown or hidden or len(self._by_name) != len(self.flags):
             raise TypeError(f"not ours: {unknown}; ours: {hidden}; or one of them is there twice")
+        self._kinds = kinds
         self._booleans = {name for name, kind in kinds.items() if kind.name == boolean.name}
 
     def arguments(self, given: Sequence[str]) -> tuple[list[str], list[MesosFlag]]:
@@ -86,39 +120,67 @@ class Table:
             if word == "--":
                 return [*made, word, *rest], useless
             name, equals, value = word.removeprefix("--").partition("=")
-            found = self._find(word, name)
+            found = self._find(name) if word.startswith("--") else None
             if found is None:
                 made.append(word)
                 continue
-            negated = name != found.name
-            if found.ours is not None:
-                if not equals and rest and found.ours not in self._booleans:
-                    equals, value = "=", rest.pop(0)
-                made += self._ours(found, equals, value, negated)
+            is_boolean = found.ours in self._booleans
+            if name.startswith("no-"):
+                if equals or (found.ours and not is_boolean):
+                    raise InvalidValue(name, value, "--no- is only for a boolean without a value")
+                value = "false"
+            elif not equals and not is_boolean:
+                if rest and (found.ours or not rest[0].startswith("-")):
+                    value = rest.pop(0)
+                elif found.ours:
+                    made.append(f"--{found.ours}")  # click reports the missing value
+                    continue
+            if found.ours is None:
+                useless.append(_check_refused(found, found.name, value))
                 continue
-            if found.refused and not (negated or value in _FALSE):
-                raise InvalidValue(found.name, value, found.note)
-            useless.append(found)
-            if not equals and rest and not rest[0].startswith("-"):
-                rest.pop(0)  # its value
+            value = self._convert(found, found.name, value)
+            if is_boolean:
+                made.append(f"--{'' if value == 'true' else 'no-'}{found.ours}")
+            else:
+                made.append(f"--{found.ours}={value}")
         return made, useless
 
-    def environment(self, environ: Mapping[str, str]) -> tuple[dict[str, str], list[MesosFlag]]:
-        """`environ` with our variables for those of Mesos, unless there are ours already, and
-        what had no use.  Raises InvalidValue for what is refused."""
+    def environment(
+        self, environ: Mapping[str, str], warn: config.Warn = config.print_warning
+    ) -> tuple[dict[str, str], list[MesosFlag]]:
+        """Return `environ` with our variables added for those of Mesos, and the ignored flags.
+
+        Calls `warn` for unknown and overridden variables. Raises InvalidValue for refused ones.
+        """
         made, useless = dict(environ), []
-        for each in self.flags:
-            value = environ.get(ENV_PREFIX + each.name.upper())
-            if value is None:
-                continue
-            if each.ours is not None:
-                given = each.convert(value) if each.convert is not None else value
-                made.setdefault(config.variable_of(self._env_prefix, each.ours), given)
-            elif each.refused and value not in _FALSE:
-                raise InvalidValue(ENV_PREFIX + each.name.upper(), value, each.note)
-            else:
-                useless.append(each)
+        sources: dict[str, str] = {}
+        for variable, found, value in self._variables(environ):
+            if found is None:
+                warn(f"{variable} is ignored: this daemon has no such setting")
+            elif found.ours is None:
+                useless.append(_check_refused(found, variable, value))
+            elif (ours := config.variable_of(self._env_prefix, found.ours)) not in made:
+                made[ours], sources[ours] = self._convert(found, variable, value), variable
+            elif made[ours] != value:
+                warn(f"{variable} is ignored: {sources.get(ours, ours)} overrides it")
         return made, useless
+
+    def _variables(self, environ: Mapping[str, str]) -> Iterator[tuple[str, MesosFlag | None, str]]:
+        # MESOS_* comes first because it overrides LIBPROCESS_*.
+        for variable in sorted(environ, key=lambda each: (not each.startswith(ENV_PREFIX), each)):
+            value = environ[variable]
+            if _LIBPROCESS_PROTECTION.fullmatch(variable):
+                yield variable, MesosFlag(variable, note=NOT_ENFORCED, refused=True), value
+            elif variable.startswith("LIBPROCESS_"):
+                yield variable, self._by_name.get(_LIBPROCESS.get(variable.upper(), "")), value
+            elif variable.startswith("MESOS_PY_"):
+                found = self._by_name.get(variable.removeprefix(self._env_prefix).lower())
+                if found is not None and found.refused:
+                    yield variable, found, value
+            elif variable.startswith(ENV_PREFIX):
+                name = variable.removeprefix(ENV_PREFIX).lower()
+                found = self._by_name.get(name.removeprefix("no-"))
+                yield variable, found, "false" if name.startswith("no-") else value
 
     def markdown(self) -> str:
         """The table for the documentation."""
@@ -126,29 +188,54 @@ class Table:
         for each in sorted(self.flags, key=lambda each: each.name):
             if each.ours is not None:
                 here = f"`--{each.ours}`"
+            elif each.refused:
+                here = "refused" if each.unless == "false" else f"refused unless `{each.unless}`"
             else:
-                here = "refused" if each.refused else "no use"
+                here = "ignored"
             name = f"`{ENV_PREFIX}{each.name.upper()}`" if each.env_only else f"`--{each.name}`"
             rows.append(f"| {name} | {here} | {each.note} |")
         return "\n".join(rows) + "\n"
 
-    def _find(self, word: str, name: str) -> MesosFlag | None:
-        if not word.startswith("--"):
-            return None
-        found = self._by_name.get(name) or self._by_name.get(name.removeprefix("no-"))
+    def _find(self, name: str) -> MesosFlag | None:
+        name = name.removeprefix("no-")
+        if name in self._booleans:
+            return MesosFlag(name, name)  # so that --flag=false works for ours too
+        found = self._by_name.get(name if name in self._kinds else name.lower().replace("-", "_"))
         if found is None or found.env_only:
             return None
         # The same word in both: it is ours already, but for a value in their form.
         return None if found.ours == name and found.convert is None else found
 
-    def _ours(self, found: MesosFlag, equals: str, value: str, negated: bool) -> list[str]:
-        ours = f"--{found.ours}"
-        if found.ours in self._booleans:
-            off = negated or (equals and value in _FALSE)
-            return [f"--no-{found.ours}" if off else ours]
-        if not equals:
-            return [ours]
-        return [f"{ours}={found.convert(value) if found.convert is not None else value}"]
+    def _convert(self, found: MesosFlag, field: str, value: str) -> str:
+        assert found.ours is not None
+        kind = self._kinds[found.ours].name
+        if found.convert is not path_of:
+            value = textfiles.expand_file_uri(field, value)
+        if kind in ("number", "duration_s", "percent") and (m := _LOOSE_NUMBER.fullmatch(value)):
+            value = f"{Decimal(m[1]):f}{m[2]}"
+        try:
+            if kind == boolean.name:
+                return boolean.show(boolean.parse(value or "true"))
+            return value if found.convert is None else found.convert(value)
+        except ValueError as error:
+            raise InvalidValue(field, value, str(error)) from None
+
+
+def _check_refused(found: MesosFlag, field: str, value: str) -> MesosFlag:
+    """Return the flag to warn about, or raise InvalidValue if its value is refused."""
+    if not found.refused:
+        return found
+    try:
+        word = textfiles.expand_file_uri(field, value).strip().lower()
+    except InvalidValue:
+        word = value  # the refusal is more useful than the read error
+    if word in _FALSE:
+        word = "false"
+    elif word in ("", "1", "yes", "on"):
+        word = "true"
+    if word != found.unless:
+        raise InvalidValue(field, "***" if "secret" in value else value, found.note)
+    return replace(found, note=f"{found.unless} is the only supported value")
 
 
 class MesosCommand(click.Command):
@@ -157,7 +244,12 @@ class MesosCommand(click.Command):
     table: Table | None = None
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        if self.table is not None:
+        if "--version" in args:
+            click.echo(f"mesos-py {VERSION}")
+            ctx.exit()
+        # Before file:// values are expanded: those do not show in the process list.
+        ctx.meta[_META_PASSWORD] = any(map(has_password, args))
+        if self.table is not None and not ctx.resilient_parsing:
             args, ctx.meta[_META] = self.table.arguments(args)
         return super().parse_args(ctx, args)
 
@@ -168,18 +260,52 @@ def from_command(
     env_prefix: str,
     options: Mapping[str, object],
     environ: Mapping[str, str],
+    warn: config.Warn = config.print_warning,
 ) -> tuple[C, list[MesosFlag]]:
     """As config.from_command, with the variables of Mesos; and what had no use."""
-    made, useless = table.environment(environ)
+    made, useless = table.environment(environ, warn)
     context = click.get_current_context(silent=True)
-    on_line = context.meta.get(_META, []) if context is not None else []
-    return config.from_command(flags_class, env_prefix, options, made), [*on_line, *useless]
+    meta = context.meta if context is not None else {}
+    if meta.get(_META_PASSWORD):
+        warn(PASSWORD_WARNING)
+    flags = config.from_command(flags_class, env_prefix, options, made, file_uris=True, warn=warn)
+    return flags, [*meta.get(_META, []), *useless]
 
 
-def tell(useless: Sequence[MesosFlag]) -> None:
-    """Log what was given and has no use.  To be called once there is a log."""
+class _Ports(Protocol):
+    @property
+    def port(self) -> int: ...
+    @property
+    def http_port(self) -> int: ...
+
+
+def grpc_port(flags: _Ports, warn: config.Warn) -> int:
+    """Return the gRPC port, allowing for a Mesos command line with --port=5050 or --port=5051."""
+    defaults: dict[str, Any] = {each.name: each.default for each in config.flags_of(type(flags))}
+    if not flags.port == flags.http_port == defaults["http-port"]:
+        return flags.port
+    warn(f"--port {flags.port} is the HTTP port, so gRPC listens on {defaults['port']}")
+    return int(defaults["port"])
+
+
+def tell(useless: Sequence[MesosFlag], warnings: Sequence[str] = ()) -> None:
+    """Log ignored flags and other warnings about settings. Call it after logging is set up."""
     for each in useless:
         log.warning("a flag of Apache Mesos has no use here", flag=each.name, why=each.note)
+    for warning in warnings:
+        log.warning("check the configuration", why=warning)
 
 
-__all__ = ["MesosCommand", "MesosFlag", "Table", "as_texts", "from_command", "path_of", "tell"]
+__all__ = [
+    "NOT_ENFORCED",
+    "MesosCommand",
+    "MesosFlag",
+    "Table",
+    "as_texts",
+    "from_command",
+    "grpc_port",
+    "ignored",
+    "path_of",
+    "refused",
+    "tell",
+]

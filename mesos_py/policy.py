@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
@@ -12,6 +13,7 @@ from mesos_py.resources import MAX_SCALAR, MILLI, Resources
 from mesos_py.v1 import types_pb2 as pb
 
 _MAX_HOST_CHARS: Final = 255
+_ZERO: Final = re.compile(r"[+-]?(0+(\.0*)?|\.0+)(E[+-]?[0-9]+)?\s*([KMGTP]I?)?B?", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +141,7 @@ def parse_amounts(field: str, text: str) -> dict[str, int]:
     found: dict[str, int] = {}
     for item in filter(None, (part.strip() for part in text.split(";"))):
         name, _, value = (part.strip() for part in item.partition(":"))
-        zero = bool(value) and not value.strip("0.") and value.count(".") < 2 and "0" in value
+        zero = _ZERO.fullmatch(value) is not None
         made = Resources.parse(f"{name}:1" if zero else item, field)
         if name not in made.scalars:
             raise InvalidResources(f"{field}.{name}", value, "must be a number")

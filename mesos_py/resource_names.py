@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+from collections.abc import Iterable
 from typing import Final
 
 STANDARD: Final = ("cpus", "mem", "disk", "ports", "gpus")
@@ -18,3 +19,12 @@ def likely_meant(name: str) -> str | None:
     near = difflib.get_close_matches(lower, STANDARD, n=1, cutoff=0.8)
     near += [each for each in STANDARD if sorted(each) == sorted(lower)]
     return near[0] if near else _SYNONYMS.get(lower)
+
+
+def spelling_warnings(option: str, names: Iterable[str]) -> list[str]:
+    """Return a warning for each name that is probably misspelt."""
+    return [
+        f"{option}: {name!r} is treated as a custom resource; did you mean {meant!r}?"
+        for name in sorted(set(names))
+        if (meant := likely_meant(name))
+    ]

@@ -7,6 +7,7 @@ from decimal import Decimal
 from typing import TypeAlias
 
 from mesos_py.amounts import MAX_TEXT, NAME, checked_ranges, checked_set, to_milli
+from mesos_py.config_kinds import megabytes
 from mesos_py.errors import InvalidResources
 from mesos_py.ranges import Ranges
 from mesos_py.reserved import key_from
@@ -65,6 +66,12 @@ def _divided(field: str, item: str, reservable: bool) -> tuple[str, str, str]:
 
 
 def _parsed_scalar(field: str, name: str, value: str) -> int:
+    if name in ("mem", "disk") and not _NUMBER.fullmatch(value):
+        try:
+            value = repr(megabytes.parse(value))
+        except ValueError:
+            reason = f"must be {megabytes.allowed}"
+            raise InvalidResources(f"{field}.{name}", value, reason) from None
     if not _NUMBER.fullmatch(value):
         raise InvalidResources(f"{field}.{name}", value, "must be a number, [ranges] or a {set}")
     try:

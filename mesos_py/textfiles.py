@@ -39,6 +39,13 @@ def read_text(field: str, path: str | os.PathLike[str], *, max_bytes: int = MAX_
     return decode_text(field, data, source=name)
 
 
+def expand_file_uri(field: str, value: str) -> str:
+    """Return the stripped content of the file if `value` is file://PATH, else `value`."""
+    if not value.startswith("file://"):
+        return value
+    return read_text(field, value.removeprefix("file://")).strip()
+
+
 def decode_text(field: str, data: bytes, *, source: str) -> str:
     """Decode UTF-8, or the encoding that a byte order mark names, and convert line ends to LF."""
     encoding = next((name for marks, name in _ENCODINGS if data.startswith(marks)), "UTF-8")
@@ -47,6 +54,8 @@ def decode_text(field: str, data: bytes, *, source: str) -> str:
     except UnicodeDecodeError as error:
         reason = f"cannot be read: invalid {encoding} at byte {error.start}"
         raise InvalidValue(field, source, reason) from None
+    if data and not text:
+        raise InvalidValue(field, source, f"cannot be read: only a {encoding} byte order mark")
     if "\0" in text:
         raise InvalidValue(field, source, "cannot be read: contains a null character")
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")

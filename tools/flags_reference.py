@@ -6,6 +6,7 @@ import sys
 
 from agent import flags as agent_flags
 from agent import mesos_flags as agent_mesos_flags
+from agent.isolation import names as isolators
 from frameworks.mapreduce.cli import flags as tracker_flags
 from frameworks.rdd import properties
 from master import flags as master_flags
@@ -35,6 +36,16 @@ resources = "cpus:4;mem:8192"
 
 Durations are numbers with a unit (`250ms`, `10s`, `1m30s`), sizes too (`512MB`). A value that cannot be used, or a name
 that is no flag, ends the daemon with exit code 2 and says which it was and where it came from.
+
+- For the master and agent, `file://PATH` as a value stands for the content of that file, without surrounding whitespace.
+  Flags that take a path use PATH itself.
+- Give a ZooKeeper URL with a password in a variable or a file. On the command line every local user can read it, and
+  the command warns about that.
+- Files are UTF-8, or UTF-16 or UTF-32 with a byte order mark, with any line ends. Limits: 16 MB and 64 levels of nesting.
+- A misspelling of the daemon's table (`[MASTER]`, `[mesos-master]`, `[slave]`) is an error. Other unknown tables, a
+  missing table, unknown variables and resource names such as `cpu` produce a warning, at any log level.
+- In resource lists, `mem` and `disk` are in MB or have a unit: `mem:8GB`.
+- `--credentials` protects only the HTTP scheduler API. The gRPC port and the operator API stay open.
 """
 
 
@@ -49,9 +60,19 @@ this order of precedence. `spark.executorEnv.NAME` is a variable for executors. 
 MESOS = """\
 ## Flags of Apache Mesos
 
-`mesos-py master` and `mesos-py agent` also take those of mesos-master and mesos-agent (1.11) below, as `--work_dir=/x` on
-the command line and as `MESOS_WORK_DIR` in the environment; where both are given, ours count. What has no use here is
-logged and changes nothing; what asks for a protection that is not there ends the daemon. See [migration](migration.md).
+`mesos-py master` and `mesos-py agent` recognize every flag of mesos-master and mesos-agent 1.11, as `--work_dir=/x` on the
+command line and as `MESOS_WORK_DIR` in the environment. A `MESOS_PY_*` variable overrides its `MESOS_*` equivalent, with a
+warning. An *ignored* flag is logged as a warning. A *refused* flag stops the daemon with exit code 2, unless its value is
+false or the one in the table. See [migration](migration.md).
+
+Unlike in Mesos, a repeated resource or attribute and an empty item in a comma-separated list are errors.
+
+| variable | here |
+|---|---|
+| `LIBPROCESS_IP`, `LIBPROCESS_ADVERTISE_IP`, `LIBPROCESS_ADVERTISE_PORT` | used if the `MESOS_*` equivalent is not set |
+| `LIBPROCESS_SSL_ENABLED`, `SSL_ENABLED`, `LIBPROCESS_SSL_VERIFY_*CERT`, `LIBPROCESS_SSL_REQUIRE_*CERT` | refused |
+| `LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH` | refused |
+| any other `LIBPROCESS_*`, and any `MESOS_*` that is not a flag | ignored |
 """
 
 
@@ -59,6 +80,17 @@ def mesos_tables() -> str:
     """What becomes of each flag of Mesos."""
     master, agent = master_mesos_flags.TABLE.markdown(), agent_mesos_flags.TABLE.markdown()
     return f"{MESOS}\n### mesos-master\n\n{master}\n### mesos-agent\n\n{agent}"
+
+
+def isolator_table() -> str:
+    """List how each isolator name of Mesos is handled."""
+    rows = [f"| `{name}` | `{ours}` | |" for name, ours in isolators.EQUIVALENT.items()]
+    rows += [
+        f"| `{name}` | `{ours}` | warning: {why} |"
+        for name, (ours, why) in isolators.APPROXIMATE.items()
+    ]
+    rows += [f"| `{name}` | refused | not enforced |" for name in isolators.REFUSED]
+    return "\n".join(["### Isolator names\n", "| Mesos | here | |", "|---|---|---|", *sorted(rows)])
 
 
 def rdd_table() -> str:
@@ -82,7 +114,7 @@ def page() -> str:
         f"## `mesos-py agent`\n\n{agent.rstrip()}\n\n"
         f"## `mesos-py mapreduce tracker`\n\n{tracker.rstrip()}\n\n"
         f"{RDD}\n{rdd_table()}\n\n"
-        f"{mesos_tables()}"
+        f"{mesos_tables()}\n{isolator_table()}\n"
     )
 
 

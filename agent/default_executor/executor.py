@@ -15,7 +15,7 @@ from agent.default_executor import description
 from agent.default_executor.fetching import Fetching
 from agent.default_executor.groups import GRACE_S, Cancel, Groups
 from agent.default_executor.processes import TaskProcesses
-from agent.default_executor.program import limits_of
+from agent.default_executor.program import NO_SWITCH_USER, limits_of
 from agent.fetcher.fetcher import Limits
 from agent.volumes.links import VolumeLinks
 from mesos_py import logs
@@ -34,12 +34,15 @@ _SHARE_OF_GRACE: Final = 0.6
 class DefaultExecutor:
     """Runs until the agent wants no more of it, or is gone for good."""
 
-    def __init__(self, given: Mapping[str, str], limits: Limits, work_dir: str) -> None:
+    def __init__(
+        self, given: Mapping[str, str], limits: Limits, work_dir: str, *, switch_user: bool = True
+    ) -> None:
         """`given`: the environment that the agent has made.  `work_dir`: the agent's.
 
         Raises InvalidValue.
         """
         self._given = given
+        self._switch_user = switch_user
         self._environment = ExecutorEnvironment.read(given)
         self._limits = limits
         self._volumes = VolumeLinks(work_dir)
@@ -99,7 +102,7 @@ class DefaultExecutor:
     def start(self, task: pb.TaskInfo) -> None:
         assert self._processes is not None
         told = self._subscribed
-        user = description.user_of(task, told.framework_info)
+        user = description.user_of(task, told.framework_info) if self._switch_user else ""
 
         def environment() -> dict[str, str]:
             info = told.executor_info
@@ -148,6 +151,7 @@ def main() -> None:
     `program.command_line` has them."""
     logs.setup("warning")
     try:
-        asyncio.run(DefaultExecutor(_given(), limits_of(sys.argv[1]), sys.argv[2]).run())
+        limits, switch = limits_of(sys.argv[1]), NO_SWITCH_USER not in sys.argv[3:]
+        asyncio.run(DefaultExecutor(_given(), limits, sys.argv[2], switch_user=switch).run())
     except MesosPyError as error:
         sys.exit(f"default executor: {error.message}")

@@ -10,13 +10,15 @@ from pathlib import Path
 
 from agent.fetcher.fetcher import Limits
 
+NO_SWITCH_USER = "--no-switch-user"
 
-def command_line(limits: Limits, work_dir: str) -> tuple[str, ...]:
+
+def command_line(limits: Limits, work_dir: str, *, switch_user: bool = True) -> tuple[str, ...]:
     """`limits`: what fetching for its tasks is held to.  There is no cache.  `work_dir`: the
     agent's, where volumes are."""
     given = json.dumps(asdict(limits))
     program = (sys.executable, "-P", "-s", "-X", "utf8", "-m", "agent.default_executor")
-    return (*program, given, work_dir)
+    return (*program, given, work_dir, *(() if switch_user else (NO_SWITCH_USER,)))
 
 
 def limits_of(given: str) -> Limits:

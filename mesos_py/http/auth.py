@@ -5,10 +5,10 @@ from __future__ import annotations
 import base64
 import binascii
 import hmac
-import json
 from collections.abc import Mapping
 from pathlib import Path
 
+from mesos_py import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.http.answers import HttpRefusal
 
@@ -50,10 +50,7 @@ class Credentials:
 def parse_credentials(text: str, field: str) -> Credentials:
     """Read `{"credentials":[{"principal":"p","secret":"s"}]}`.  Raises InvalidValue, in which
     no secret is shown."""
-    try:
-        content = json.loads(text)
-    except ValueError as error:
-        raise InvalidValue(field, "", f"is no JSON: {error}") from None
+    content = textfiles.parse_json(field, text, source="")
     rows = content.get("credentials") if isinstance(content, dict) else None
     if not isinstance(rows, list):
         raise InvalidValue(field, "", 'must be {"credentials": [...]}')
@@ -66,6 +63,8 @@ def parse_credentials(text: str, field: str) -> Credentials:
             raise InvalidValue(where, "", "must have a principal and a secret, both text")
         if ":" in name or ":" in secret:
             raise InvalidValue(where, name, "neither principal nor secret may have a colon")
+        if any("\ud800" <= char <= "\udfff" for char in name + secret):
+            raise InvalidValue(where, "", "is not valid Unicode")
         if name in secrets:
             raise InvalidValue(where, name, "is there twice")
         secrets[name] = secret
@@ -74,11 +73,7 @@ def parse_credentials(text: str, field: str) -> Credentials:
 
 def read_credentials(path: Path, field: str) -> Credentials:
     """Read a file of credentials.  Raises InvalidValue."""
-    try:
-        text = path.read_text()
-    except (OSError, UnicodeDecodeError) as error:
-        raise InvalidValue(field, path, f"cannot be read: {error}") from None
-    return parse_credentials(text, field)
+    return parse_credentials(textfiles.read_text(field, path), field)
 
 
 __all__ = ["Credentials", "parse_credentials", "read_credentials"]

@@ -21,6 +21,7 @@ from mesos_py import logs
 from mesos_py.errors import MesosPyError, PortInUse, TooLarge
 from mesos_py.http import silence
 from mesos_py.http.answers import HttpRefusal, status_of
+from mesos_py.local_hosts import listen_addresses
 
 log = logs.get("http")
 
@@ -93,7 +94,7 @@ class HttpServer:
         self._busy: set[web.RequestHandler] = set()
         self._idle: OrderedDict[web.RequestHandler, None] = OrderedDict()
         self._runner: web.AppRunner | None = None
-        self._listening: asyncio.Server | None = None
+        self._listening: list[asyncio.Server] = []
         self.port = 0
         # Requests that were answered, by status; faults of ours; connections that were
         # closed, or not taken, for want of room.
@@ -131,26 +132,28 @@ class HttpServer:
         await runner.setup()
         try:
             loop = asyncio.get_running_loop()
-            listening = self._listening = await loop.create_server(
-                self._connected, ip, port, start_serving=False
-            )
-            if limits.silence_s:
-                for each in listening.sockets:
-                    silence.bound(each, limits.silence_s)
-            await listening.start_serving()
+            for address in listen_addresses(ip):
+                listening = await loop.create_server(
+                    self._connected, address, port, start_serving=False
+                )
+                self._listening.append(listening)
+                port = int(listening.sockets[0].getsockname()[1])
+                if limits.silence_s:
+                    for each in listening.sockets:
+                        silence.bound(each, limits.silence_s)
+                await listening.start_serving()
         except OSError as error:
             await self.close()
             reason = error.strerror or str(error)
             text = f"{flag}: {ip}:{port} cannot be bound: {reason}"
             raise PortInUse(text, ip=ip, port=port) from None
-        self.port = int(listening.sockets[0].getsockname()[1])
+        self.port = port
         return self.port
 
     async def close(self) -> None:
         """Stop listening and end all connections.  Idempotent."""
-        if self._listening is not None:
-            self._listening.close()
-            self._listening = None
+        while self._listening:
+            self._listening.pop().close()
         if self._runner is not None:
             runner, self._runner = self._runner, None
             await runner.cleanup()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.cluster import Daemon
+from tests.kit.cluster import ON, Daemon
 
 NOBODY = "127.0.0.1:1"
 
@@ -23,6 +23,7 @@ CASES = [
     ("master", "min-offer", "cpus:1|"),
     ("master", "revocation", "no-such-policy"),
     ("master", "first-offer-timeout", "31s"),
+    ("master", "authenticate-http-frameworks", ON),
 ]
 
 

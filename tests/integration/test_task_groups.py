@@ -24,7 +24,7 @@ from mesos_py.tasks import (
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.types_pb2 import CheckInfo, ContainerInfo, ExecutorInfo, TaskStatus, Volume
 from tests.kit import echo_executor
-from tests.kit.cluster import Cluster
+from tests.kit.cluster import ON, Cluster
 from tests.kit.framework import Framework
 from tests.kit.recorder import PATIENCE_S
 from tests.kit.waiting import gone, until
@@ -348,3 +348,13 @@ def test_groups_go_on_while_their_agent_is_started_again(tmp_path):
             framework.driver.kill_task("stays")
             framework.status("stays", TASK_KILLED)
             until(lambda: executors(cluster) == [])
+
+
+def test_without_switch_user_tasks_and_groups_run_as_the_agent(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.start_agent("a", "cpus:4;mem:4096;disk:1000", no_switch_user=ON)
+        assert int(cluster.cli("run", "--user", "absent-user", "id -u").out) == os.geteuid()
+        with Framework(cluster.address) as framework:
+            launch(framework, {"who": "id -u"}, user="absent-user")
+            framework.status("who", TASK_FINISHED)
+            assert int(output(cluster, framework, "who")) == os.geteuid()

@@ -4,10 +4,28 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any, Final
 
 from agent.containers.docker.settings import PULL_POLICIES
-from mesos_py import config
+from mesos_py import config, textfiles
 from mesos_py.config import at_least, flag
+
+
+def _parse_docker_config(given: str) -> Path | dict[str, Any]:
+    if not given.lstrip().startswith("{"):
+        path = config.path.parse(given)
+        if not path.is_file():
+            return path
+        given = textfiles.read_text("docker-config", path)
+    content = textfiles.parse_json("docker-config", given)
+    if not isinstance(content, dict):
+        raise ValueError("must be a JSON object")
+    return content
+
+
+_DOCKER_CONFIG: Final = config.Kind(
+    config.path.name, "PATH|JSON", "a directory, a file or JSON", _parse_docker_config, str
+)
 
 
 @dataclass(frozen=True)
@@ -41,10 +59,11 @@ class DockerFlags:
         check=at_least(0.1),
         help="A docker image that is not here by then fails its task",
     )
-    docker_config: Path | None = flag(
+    docker_config: Path | dict[str, Any] | None = flag(
         None,
-        kind=config.path,
-        help="Directory with docker's config.json: credentials for registries "
+        kind=_DOCKER_CONFIG,
+        secret=True,
+        help="Registry credentials: docker's config.json, its directory or its content "
         "(default: as the docker command)",
     )
     docker_privileged: bool = flag(
