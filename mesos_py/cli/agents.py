@@ -13,6 +13,7 @@ from mesos_py.cli.names import short_ids
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.local_hosts import agent_name
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -36,7 +37,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     ids = short_ids([row["id"] for row in listed])
     return [
         Column("ID", lambda row: row["id"], lambda row: ids[row["id"]]),
-        Column("HOST", lambda row: row["hostname"]),
+        Column("HOST", lambda row: agent_name(row["hostname"])),
         Column("STATE", state),
         Column("TASKS", lambda row: str(row["tasks"]), right=True),
         Column("CPUS", lambda row: _of_total(row, "cpus"), right=True),

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from mesos_py.cli.names import Named, resolve
 from mesos_py.errors import NotFound
+from mesos_py.local_hosts import agent_name
 from mesos_py.states import is_terminal, short_name
 
 if TYPE_CHECKING:
@@ -84,4 +85,6 @@ def agent_entry(client: OperatorClient, text: str) -> Response.GetAgents.Agent:
 
 def _agent_name(each: Response.GetAgents.Agent) -> Named:
     info = each.agent_info
-    return Named(info.id.value, info.hostname, f"{info.hostname}, {each.state}")
+    return Named(
+        info.id.value, info.hostname, f"{info.hostname}, {each.state}", agent_name(info.hostname)
+    )

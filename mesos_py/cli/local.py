@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import sys
@@ -16,12 +17,12 @@ import click
 
 from mesos_py.cli.exits import Exit, of_signal
 from mesos_py.cli.keeper import Child, Keeper, kept
-from mesos_py.cli.options import MASTER_VARIABLE
+from mesos_py.cli.options import MASTER_VARIABLE, expand_file_uri
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.files import DirectoryLock
+from mesos_py.local_hosts import LOOPBACK, MAX_AGENTS, local_hostname
 
-LOOPBACK: Final = "127.0.0.1"
 # Where a command that is run finds the master's HTTP.
 HTTP_VARIABLE: Final = "MESOS_PY_MASTER_HTTP"
 # Only files tell that a daemon is ready; looking costs a few microseconds.
@@ -32,6 +33,22 @@ READY_EACH_S: Final = 2.0
 DAEMON_GRACE_S: Final = 10.0
 COMMAND_GRACE_S: Final = 15.0
 LOG_LINES_SHOWN: Final = 15
+# Flags that `local` sets itself, and the option to use instead if there is one.
+_MANAGED: Final = dict.fromkeys(("ip", "ip-discovery-command", "port-file"), "") | {
+    "work-dir": "--work-dir"
+}
+_MANAGED_MASTER: Final = _MANAGED | {
+    "port": "--port",
+    "http-port": "--http-port",
+    "http-port-file": "",
+}
+_MANAGED_AGENT: Final = _MANAGED | {
+    **dict.fromkeys(("master", "port", "tasks-on-exit"), ""),
+    "http-port": "--agent-http-port",
+    "resources": "--resources",
+}
+# A warning of the `flags` logger, in either log format.
+_FLAG_WARNING: Final = re.compile(r'(?: WARNING flags |"logger": "flags", )(.*?)}?$', re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -45,18 +62,24 @@ class Plan:
     http_port: int
     work_dir: Path | None
     command: tuple[str, ...]
+    agent_http_port: int = 0
+    master_flags: tuple[str, ...] = ()
+    agent_flags: tuple[str, ...] = ()
 
 
 @click.command(
     short_help=SUMMARIES["local"],
     context_settings={"allow_interspersed_args": False},
 )
-@click.option("--agents", type=click.IntRange(0, 1000), default=1, show_default=True, metavar="N")
+@click.option(
+    "--agents", type=click.IntRange(0, MAX_AGENTS), default=1, show_default=True, metavar="N"
+)
 @click.option(
     "--resources",
     metavar="TEXT",
+    callback=expand_file_uri,
     help="What each agent has, such as 'cpus:4;mem:1024', or 'cpus:2;cpus(ads):2' for what is "
-    "reserved for a role; ports are divided among them.  "
+    "reserved for a role, or JSON, or file://PATH; ports are divided among them.  "
     "[default: this machine's, divided; at least 2 cpus each]",
 )
 @click.option("--attributes", metavar="TEXT", help="Attributes of each agent, such as 'rack:a'.")
@@ -79,6 +102,27 @@ class Plan:
     type=click.Path(path_type=Path, file_okay=False),
     help="Keep sandboxes and logs here.  [default: a temporary one, removed at the end]",
 )
+@click.option(
+    "--agent-http-port",
+    type=click.IntRange(0, 65535),
+    default=0,
+    show_default=True,
+    help="HTTP port of the first agent (usual: 5051); the others count up.  0 picks ports.",
+)
+@click.option(
+    "--master-flag",
+    "master_flags",
+    multiple=True,
+    metavar="NAME[=VALUE]",
+    help="Pass a flag to the master, such as offer-timeout=1m; repeatable.",
+)
+@click.option(
+    "--agent-flag",
+    "agent_flags",
+    multiple=True,
+    metavar="NAME[=VALUE]",
+    help="Pass a flag to every agent, such as isolation=rlimits; repeatable.",
+)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def command(
     agents: int,
@@ -88,11 +132,15 @@ def command(
     http_port: int,
     work_dir: Path | None,
     command: tuple[str, ...],
+    *,
+    agent_http_port: int,
+    master_flags: tuple[str, ...],
+    agent_flags: tuple[str, ...],
 ) -> int:
     """Run a master and agents on this machine's loopback address.
 
     Prints `ready master=HOST:PORT` on stdout once all agents have registered, and goes
-    on until Ctrl-C or SIGTERM.
+    on until Ctrl-C or SIGTERM.  Agent N has the host name 127.50.0.N and the alias agent-N.
 
     With COMMAND (best after `--`) it prints that on stderr, runs COMMAND with
     MESOS_PY_MASTER set (and MESOS_PY_MASTER_HTTP, for clients of the Mesos v1 HTTP API),
@@ -101,8 +149,33 @@ def command(
     """
     if command and shutil.which(command[0]) is None:
         raise InvalidValue("COMMAND", command[0], "no such program")
-    plan = Plan(agents, resources, attributes, port, http_port, work_dir, command)
+    if agent_http_port + agents - 1 > 65535:
+        raise InvalidValue("--agent-http-port", agent_http_port, f"is too high for {agents} agents")
+    plan = Plan(
+        agents,
+        resources,
+        attributes,
+        port,
+        http_port,
+        work_dir,
+        command,
+        agent_http_port,
+        _daemon_flags("--master-flag", master_flags, _MANAGED_MASTER),
+        _daemon_flags("--agent-flag", agent_flags, _MANAGED_AGENT),
+    )
     return kept(lambda control: _with_directory(plan, Keeper(control)))
+
+
+def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) -> tuple[str, ...]:
+    """Convert NAME[=VALUE], with or without leading dashes, to daemon arguments."""
+    for each in given:
+        name = each.removeprefix("--").partition("=")[0].lower().replace("_", "-")
+        if not re.fullmatch("[a-z][a-z0-9-]*", name):
+            raise InvalidValue(option, each, "must be NAME or NAME=VALUE")
+        if name in managed:
+            hint = f"; use {managed[name]}" if managed[name] else ""
+            raise InvalidValue(option, name, f"is set by `mesos-py local`{hint}")
+    return tuple(f"--{each.removeprefix('--')}" for each in given)
 
 
 def _with_directory(plan: Plan, keeper: Keeper) -> int:
@@ -128,6 +201,8 @@ class Cluster:
         self._directory = directory
         self._daemons: list[Child] = []
         self._command: Child | None = None
+        # Where this run begins in each log: a work directory may be reused.
+        self._log_starts: dict[Path, int] = {}
 
     def run(self) -> int:
         """Start everything, wait for the end, end everything; the exit code."""
@@ -135,6 +210,7 @@ class Cluster:
             master = self._start_all()
             if self._keeper.asked is not None:
                 return of_signal(self._keeper.asked)
+            self._show_flag_warnings()
             click.echo(f"ready master={master}", err=bool(self._plan.command))
             return self._run_command(master) if self._plan.command else self._stay(master)
         finally:
@@ -149,30 +225,48 @@ class Cluster:
         parts = shares(machine, self._plan.agents, self._plan.resources or "")
         ports = ["--port", str(self._plan.port), "--http-port", str(self._plan.http_port)]
         self._http_port_file.unlink(missing_ok=True)
-        self._start("master", [*ports, "--http-port-file", str(self._http_port_file)])
+        ports += ["--http-port-file", str(self._http_port_file)]
+        # The machine's own name may not resolve, or not to the loopback address.
+        self._start("master", [*ports, "--hostname", LOOPBACK, *self._plan.master_flags])
         self._wait_for_port_files()
         master = f"{LOOPBACK}:{_port_in(self._port_file('master'))}"
         if self._keeper.asked is None:
             for number, part in enumerate(parts, 1):
-                flags = ["--port", "0", "--http-port", "0"]
+                first = self._plan.agent_http_port
+                flags = ["--port", "0", "--http-port", str(first + number - 1 if first else 0)]
                 flags += ["--master", master, "--resources", part]
                 # A cluster to try things with leaves nothing running, however it ends.
                 flags += ["--tasks-on-exit", "end"]
                 if self._plan.attributes is not None:
                     flags += ["--attributes", self._plan.attributes]
                 # Names of their own: frameworks tell agents apart by host.
-                name = f"agent-{number}"
-                self._start(name, [*flags, "--hostname", name])
+                flags += ["--hostname", local_hostname(number), *self._plan.agent_flags]
+                self._start(f"agent-{number}", flags)
             self._wait_for_port_files()
         return master
 
     def _start(self, name: str, flags: Sequence[str]) -> None:
         port_file = self._port_file(name)
         port_file.unlink(missing_ok=True)
-        argv = [sys.executable, "-m", "mesos_py.cli", name.partition("-")[0], "--ip", LOOPBACK]
+        # -P: an agent.py in the working directory must not shadow our package.
+        argv = [sys.executable, "-P", "-m", "mesos_py.cli", name.partition("-")[0]]
+        argv += ["--ip", LOOPBACK]
         argv += ["--work-dir", str(self._directory / name), "--port-file", str(port_file), *flags]
         log = self._directory / f"{name}.log"
+        self._log_starts[log] = log.stat().st_size if log.exists() else 0
         self._daemons.append(self._keeper.start(name, argv, log=log))
+
+    def _show_flag_warnings(self) -> None:
+        """Print the daemons' warnings about settings, which would be lost with the logs."""
+        seen: set[str] = set()
+        for log, start in self._log_starts.items():
+            with log.open("rb") as file:
+                file.seek(start)
+                warnings = _FLAG_WARNING.findall(file.read().decode(errors="replace"))
+            for warning in warnings:
+                if warning not in seen:
+                    seen.add(warning)
+                    click.echo(f"{log.stem}: warning: {warning}", err=True)
 
     def _wait_for_port_files(self) -> None:
         def missing() -> list[str]:

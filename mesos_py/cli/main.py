@@ -8,15 +8,19 @@ from __future__ import annotations
 
 import difflib
 import gc
+import importlib.util
 import os
 import sys
 from collections.abc import Sequence
+from importlib.machinery import PathFinder
 from importlib.metadata import EntryPoint, entry_points
+from pathlib import Path
 from typing import Any, Final, NoReturn
 
 import click
 from click.shell_completion import CompletionItem
 
+from mesos_py.address import PASSWORD_WARNING, has_password
 from mesos_py.cli.exits import MEANING, Exit, of_error
 from mesos_py.cli.summaries import SECTIONS, SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -48,6 +52,9 @@ class Commands(click.Group):
         try:
             found = super().resolve_command(ctx, args)
             _collect_again()
+            # The daemons log this warning themselves, in their log format.
+            if found[0] not in ("master", "agent") and any(map(has_password, args)):
+                click.echo(f"mesos-py: warning: {PASSWORD_WARNING}", err=True)
             return found
         except click.UsageError as error:
             near = difflib.get_close_matches(args[0], self.list_commands(ctx), n=1)
@@ -114,10 +121,21 @@ def _load(name: str, found: list[EntryPoint]) -> click.Command:
         for each in found
         if len(found) == 1 or (each.dist is not None and each.dist.name == OWN_DISTRIBUTION)
     }
+    _import_own_package(own.get(name, "").partition(".")[0])
     command: object = plugins.resolve(GROUP, own, name)
     if not isinstance(command, click.Command):
         raise InvalidValue(GROUP, name, "is not a click command")
     return command
+
+
+def _import_own_package(name: str) -> None:
+    """Import one of our top-level packages even if PYTHONPATH has a module of that name."""
+    if name not in ("agent", "master", "frameworks") or name in sys.modules:
+        return
+    spec = PathFinder.find_spec(name, [str(Path(__file__).parents[2])])
+    if spec is not None and spec.loader is not None:
+        module = sys.modules[name] = importlib.util.module_from_spec(spec)
+        spec.loader.exec_module(module)
 
 
 def _broken(name: str, error: InvalidValue) -> click.Command:
@@ -176,6 +194,9 @@ def run(args: Sequence[str] | None = None) -> int:
         wrong = _no_text(sys.argv[1:] if args is None else args)
         if wrong is not None and isinstance(error, UnicodeEncodeError):
             return _fail(error, f"argument: {wrong!a}: must be UTF-8", Exit.USAGE)
+        variable = next((name for name, value in os.environ.items() if _no_text([value])), None)
+        if variable is not None and isinstance(error, UnicodeEncodeError):
+            return _fail(error, f"environment variable {variable}: must be UTF-8", Exit.USAGE)
         text = f"internal error: {type(error).__name__}: {error} ({DEBUG_VARIABLE}=1 shows where)"
         return _fail(error, text, Exit.INTERNAL)
 

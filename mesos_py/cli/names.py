@@ -22,6 +22,7 @@ class Named(NamedTuple):
     id: str
     name: str
     detail: str = ""
+    alias: str = ""
 
 
 def resolve(kind: str, text: str, things: Sequence[T], named: Callable[[T], Named]) -> T:
@@ -35,7 +36,7 @@ def resolve(kind: str, text: str, things: Sequence[T], named: Callable[[T], Name
     every = [(thing, named(thing)) for thing in things]
     ways: list[Callable[[Named], bool]] = [
         lambda each: each.id == text,
-        lambda each: each.name == text,
+        lambda each: text in (each.name, each.alias),
         lambda each: tail(each.id) == text,
         lambda each: each.id.startswith(text),
     ]

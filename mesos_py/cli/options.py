@@ -9,7 +9,9 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 
 import click
+from click.core import ParameterSource
 
+from mesos_py import textfiles
 from mesos_py.config_kinds import Kind, duration_s, megabytes, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
 
@@ -44,10 +46,19 @@ DURATION: Final = KindType(duration_s)
 MEGABYTES: Final = KindType(megabytes)
 SIZE: Final = KindType(size_bytes)
 
+
+def expand_file_uri(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+    """Replace file://PATH by the content of the file; use as an option's callback."""
+    if value is None or ctx.resilient_parsing:
+        return value
+    return textfiles.expand_file_uri(param.opts[0], value)
+
+
 master_option: Final = click.option(
     "--master",
     metavar="HOST:PORT[,...]|zk://...",
     envvar=MASTER_VARIABLE,
+    callback=expand_file_uri,
     help=f"Where the master is.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5060]",
 )
 timeout_option: Final = click.option(
@@ -56,7 +67,7 @@ timeout_option: Final = click.option(
     type=DURATION,
     default=DEFAULT_TIMEOUT,
     show_default=True,
-    help="How long to wait for the master's answer.",
+    help="How long to wait for the master's answer.  If not given, also waits out an election.",
 )
 json_option: Final = click.option(
     "--json", "as_json", is_flag=True, help="Print an array of JSON objects."
@@ -71,15 +82,23 @@ def environ_with_master(env_prefix: str) -> dict[str, str]:
     variable for the master, or else the one where all commands look."""
     environ = dict(os.environ)
     if MASTER_VARIABLE in environ:
-        environ.setdefault(f"{env_prefix}MASTER", environ[MASTER_VARIABLE])
+        master = textfiles.expand_file_uri(MASTER_VARIABLE, environ[MASTER_VARIABLE])
+        environ.setdefault(f"{env_prefix}MASTER", master)
     return environ
 
 
 def open_master(master: str | None, timeout_s: float) -> OperatorClient:
-    """The client for what --master and --timeout say."""
+    """Open a client. It waits out a leader election unless --timeout was given."""
+    from mesos_py.election import ELECTION_TIMEOUT_S
     from mesos_py.operator import DEFAULT_MASTER, OperatorClient
 
-    return OperatorClient(master or DEFAULT_MASTER, timeout_s=timeout_s)
+    ctx = click.get_current_context(silent=True)
+    waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
+    return OperatorClient(
+        master or DEFAULT_MASTER,
+        timeout_s=timeout_s,
+        election_timeout_s=ELECTION_TIMEOUT_S if waits else 0.0,
+    )
 
 
 def with_master(function: Callable[Concatenate[OperatorClient, P], T]) -> Callable[..., T]:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import os
-import re
 import shutil
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from mesos_py import agent_resources
 from mesos_py import ranges as rng
-from mesos_py.errors import InvalidResources, InvalidValue
+from mesos_py.errors import InvalidValue
+from mesos_py.http import jsonpb
 from mesos_py.ranges import Ranges
 from mesos_py.reserved import plain_name
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
 
 # Fewer cores than this make toy clusters that run nothing side by side; cores are
 # shared by the kernel anyway, so promising more than there are does no harm here.
@@ -23,11 +25,6 @@ LAST_PORT: Final = 31_999
 MAX_PORTS_EACH: Final = 1_000
 MIN_MEM_MB: Final = 64
 MIN_DISK_MB: Final = 64
-
-# Greedy: the role may hold parentheses.
-_ZERO: Final = re.compile(
-    r"(?P<name>[A-Za-z][A-Za-z0-9_.-]*)\s*(\(.*\))?\s*:\s*(0+(\.0*)?|\[\s*\]|\{\s*\})"
-)
 
 
 class Machine(NamedTuple):
@@ -62,15 +59,8 @@ def shares(machine: Machine, agents: int, text: str = "") -> list[str]:
     other cpus then than `text` says.
     Raises InvalidValue, also if there are fewer ports than agents.
     """
-    if text.lstrip().startswith("["):
-        reason = "in JSON resources are those of one agent; here they are text: cpus:4;cpus(ads):2"
-        raise InvalidResources("resources", text, reason)
-    items = [item.strip() for item in text.split(";")]
-    zeros = [item for item in items if _ZERO.fullmatch(item)]
-    given = ";".join(item for item in items if item not in zeros)
-    named = Resources.parse_reserved(given) if given.strip(" ;") else EMPTY
-    said = {plain_name(key) for key in named.names()}
-    said.update(match["name"] for match in map(_ZERO.fullmatch, zeros) if match is not None)
+    absent, named = agent_resources.parse(text)
+    said = {*absent, *map(plain_name, named.names())}
     found = _part(machine, agents)
     scalars = {name: amount for name, amount in found.scalars.items() if name not in said}
     if "ports" not in said:
@@ -78,7 +68,18 @@ def shares(machine: Machine, agents: int, text: str = "") -> list[str]:
     else:
         ranges = dict(named.ranges)
     each = Resources({**scalars, **named.scalars}, ranges, dict(named.sets))
-    return [";".join([str(part), *zeros]) for part in with_own_ports(each, agents)]
+    parts = with_own_ports(each, agents)
+    if text.lstrip().startswith("["):
+        # The text form cannot express everything that JSON can, such as refined reservations.
+        return [_to_json(part, absent) for part in parts]
+    zeros = [item.strip() for item in text.split(";") if agent_resources.parse(item)[0]]
+    return [";".join([str(part), *zeros]) for part in parts]
+
+
+def _to_json(resources: Resources, absent: set[str]) -> str:
+    items = [jsonpb.to_object(each) for each in resources.to_proto()]
+    items += [{"name": name, "type": "SCALAR", "scalar": {"value": 0}} for name in sorted(absent)]
+    return json.dumps(items)
 
 
 def _part(machine: Machine, agents: int) -> Resources:

@@ -1,5 +1,7 @@
 """`mesos-py local`: ready when it says so, and everything gone when it ends."""
 
+import contextlib
+import http.client
 import json
 import os
 import pty
@@ -286,3 +288,44 @@ def test_two_at_the_same_work_directory_do_not_disturb_each_other(tmp_path):
 @pytest.mark.parametrize("args", [["--agents", "-1"], ["--agents", "x"], ["--port", "70000"]])
 def test_impossible_numbers_are_bad_input(tmp_path, args):
     assert local(tmp_path, *args, "--", "true").code == 2
+
+
+# --- host names, flags and the working directory --------------------------------
+
+
+def test_an_agent_answers_at_its_host_name_and_is_selected_by_its_alias(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    with Local(tmp_path, f"--agent-http-port={port}", "--agent-flag=gc_delay=3mins") as cluster:
+        (agent,) = cluster.json("agents")
+        for host in (agent["hostname"], "127.0.0.1"):
+            with contextlib.closing(http.client.HTTPConnection(host, port, LIMIT_S)) as connection:
+                connection.request("GET", "/flags")
+                assert json.load(connection.getresponse())["flags"]["gc_delay"] == "3m"
+        assert cluster.cli("run", "--host", "agent-1", "true").code == 0
+        assert cluster.cli("drain", "agent-1").code == 0
+
+
+def test_warnings_about_flags_reach_the_terminal(tmp_path):
+    flags = ["--master-flag=--quorum=2", "--master-flag=log-level=error"]
+    flags += ["--agent-flag=quiet", "--agent-flag=log-format=json"]
+    ended = local(tmp_path, *flags, "--", "true")
+    assert ended.code == 0
+    assert "quorum" in ended.err
+    assert "quiet" in ended.err
+
+
+def test_a_flag_that_local_sets_itself_is_rejected(tmp_path):
+    ended = local(tmp_path, "--agent-flag", "http_port=1")
+    assert ended.code == 2
+    assert "use --agent-http-port" in ended.err
+
+
+def test_modules_of_the_user_are_not_executed(tmp_path):
+    library = tmp_path / "library"
+    library.mkdir()
+    for name in ("agent", "master", "click", "grpc", "library/agent", "library/master"):
+        (tmp_path / f"{name}.py").write_text("raise SystemExit(99)")
+    command = [*MESOS_PY, "run", "echo hi"]
+    ended = local(tmp_path, "--", *command, env={"PYTHONPATH": str(library)})
+    assert (ended.code, ended.out) == (0, b"hi\n"), ended.err

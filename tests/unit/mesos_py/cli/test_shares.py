@@ -3,8 +3,9 @@
 import pytest
 
 from mesos_py import ranges as rng
+from mesos_py.agent_resources import parse
 from mesos_py.cli.shares import Machine, shares, this_machine, with_own_ports
-from mesos_py.errors import InvalidResources, InvalidValue
+from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 
 MACHINE = Machine(cpus=8, mem_mb=9000, disk_mb=30_000)
@@ -85,9 +86,11 @@ def test_a_text_that_cannot_be_is_refused_here(text):
         shares(MACHINE, 2, text)
 
 
-def test_json_is_refused_for_what_it_is():
-    with pytest.raises(InvalidResources, match="in JSON resources are those of one agent"):
-        shares(MACHINE, 2, '[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]')
+def test_json_gives_the_same_shares_as_text():
+    given = """[{"name":"cpus","role":"web","type":"SCALAR","scalar":{"value":1}},
+        {"name":"disk","type":"SCALAR","scalar":{"value":0}}]"""
+    expected = shares(MACHINE, 2, "cpus(web):1;disk:0")
+    assert list(map(parse, shares(MACHINE, 2, given))) == list(map(parse, expected))
 
 
 def test_what_is_reserved_is_so_on_each_agent():
