@@ -40,6 +40,8 @@ def command(
     if role is not None:
         if subject is not None:
             raise click.UsageError("a framework or task, or --role: not both")
+        if not role:
+            raise click.BadParameter("must not be empty", param_hint="--role")
         _tell_role(rows.explain_role_row(client.explain_role(role)), as_json)
         return
     listed = [rows.explain_row(each) for each in _answers(client, subject)]

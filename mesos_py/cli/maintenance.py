@@ -7,6 +7,7 @@ from typing import IO, TYPE_CHECKING
 
 import click
 
+from mesos_py import textfiles
 from mesos_py.cli import output
 from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
@@ -56,7 +57,7 @@ def schedule(
     if (start or duration_s is not None) and not machines:
         raise InvalidValue("machine", "", "must be given with --start and --duration")
     if file is not None:
-        wanted = windows.from_json(file.read())
+        wanted = windows.from_json(file.read(textfiles.MAX_BYTES + 1))
         client.update_maintenance_schedule(wanted)
         click.echo(f"scheduled {sum(len(each.machine_ids) for each in wanted.windows)} machines")
         return

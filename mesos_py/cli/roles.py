@@ -20,6 +20,8 @@ from mesos_py.cli.options import (
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.local_hosts import agent_names
+from mesos_py.resource_names import STANDARD, likely_meant
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -143,6 +145,7 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
     client.update_role(role, policy, fields, force=force)
     click.echo(f"{role}: {_summary(client, role)}")
     _warn_of_unknown(client, policy.agents)
+    _warn_of_unknown_resources(client, {*policy.guarantees, *policy.limits, *policy.need_limits})
 
 
 @command.command(short_help="Take back all that was said of a role.")
@@ -206,12 +209,21 @@ def _warn_of_unknown(client: OperatorClient, named: Iterable[str]) -> None:
         click.echo(f"note: no agent is known as {', '.join(unknown)} (it may come)", err=True)
 
 
+def _warn_of_unknown_resources(client: OperatorClient, names: set[str]) -> None:
+    custom = names.difference(STANDARD)
+    if custom:
+        custom -= {each.name for agent in client.agents() for each in agent.total_resources}
+    for name in sorted(custom):
+        hint = f"; did you mean {meant!r}?" if (meant := likely_meant(name)) else ""
+        click.echo(f"note: no agent has a resource named {name!r}{hint}", err=True)
+
+
 def _unknown(client: OperatorClient, named: Iterable[str]) -> list[str]:
     wanted = set(named)
     if not wanted:
         return []
     for agent in client.agents():
-        wanted -= {agent.agent_info.hostname, agent.agent_info.id.value}
+        wanted -= {*agent_names(agent.agent_info.hostname), agent.agent_info.id.value}
     return sorted(wanted)
 
 

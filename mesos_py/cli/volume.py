@@ -10,7 +10,7 @@ import click
 
 from mesos_py.cli import completing, output
 from mesos_py.cli.names import short_ids
-from mesos_py.cli.options import json_option, label_option, with_master
+from mesos_py.cli.options import MEGABYTES, json_option, label_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import Conflict, InvalidValue
@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 role_option = click.option(
     "--role", shell_complete=completing.roles, help="Whose it is, if several have one of this ID."
 )
-by_option = click.option("--by", "mb", type=float, required=True, metavar="MB", help="How much.")
+by_option = click.option(
+    "--by", "mb", type=MEGABYTES, required=True, metavar="MB", help="MB, or a size such as 2GB."
+)
 
 
 @click.group(short_help=SUMMARIES["volume"])
@@ -37,7 +39,9 @@ def command() -> None:
 @command.command(short_help="Make a volume of reserved disk.")
 @click.argument("agent", shell_complete=completing.agents)
 @click.option("--role", required=True, shell_complete=completing.roles, help="Whose it is.")
-@click.option("--disk", "mb", type=float, required=True, metavar="MB", help="Its size.")
+@click.option(
+    "--disk", "mb", type=MEGABYTES, required=True, metavar="MB", help="MB, or a size such as 2GB."
+)
 @click.option("--id", "volume_id", required=True, metavar="ID", help="One of its own.")
 @click.option("--path", required=True, help="Where a task sees it, below its sandbox.")
 @click.option("--principal", help="Who makes it, kept with the volume.")

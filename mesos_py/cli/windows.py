@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import datetime
 import ipaddress
-import json
 from collections.abc import Collection
 from typing import Any
 
 from google.protobuf import json_format
 
-from mesos_py.config_kinds import duration_s
+from mesos_py import textfiles
+from mesos_py.config_kinds import MAX_INTEGER, duration_s
 from mesos_py.errors import Conflict, InvalidValue, NotFound
+from mesos_py.http import jsonpb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule, Window
 from mesos_py.v1.types_pb2 import MachineID
 
@@ -84,12 +85,16 @@ def when(text: str | None, now: float) -> float:
         return now
     try:
         if text.startswith("+"):
-            return now + float(duration_s.read(text[1:]))
-        return datetime.datetime.fromisoformat(text).timestamp()
-    except (ValueError, InvalidValue):
+            start_s = now + float(duration_s.read(text[1:]))
+        else:
+            start_s = datetime.datetime.fromisoformat(text).timestamp()
+    except (ValueError, OverflowError, InvalidValue):
         raise InvalidValue(
             "start", text, "must be +DURATION from now, or a time such as 2026-03-01T22:00"
         ) from None
+    if abs(start_s) * 1e9 > MAX_INTEGER:
+        raise InvalidValue("start", text, "must be between 1677-09-22 and 2262-04-11")
+    return start_s
 
 
 def window_of(machines: Collection[MachineID], start_s: float, length_s: float | None) -> Window:
@@ -123,17 +128,31 @@ def without(schedule: Schedule, machines: Collection[MachineID]) -> Schedule:
 
 def from_json(data: bytes) -> Schedule:
     """Raises InvalidValue for what is no schedule."""
+    if len(data) > textfiles.MAX_BYTES:
+        raise InvalidValue("schedule", "the file", f"is larger than {textfiles.MAX_BYTES} bytes")
     try:
+        text = textfiles.decode_text("schedule", data, source="the file")
+        content = textfiles.parse_json("schedule", text)
         # The parser takes an empty list for an empty message.
-        if not isinstance(json.loads(data), dict):
+        if not isinstance(content, dict):
             raise ValueError("not an object")
-        return json_format.Parse(data, Schedule())
+        schedule = json_format.Parse(text, Schedule())
+    except InvalidValue as error:
+        raise InvalidValue("schedule", "the file", f"is none: {error.reason}") from None
     except (json_format.ParseError, ValueError) as error:
         raise InvalidValue("schedule", "the file", f"is none: {error}") from None
+    # Check required fields as the HTTP API does; json_format would default them to 0.
+    jsonpb.from_object(Schedule, content, "schedule")
+    return schedule
 
 
 def to_json(schedule: Schedule) -> str:
-    text: str = json_format.MessageToJson(schedule, preserving_proto_field_name=True)
+    text: str = json_format.MessageToJson(
+        schedule,
+        preserving_proto_field_name=True,
+        # "nanoseconds": 0 is required on input.
+        always_print_fields_with_no_presence=bool(schedule.windows),
+    )
     return text
 
 

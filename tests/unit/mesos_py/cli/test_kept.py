@@ -315,7 +315,7 @@ def test_of_several_reservations_one_is_named(master, has, cli, given):
         (ORDERS, ["--disk", 1], 1, "is reserved so"),
         (amount(ALICE, disk=9), ["--disk", 10], 1, f"disk: 10 wanted, 9 reserved so on {NODE}"),
         (amount(ALICE, disk=9), ["--disk", 0], 2, "--disk: 0.0: must be above zero"),
-        (amount(ALICE, disk=9), ["--disk", "x"], 2, "'x' is not a valid float"),
+        (amount(ALICE, disk=9), ["--disk", "x"], 2, "'x' is not a size"),
         (amount(ALICE, disk=9), ["--disk", 1, "--id", "a/b"], 2, "volume_id: 'a/b': must not"),
         (amount(ALICE, disk=9), ["--disk", 1, "--path", ".."], 2, "container_path: '..': must"),
         (amount(ALICE, disk=9), ["--disk", 1, "--id", "\udcff"], 2, r"volume_id: '\udcff': has"),
@@ -392,7 +392,7 @@ def test_a_volume_shrinks(master, has, cli):
         ),
         (["grow", "host0", "orders", "--by", 1, "--role", "web"], 1, "none of that id of the role"),
         (["grow", "host0", "orders"], 2, "Missing option '--by'"),
-        (["grow", "host0", "orders", "--by", -1], 2, "--by: -1.0: must be above zero"),
+        (["grow", "host0", "orders", "--by", -1], 2, "'--by': '-1' must not be negative"),
         (
             ["shrink", "host0", "orders", "--by", 64],
             2,

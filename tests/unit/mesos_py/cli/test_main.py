@@ -240,3 +240,13 @@ def test_garbage_is_looked_for_once_the_command_is_imported():
     )
     ended = subprocess.run([sys.executable, "-c", script], capture_output=True, check=True)
     assert ended.stdout == b"while it is imported: False\nin the command: True True\n"
+
+
+def test_explain_rejects_an_empty_role(master, cli):
+    assert cli("explain", "--role", "").code == 2
+
+
+def test_a_password_in_the_arguments_is_reported_but_not_shown(cli):
+    ended = cli("agents", "--master", "zk://me:hunter2@no-path")
+    assert "warning: the ZooKeeper password" in ended.err
+    assert "hunter2" not in ended.err

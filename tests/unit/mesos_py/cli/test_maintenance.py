@@ -197,3 +197,19 @@ def test_the_status_shows_windows_and_answers(planned, cli):
 def test_nothing_scheduled_is_said(master, cli):
     ended = cli("maintenance", "status")
     assert (ended.code, ended.out, ended.err) == (0, "", "nothing is scheduled\n")
+
+
+@pytest.mark.parametrize("start", ["2300-01-01", "1600-01-01", "0001-01-01", "+9223372036s"])
+def test_a_start_outside_64_bit_nanoseconds_is_invalid(planned, cli, start):
+    ended = cli("maintenance", "schedule", "--machine", "m", "--start", start)
+    assert ended.code == 2
+    assert start in ended.err
+
+
+def test_a_schedule_file_is_decoded_and_validated():
+    schedule = Schedule(windows=[windows.window_of([machine("m")], 0, 0)])
+    assert windows.from_json(windows.to_json(schedule).encode("utf-8-sig")) == schedule
+    with pytest.raises(InvalidValue, match="nested"):
+        windows.from_json(b"[" * 5000 + b"]" * 5000)
+    with pytest.raises(InvalidValue, match=r"start\.nanoseconds"):
+        windows.from_json(b'{"windows": [{"unavailability": {"start": {}}}]}')
