@@ -16,6 +16,7 @@ from mesos_py import (
     is_terminal,
     short_name,
 )
+from mesos_py.errors import Refused
 
 # The agent is away, with all that the task has left there.
 AGENT_LOST: Final = frozenset(
@@ -31,6 +32,11 @@ NO_FAULT: Final = frozenset(
         TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED,
     }
 )
+
+
+def is_framework_removed(error: BaseException) -> bool:
+    """Return whether the master refused a framework ID that expired or was torn down."""
+    return isinstance(error, Refused) and "Framework has been removed" in error.message
 
 
 def has_ended(status: TaskStatus) -> bool:
@@ -52,4 +58,4 @@ def words_of(status: TaskStatus) -> str:
     return f"{short_name(status.state).lower()}{': ' if message else ''}{message}"
 
 
-__all__ = ["AGENT_LOST", "NO_FAULT", "has_ended", "is_fault", "words_of"]
+__all__ = ["AGENT_LOST", "NO_FAULT", "has_ended", "is_fault", "is_framework_removed", "words_of"]
