@@ -38,8 +38,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Required, Self, TypedDict, Unpack
 
+from frameworks.mapreduce import compatibility, functions, report, streaming, submission
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce import functions, report, streaming, submission
 from frameworks.mapreduce.client import Target, connect
 from frameworks.mapreduce.client.base import Client, has_ended
 from frameworks.mapreduce.core.views import JobView, TaskView
@@ -47,7 +47,10 @@ from frameworks.mapreduce.data import files
 from frameworks.mapreduce.job import JobSpec, Program
 from frameworks.mapreduce.streaming import Options
 from frameworks.mapreduce.work import Counters, Failure
+from mesos_py import logs
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+
+log = logs.get("mapreduce")
 
 _LOOK_S: Final = (0.05, 1.0)
 # So long the end of a job that was killed is waited for.
@@ -235,6 +238,8 @@ def submit(
 
 def _submitted(asked: Asked, target: Target) -> Job:
     options = options_of(asked)
+    for warning in options.warnings:
+        log.warning("job setting not applied", why=warning)
     return start(options, programs_of(asked, options), target)
 
 
@@ -274,10 +279,12 @@ def options_of(asked: Asked) -> Options:
             raise InvalidValue(name, asked.get(name), "must be given")
     given = asked["inputs"]
     inputs = [given] if isinstance(given, (str, os.PathLike)) else list(given)
-    partitioner = asked.get("partitioner", "hash")
+    conf, warnings = _conf_of(asked)
+    partitioner = (
+        asked["partitioner"] if "partitioner" in asked else streaming.chosen_partitioner(conf)
+    )
     if partitioner not in ("hash", "key-field"):
         raise InvalidValue("partitioner", partitioner, "must be hash or key-field")
-    conf = _conf_of(asked)
     shipped = [streaming.given("files", os.fspath(each)) for each in asked.get("files", ())]
     shipped += [
         streaming.given("archives", os.fspath(each), archive=True)
@@ -291,12 +298,15 @@ def options_of(asked: Asked) -> Options:
         shipped=streaming.check_names(shipped),
         env=dict(asked.get("env", {})),
         conf=conf,
+        warnings=[*warnings, *compatibility.inactive(conf, partitioner, "text")],
     )
 
 
-def _conf_of(asked: Asked) -> dict[str, str]:
+def _conf_of(asked: Asked) -> tuple[dict[str, str], list[str]]:
     given = {name: _text(value) for name, value in asked.get("conf", {}).items()}
-    conf = properties.normalised(given)
+    conf, warnings = compatibility.review(given)
+    if conf.pop(properties.REDUCER_CLASS.name, ""):
+        warnings.append(f"{properties.REDUCER_CLASS.name} has no effect: use `reducer`")
     if "reduces" in asked:
         conf[properties.REDUCES.name] = str(asked["reduces"])
     if asked.get("name"):
@@ -306,7 +316,7 @@ def _conf_of(asked: Asked) -> dict[str, str]:
         if properties.REDUCES.name in conf and properties.REDUCES.of(conf):
             raise InvalidValue("reduces", properties.REDUCES.of(conf), "needs a reducer")
         conf[properties.REDUCES.name] = "0"
-    return conf
+    return conf, warnings
 
 
 def _text(value: object) -> str:

@@ -8,11 +8,13 @@ program (as Hadoop does, see `data`), so that programs may have their own.
 from __future__ import annotations
 
 import difflib
+import math
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
+from mesos_py.config_kinds import parse_megabytes
 from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
@@ -42,9 +44,9 @@ def _text(name: str, text: str) -> str:
 
 
 def _flag(name: str, text: str) -> bool:
-    if text.lower() not in ("true", "false"):
+    if text.strip().lower() not in ("true", "false"):
         raise InvalidValue(name, text, "must be true or false")
-    return text.lower() == "true"
+    return text.strip().lower() == "true"
 
 
 def _whole(least: int, most: int = 2**62) -> Callable[[str, str], int]:
@@ -52,6 +54,19 @@ def _whole(least: int, most: int = 2**62) -> Callable[[str, str], int]:
         if not _WHOLE.fullmatch(text.strip()) or not least <= int(text) <= most:
             raise InvalidValue(name, text, f"must be a whole number from {least} to {most}")
         return int(text)
+
+    return parse
+
+
+def _megabytes(most: int = 2**62) -> Callable[[str, str], int]:
+    def parse(name: str, text: str) -> int:
+        try:
+            size = math.ceil(parse_megabytes(text))
+        except ValueError:
+            size = 0
+        if not 1 <= size <= most:
+            raise InvalidValue(name, text, f"must be from 1 to {most} MB, such as 512 or 2GB")
+        return size
 
     return parse
 
@@ -144,14 +159,14 @@ FAILURES_PER_AGENT = _declare(
 
 MAP_MEMORY_MB = _declare(
     "mapreduce.map.memory.mb",
-    _whole(1),
+    _megabytes(),
     256,
     "Memory of a map, in MB.",
     "mapred.job.map.memory.mb",
 )
 REDUCE_MEMORY_MB = _declare(
     "mapreduce.reduce.memory.mb",
-    _whole(1),
+    _megabytes(),
     256,
     "Memory of a reduce, in MB.",
     "mapred.job.reduce.memory.mb",
@@ -197,7 +212,7 @@ TIMEOUT_MS = _declare(
 )
 SORT_MB = _declare(
     "mapreduce.task.io.sort.mb",
-    _whole(1, 100_000),
+    _megabytes(100_000),
     64,
     "Memory for sorting, in MB, a part of the task's; what is more goes to disk.",
     "io.sort.mb",
@@ -215,6 +230,18 @@ SHUFFLE_TIMEOUT_MS = _declare(
     30_000,
     "A host that lets a reduce wait so long (ms) for a connection, or for more of a map's output,"
     " has failed, and is tried again.",
+    "mapred.shuffle.read.timeout",
+)
+TASK_ENV = _declare("mapred.child.env", _text, "", "Variables for all programs: A=1,B=$B:2.")
+MAP_ENV = _declare(
+    "mapreduce.map.env", _text, "", "Replaces mapred.child.env for maps.", "mapred.map.child.env"
+)
+REDUCE_ENV = _declare(
+    "mapreduce.reduce.env",
+    _text,
+    "",
+    "Replaces mapred.child.env for reduces.",
+    "mapred.reduce.child.env",
 )
 
 # ---- Input and output ----------------------------------------------------------------------
@@ -244,7 +271,37 @@ IGNORE_KEY = _declare(
     "stream.map.input.ignoreKey",
     _flag,
     False,
-    "With NLineInputFormat: a mapper reads lines without their offset and a tab in front.",
+    "The mapper reads values without their keys.  Defaults to true for TextInputFormat.",
+)
+MAP_INPUT_SEPARATOR = _declare(
+    "stream.map.input.field.separator", _text, "\t", "Joins key and value in the mapper's input."
+)
+KEY_VALUE_SEPARATOR = _declare(
+    "mapreduce.input.keyvaluelinerecordreader.key.value.separator",
+    _text,
+    "\t",
+    "With KeyValueTextInputFormat: the character that ends the key.",
+    "key.value.separator.in.input.line",
+)
+RECORD_DELIMITER = _declare(
+    "textinputformat.record.delimiter",
+    _text,
+    "",
+    "With TextInputFormat: ends input records instead of line ends.  Files are not split.",
+)
+OUTPUT_SEPARATOR = _declare(
+    "mapreduce.output.textoutputformat.separator",
+    _text,
+    "\t",
+    "Joins key and value in the output.",
+    "mapred.textoutputformat.separator",
+)
+MARK_SUCCESS = _declare(
+    "mapreduce.fileoutputcommitter.marksuccessfuljobs",
+    # Like Hadoop, treat any other value as the default.
+    lambda _name, text: text.strip().lower() != "false",
+    True,
+    "Write _SUCCESS into the output.",
 )
 COMBINE_FILES = _declare(
     "mesos.input.combine",
@@ -277,7 +334,7 @@ OUTPUT_CODEC = _declare(
     "mapreduce.output.fileoutputformat.compress.codec",
     _text,
     "gzip",
-    "gzip, bzip2 or zstd, or the class that Hadoop has for it.",
+    "gzip, bzip2, zstd or deflate, or the class that Hadoop has for it.",
     "mapred.output.compression.codec",
 )
 OUTPUT_PATIENCE_S = _declare(
@@ -298,7 +355,7 @@ MAP_CODEC = _declare(
     "mapreduce.map.output.compress.codec",
     _text,
     "zstd",
-    "gzip, bzip2 or zstd, or the class that Hadoop has for it.",
+    "gzip, bzip2, zstd or deflate, or the class that Hadoop has for it.",
     "mapred.map.output.compression.codec",
 )
 
@@ -328,6 +385,14 @@ KEY_SEPARATOR = _declare(
     "\t",
     "Between fields of a key, for key-field partitions and orders.",
     "map.output.key.field.separator",
+)
+PARTITIONER = _declare(
+    "mapreduce.job.partitioner.class",
+    _text,
+    "",
+    "Used if -partitioner is not given.",
+    "mapred.partitioner.class",
+    "mapreduce.partitioner.class",
 )
 PARTITION_FIELDS = _declare(
     "mapreduce.partition.keypartitioner.options",
@@ -359,6 +424,22 @@ ORDER_FIELDS = _declare(
 
 # ---- Streaming -----------------------------------------------------------------------------
 
+HADOOP: Final = "hadoop"
+RAW: Final = "raw"
+# Submission always stores this property.  Job files without it predate it and run as raw.
+RECORDS = _declare(
+    "mesos.streaming.records",
+    _one_of("lines", HADOOP, RAW),
+    "lines",
+    "lines: LF, CRLF and CR end lines; hadoop: also append the separator to a line that has only"
+    " a key; raw: pass lines byte for byte.",
+)
+NOT_WITH_RAW: Final = f"cannot be used with {RECORDS.name}={RAW}"
+IDENTITY_REDUCER: Final = "org.apache.hadoop.mapred.lib.IdentityReducer"
+AGGREGATE_REDUCER: Final = "org.apache.hadoop.mapred.lib.aggregate.ValueAggregatorReducer"
+REDUCER_CLASS = _declare(
+    "mapred.reducer.class", _text, "", "A built-in reducer, used if -reducer is not given."
+)
 EXIT_IS_FAILURE = _declare(
     "stream.non.zero.exit.is.failure",
     _flag,
@@ -399,4 +480,24 @@ def normalised(given: Mapping[str, str]) -> dict[str, str]:
     for name, text in found.items():
         if name in ALL:
             ALL[name].parse(name, text)
+    return found
+
+
+def task_variables(conf: Mapping[str, str], kind: str) -> dict[str, str]:
+    """Return the variables that properties set for a "map" or "reduce" task, unexpanded.
+
+    Raises InvalidValue.
+    """
+    own = MAP_ENV if kind == "map" else REDUCE_ENV
+    listed = own if own.name in conf else TASK_ENV
+    found = {}
+    for item in filter(str.strip, re.split(r",(?=\s*\w+=|$)", listed.of(conf))):
+        name, equals, value = item.lstrip().partition("=")
+        if not equals or not name.isidentifier():
+            raise InvalidValue(listed.name, item, "must be NAME=VALUE[,NAME=VALUE...]")
+        found[name] = value
+    for key, value in conf.items():
+        prefix, _, name = key.rpartition(".")
+        if prefix == own.name and name:
+            found[name] = value
     return found

@@ -42,7 +42,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     partitioner: "hash", or "key-field" (mapreduce.partition.keypartitioner.options).
     input_format: "text", or "nline": each map has so many lines
         (mapreduce.input.lineinputformat.linespermap), which its mapper reads with the byte at
-        which each begins in its file and a tab in front (but see stream.map.input.ignoreKey).
+        which each begins in its file and a tab in front (but see stream.map.input.ignoreKey);
+        or "key-value": each line is split into key and value (KeyValueTextInputFormat).
     lazy_output: a part of nothing is not there at all.
     conf: properties by Hadoop's present names (`conf.py` has their types and defaults).
     staging: URL of a directory for this job's own, that workers read and write.  What it

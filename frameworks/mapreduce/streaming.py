@@ -13,7 +13,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from frameworks.mapreduce import compatibility
 from frameworks.mapreduce import conf as properties
+from frameworks.mapreduce.conffiles import read_properties
 from mesos_py.errors import InvalidValue
 
 _ENV_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -21,7 +23,14 @@ _JAVA_CLASS: Final = re.compile(r"(?:[a-z_]\w*\.){2,}[A-Z][\w$]*")
 NO_REDUCER: Final = "NONE"
 # A reduce that passes on what it reads: what Hadoop does when it is given no reducer.
 IDENTITY: Final = "cat"
-PARTITIONER_CLASS: Final = ("mapreduce.job.partitioner.class", "mapred.partitioner.class")
+PARTITIONER_CLASS: Final = (properties.PARTITIONER.name, *properties.PARTITIONER.old)
+_IDENTITY_MAPPER: Final = "org.apache.hadoop.mapred.lib.IdentityMapper"
+_AGGREGATE_COMBINER: Final = "org.apache.hadoop.mapred.lib.aggregate.ValueAggregatorCombiner"
+_BUILT_IN: Final = {
+    "-mapper": (_IDENTITY_MAPPER,),
+    "-combiner": (properties.IDENTITY_REDUCER, _AGGREGATE_COMBINER),
+    "-reducer": (properties.IDENTITY_REDUCER, properties.AGGREGATE_REDUCER),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +65,7 @@ class Options:
     conf: dict[str, str] = field(default_factory=dict)
     verbose: bool = False
     background: bool = False
+    warnings: list[str] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +83,7 @@ OPTIONS: Final = {
         Option("-input", "PATH[,PATH...]", "What maps read: files, directories or globs.  Again."),
         Option("-output", "PATH", "The directory to be made for what reduces write."),
         Option("-mapper", "COMMAND", "Reads lines of input, writes key-TAB-value."),
-        Option("-reducer", "COMMAND|NONE", "Reads what maps wrote, in the order of keys."),
+        Option("-reducer", "COMMAND|aggregate|NONE", "Reads what maps wrote, sorted by key."),
         Option("-combiner", "COMMAND", "A reducer for what one map has written."),
         Option("-file", "PATH", "A file for the tasks' directory.  Again."),
         Option("-files", "PATH[#NAME][,...]", "Files for the tasks' directory, by other names."),
@@ -82,12 +92,15 @@ OPTIONS: Final = {
         Option("-cacheArchive", "PATH#NAME", "As -archives, one at a time."),
         Option("-numReduceTasks", "N", "How many reduces; 0: what maps write is the output."),
         Option("-partitioner", "CLASS", "HashPartitioner or KeyFieldBasedPartitioner."),
-        Option("-inputformat", "CLASS", "TextInputFormat or NLineInputFormat."),
+        Option("-inputformat", "CLASS", "Text-, KeyValueText- or NLineInputFormat."),
         Option("-outputformat", "CLASS", "TextOutputFormat: lines."),
         Option("-lazyOutput", "", "No part for a task that has written nothing."),
         Option("-cmdenv", "NAME=VALUE", "A variable in the tasks' environment.  Again."),
         Option("-D", "NAME=VALUE", "A property of the job.  Again."),
         Option("-jobconf", "NAME=VALUE", "As -D."),
+        Option("-conf", "FILE", "A Hadoop XML file of properties; -D overrides it."),
+        Option("-fs", "URL", "As -D fs.defaultFS=URL."),
+        Option("-io", "text", "Only text is supported."),
         Option("-background", "", "Submit the job and do not wait for it."),
         Option("-verbose", "", "Say more of what is done."),
         Option("-info", "", "Show these options and the properties."),
@@ -98,21 +111,25 @@ OPTIONS: Final = {
 # Options of Hadoop's that are understood and not done; those without a value: False.
 _NO_JAVA: Final = "there is no Java here"
 REFUSED: Final[Mapping[str, tuple[bool, str]]] = {
-    "-mapdebug": (True, "is not supported: the log of a failed attempt is shown by itself"),
-    "-reducedebug": (True, "is not supported: the log of a failed attempt is shown by itself"),
-    "-libjars": (True, f"is not supported: {_NO_JAVA}"),
     "-inputreader": (True, f"is not supported: {_NO_JAVA}"),
-    "-io": (True, "is not supported: programs read and write lines of text"),
-    "-conf": (True, "is not supported: give properties by -D"),
-    "-fs": (True, "is not supported: give the file system in the paths"),
-    "-jt": (True, "is not supported: say where the cluster is with --master or --tracker"),
-    "-dfs": (True, "is not supported: give the file system in the paths"),
-    "-additionalconfspec": (True, "is not supported: give properties by -D"),
+    "-tokenCacheFile": (True, "is not supported: Hadoop delegation tokens are not used"),
 }
+# These cannot change a job's result, so they only cause a warning.
+IGNORED: Final[Mapping[str, str]] = {
+    "-mapdebug": "debug scripts are not run; the log of a failed attempt is shown",
+    "-reducedebug": "debug scripts are not run; the log of a failed attempt is shown",
+    "-libjars": "Java classes cannot be loaded",
+    "-jt": "choose the cluster with --master, --tracker or --local",
+}
+_ALIASES: Final = {"-dfs": "-fs", "-additionalconfspec": "-conf", "-debug": "-verbose"}
 
 _FLAGS: Final = {"-lazyOutput": "lazy_output"}
 _PARTITIONERS: Final = {"HashPartitioner": "hash", "KeyFieldBasedPartitioner": "key-field"}
-_INPUT_FORMATS: Final = {"TextInputFormat": "text", "NLineInputFormat": "nline"}
+_INPUT_FORMATS: Final = {
+    "TextInputFormat": "text",
+    "NLineInputFormat": "nline",
+    "KeyValueTextInputFormat": "key-value",
+}
 _OUTPUT_FORMATS: Final = {"TextOutputFormat": "text"}
 
 
@@ -127,6 +144,9 @@ def parse(words: Sequence[str]) -> Options:
     while rest:
         name, value = _next(rest)
         reader.take(name, value)
+        # The shell may have expanded a glob.
+        while name in ("-input", "-file") and rest and not rest[0].startswith("-"):
+            reader.take(name, rest.pop(0))
     return reader.finish()
 
 
@@ -157,10 +177,11 @@ def _next(rest: list[str]) -> tuple[str, str]:
     # -Dname=value in one word, as for Java.
     if word.startswith("-D") and len(word) > 2 and "=" in word:
         return "-D", word[2:]
-    if word in REFUSED:
-        takes, why = REFUSED[word]
+    name = _single_dash(word)
+    if name in REFUSED:
+        takes, why = REFUSED[name]
         raise InvalidValue(word, rest[0] if takes and rest else "", why)
-    option = OPTIONS.get(word) or OPTIONS.get(_single_dash(word))
+    option = Option(name, "VALUE", "") if name in IGNORED else OPTIONS.get(_ALIASES.get(name, name))
     if option is None:
         raise _unknown(word)
     if not option.value:
@@ -177,7 +198,7 @@ def _single_dash(word: str) -> str:
 def _unknown(word: str) -> InvalidValue:
     if not word.startswith("-"):
         return InvalidValue("options", word, "is not an option, and no option takes it")
-    near = difflib.get_close_matches(word, [*OPTIONS, *REFUSED], n=1, cutoff=0.0)
+    near = difflib.get_close_matches(word, [*OPTIONS, *REFUSED, *IGNORED], n=1, cutoff=0.0)
     return InvalidValue("options", word, f"is not an option; the nearest is {near[0]}")
 
 
@@ -187,6 +208,7 @@ class _Reader:
     def __init__(self) -> None:
         self._options = Options()
         self._conf: dict[str, str] = {}
+        self._file_conf: dict[str, str] = {}
         self._once: set[str] = set()
         self._reduces: str | None = None
         self._partitioner: str | None = None
@@ -213,6 +235,10 @@ class _Reader:
             "-cmdenv": self._variable,
             "-D": self._property,
             "-jobconf": self._property,
+            "-conf": self._conf_file,
+            "-fs": self._file_system,
+            "-io": self._io,
+            **dict.fromkeys(IGNORED, self._ignore),
             "-lazyOutput": self._flag,
             "-background": self._flag,
             "-verbose": self._flag,
@@ -230,7 +256,10 @@ class _Reader:
         self._only_once(name, value)
         if not value.strip():
             raise InvalidValue(name, value, "must not be empty")
-        if name != "-output" and (_JAVA_CLASS.fullmatch(value) or value == "aggregate"):
+        if name == "-reducer" and value.lower() == "aggregate":
+            value = properties.AGGREGATE_REDUCER
+        is_class = _JAVA_CLASS.fullmatch(value) or value == "aggregate"
+        if name != "-output" and is_class and value not in _BUILT_IN[name]:
             raise InvalidValue(name, value, f"is a Java class, and {_NO_JAVA}: give a program")
         setattr(self._options, name[1:], value)
 
@@ -282,6 +311,24 @@ class _Reader:
         present = properties.OLD.get(key, key)
         self._conf[present] = text
 
+    def _conf_file(self, name: str, value: str) -> None:
+        for key, text in read_properties(name, value).items():
+            self._file_conf[properties.OLD.get(key, key)] = text
+
+    def _file_system(self, name: str, value: str) -> None:
+        self._conf[properties.DEFAULT_FS.name] = "file:///" if value == "local" else value
+
+    def _io(self, name: str, value: str) -> None:
+        if value.lower() != "text":
+            raise InvalidValue(name, value, "is not supported: programs read and write text")
+
+    def _ignore(self, name: str, value: str) -> None:
+        self._options.warnings.append(f"{name} has no effect: {IGNORED[name]}")
+
+    def given_conf(self) -> dict[str, str]:
+        """Return the properties given so far."""
+        return self._file_conf | self._conf
+
     def _flag(self, name: str, value: str) -> None:
         setattr(self._options, _FLAGS.get(name, name[1:]), True)
 
@@ -293,7 +340,8 @@ class _Reader:
         options = self._options
         if self._reduces is not None:
             self._conf[properties.REDUCES.name] = self._reduces
-        options.conf = properties.normalised(self._conf)
+        options.conf, warnings = compatibility.review(self.given_conf())
+        options.warnings += warnings
         options.reduces = properties.REDUCES.of(options.conf)
         for name, value, hint in (
             ("-input", options.inputs, "PATH"),
@@ -302,27 +350,97 @@ class _Reader:
         ):
             if not value:
                 raise InvalidValue(name, "", f"must be given: {name} {hint}")
+        options.partitioner = chosen_partitioner(options.conf, self._partitioner)
+        options.warnings += compatibility.inactive(
+            options.conf, options.partitioner, options.input_format
+        )
+        _check_raw(options)
         _settle_reduces(options)
-        options.partitioner = self._chosen_partitioner(options.conf)
+        if options.mapper == _IDENTITY_MAPPER:
+            _use_identity_mapper(options)
         return options
 
-    def _chosen_partitioner(self, conf: Mapping[str, str]) -> str:
-        given_by = [("-partitioner", self._partitioner)]
-        given_by += [(name, conf.get(name)) for name in PARTITIONER_CLASS]
-        for name, text in given_by:
-            if text is not None:
-                return _short(name, text, _PARTITIONERS)
-        return "hash"
+
+def take_generic_options(words: list[str]) -> dict[str, str]:
+    """Remove leading -D, -conf, -fs and -jt options and return their properties.
+
+    Raises InvalidValue.
+    """
+    reader = _Reader()
+    while words and (words[0].startswith("-D") or words[0] in ("-conf", "-fs", "-jt")):
+        name, value = _next(words)
+        if name == "-jt":
+            name, value = "-D", f"yarn.resourcemanager.address={value}"
+        reader.take(name, value)
+    return reader.given_conf()
+
+
+def chosen_partitioner(conf: Mapping[str, str], option: str | None = None) -> str:
+    """Return the partitioner that -partitioner or the property names.  Raises InvalidValue."""
+    if option is not None:
+        return _short("-partitioner", option, _PARTITIONERS)
+    text = properties.PARTITIONER.of(conf)
+    return _short(properties.PARTITIONER.name, text, _PARTITIONERS) if text else "hash"
+
+
+def _check_raw(options: Options) -> None:
+    if properties.RECORDS.of(options.conf) != properties.RAW:
+        return
+    reducer = options.reducer or properties.REDUCER_CLASS.of(options.conf)
+    for name, value, refused in (
+        ("-inputformat", options.input_format, "key-value"),
+        ("-mapper", options.mapper, _IDENTITY_MAPPER),
+        ("-reducer", reducer, properties.AGGREGATE_REDUCER),
+    ):
+        if value == refused:
+            raise InvalidValue(name, value, properties.NOT_WITH_RAW)
 
 
 def _settle_reduces(options: Options) -> None:
-    if options.reducer == NO_REDUCER:
+    name = properties.REDUCER_CLASS.name
+    default = options.conf.pop(name, "")
+    if default and options.reducer is not None:
+        options.warnings.append(f"{name} has no effect: -reducer overrides it")
+    elif default and default not in _BUILT_IN["-reducer"]:
+        raise InvalidValue(name, default, f"is not supported: {_NO_JAVA}")
+    reducer = options.reducer or default or properties.IDENTITY_REDUCER
+    if reducer == NO_REDUCER:
         options.reduces = 0
-    if options.reduces == 0:
-        options.reducer = options.combiner = None
-    elif options.reducer is None:
-        options.reducer = IDENTITY
     options.conf[properties.REDUCES.name] = str(options.reduces)
+    if options.combiner is not None and (
+        options.reduces == 0
+        or reducer == properties.AGGREGATE_REDUCER
+        or options.combiner in _BUILT_IN["-combiner"]
+    ):
+        options.warnings.append(f"-combiner {options.combiner} is not run in this job")
+        options.combiner = None
+    if options.reduces == 0:
+        options.reducer = None
+    elif reducer in _BUILT_IN["-reducer"]:
+        # The attempt applies the built-in reducer to the input of `cat`.
+        options.conf[name] = reducer
+        options.reducer = IDENTITY
+
+
+def _use_identity_mapper(options: Options) -> None:
+    """Replace IdentityMapper with `cat`, configured to keep the input format's keys."""
+    conf = options.conf
+    by_offset = options.input_format != "key-value"
+    between = "\t" if by_offset else properties.KEY_VALUE_SEPARATOR.of(conf)[:1]
+    forced = {
+        properties.IGNORE_KEY.name: "false",
+        properties.MAP_INPUT_SEPARATOR.name: between,
+        properties.MAP_SEPARATOR.name: between,
+        properties.MAP_KEY_FIELDS.name: "1",
+    }
+    if by_offset:
+        forced[properties.COMPARATOR.name] = "KeyFieldBasedComparator"
+        forced[properties.ORDER_FIELDS.name] = "-n"
+    for name, value in forced.items():
+        if conf.get(name, value) != value:
+            options.warnings.append(f"{name} has no effect with IdentityMapper; use -mapper cat")
+    conf.update(forced)
+    options.mapper = IDENTITY
 
 
 def given(option: str, text: str, *, archive: bool = False) -> Given:

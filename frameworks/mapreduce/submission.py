@@ -21,7 +21,7 @@ import msgspec
 
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce import names
-from frameworks.mapreduce.data import files
+from frameworks.mapreduce.data import files, formats
 from frameworks.mapreduce.data.keys import separator
 from frameworks.mapreduce.data.partitions import Partitioner
 from frameworks.mapreduce.data.parts import output_codec
@@ -61,7 +61,7 @@ def command(option: str, text: str, shipped: Set[str]) -> Program:
         words = shlex.split(text)
     except ValueError as error:
         raise InvalidValue(option, text, f"cannot be parted into words: {error}") from None
-    if not words:
+    if not words or not PurePosixPath(words[0]).parts:
         raise InvalidValue(option, text, "must not be empty")
     path = PurePosixPath(words[0])
     here = "/" in words[0] or shutil.which(words[0]) is None
@@ -96,7 +96,7 @@ def job_of(
     Raises InvalidValue for paths that mean nothing, for a file system that cannot be used, and
     for properties that contradict each other.
     """
-    conf = dict(options.conf)
+    conf = {properties.RECORDS.name: properties.RECORDS.default, **options.conf}
     inputs = tuple(files.absolute(each, conf, "-input") for each in options.inputs)
     output = files.absolute(options.output, conf, "-output").rstrip("/")
     for field, url in [*(("-input", each) for each in inputs), ("-output", output)]:
@@ -124,6 +124,10 @@ def job_of(
     # What only tasks look at would else be told by each of them.
     Partitioner.of(spec)
     separator(properties.REDUCE_INPUT_SEPARATOR, conf)
+    formats.reducer_keys(conf)
+    formats.InputFormat.of(spec.input_format, conf)
+    for kind in ("map", "reduce"):
+        properties.task_variables(conf, kind)
     output_codec(conf)
     codec_of(spec)
     return spec

@@ -17,8 +17,8 @@ ENV_PREFIX: Final = "MESOS_PY_MAPREDUCE_TRACKER_"
 
 def _resources(text: str) -> None:
     needs = Resources.parse(text)
-    if not needs.scalar("cpus") or not needs.scalar("mem"):
-        raise ValueError("must have cpus and mem")
+    if not needs.scalar("mem"):
+        raise ValueError("must have mem")
 
 
 @dataclass(frozen=True)

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import difflib
 import importlib
-from typing import Final
+from typing import Any, Final
 
 import click
 
+from frameworks.mapreduce.extra import explain_missing_extra
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import MesosPyError
 
-# What the extra of this name brings (pyproject.toml).
-_EXTRA: Final = frozenset({"cloudpickle", "msgspec", "numpy"})
 # Name, module, what it does.
 _COMMANDS: Final = {
     "run": ("run", "Run a job and wait for it."),
@@ -33,16 +31,14 @@ class _Group(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in _COMMANDS:
             return None
-        try:
+        with explain_missing_extra():
             module = importlib.import_module(f"frameworks.mapreduce.cli.{_COMMANDS[cmd_name][0]}")
-        except ModuleNotFoundError as error:
-            if error.name is None or error.name.partition(".")[0] not in _EXTRA:
-                raise
-            raise MesosPyError(
-                f"{error.name} is not installed: pip install 'mesos-py[mapreduce]'"
-            ) from None
         found: click.Command = module.command
         return found
+
+    def invoke(self, ctx: click.Context) -> Any:
+        with explain_missing_extra():
+            return super().invoke(ctx)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

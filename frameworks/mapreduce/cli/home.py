@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 from typing import Any
 
@@ -35,4 +36,4 @@ def command(directory: Path, fs: str, **where: Any) -> None:
 
     Target(**where)
     home.make(directory, fs=fs, **where)
-    click.echo(f"export HADOOP_HOME={directory.absolute()}")
+    click.echo(f"export HADOOP_HOME={shlex.quote(str(directory.absolute()))}")

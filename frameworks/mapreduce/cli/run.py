@@ -60,7 +60,7 @@ def parted(args: list[str]) -> tuple[list[str], list[str]]:
     options_metavar="[OPTIONS] -input PATH -output PATH -mapper COMMAND [-reducer COMMAND] ...",
 )
 @where_options
-@click.option("--quiet", is_flag=True, help="Say nothing unless the job fails.")
+@click.option("--quiet", is_flag=True, help="Print only warnings and failures.")
 @click.pass_context
 def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
     """Run a job, show how far it is, and wait for its end.
@@ -80,6 +80,8 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
     from mesos_py.cli.options import naming_the_default
 
     logs.setup("info" if options.verbose else "error")
+    for warning in options.warnings:
+        click.echo(f"mesos-py: warning: {warning}", err=True)
     given = where["master"] or os.environ.get(MASTER_VARIABLE)
     target = target_of(where)
     if options.background and target.tracker is None:

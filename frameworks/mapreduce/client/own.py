@@ -15,6 +15,7 @@ from frameworks.mapreduce.job import JobSpec
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import logs
+from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InternalError, MasterUnreachable, MesosPyError, Unavailable
 from mesos_py.operator import OperatorClient
 from mesos_py.v1.operator_pb2 import Call
@@ -24,8 +25,8 @@ T = TypeVar("T")
 log = logs.get("mapreduce.client")
 
 CONNECT_S: Final = 10.0
-# Until the tracker has read what there was.
-ACTIVE_S: Final = 60.0
+# Covers an election and reading the journal.
+ACTIVE_S: Final = ELECTION_TIMEOUT_S + 60.0
 # So long agents are waited for to be rid of the files of jobs that have ended.
 REST_S: Final = 5.0
 _ALL: Final = 1_000_000
@@ -128,5 +129,7 @@ class OwnClient(Client):
 
 def check_master(master: str) -> None:
     """Nothing is begun where there is no cluster.  Raises MasterUnreachable."""
-    with OperatorClient(master, timeout_s=CONNECT_S) as operator:
+    with OperatorClient(
+        master, timeout_s=CONNECT_S, election_timeout_s=ELECTION_TIMEOUT_S
+    ) as operator:
         operator.execute(Call(type=Call.GET_HEALTH))

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
+from mesos_py.local_hosts import agent_names
 from mesos_py.resources import Resources
 
 # An agent of which nothing was seen for so long may be full, or gone: it is not counted on.
@@ -54,9 +55,9 @@ class Agent:
     worker: Worker | None = None
 
     @property
-    def names(self) -> tuple[str, str]:
+    def names(self) -> tuple[str, ...]:
         """By which places of inputs are named."""
-        return self.hostname, self.agent_id
+        return (*agent_names(self.hostname), self.agent_id)
 
 
 class Cluster:

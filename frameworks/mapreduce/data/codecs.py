@@ -1,4 +1,4 @@
-"""Compression: gzip, bzip2 and zstd, by name, by Hadoop's class, or by a file's extension."""
+"""Compression: gzip, bzip2, zstd and deflate, by name, Hadoop class or file extension."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ class Member(ABC):
 
 
 class _Gzip(Member):
-    def __init__(self) -> None:
-        self._inner = zlib.decompressobj(wbits=31)
+    def __init__(self, wbits: int = 31) -> None:
+        self._inner = zlib.decompressobj(wbits)
 
     def take(self, data: bytes) -> bytes:
         return self._inner.decompress(data, BLOCK)
@@ -199,10 +199,23 @@ class Zstd(Codec):
         return _Zstd()
 
 
-ALL: Final[tuple[Codec, ...]] = (Gzip(), Bzip2(), Zstd())
+class Deflate(Codec):
+    """The zlib format, which is Hadoop's default."""
+
+    name = "deflate"
+    extension = ".deflate"
+
+    def compressor(self) -> Compressor:
+        return zlib.compressobj()
+
+    def member(self) -> Member:
+        return _Gzip(zlib.MAX_WBITS)
+
+
+ALL: Final[tuple[Codec, ...]] = (Gzip(), Bzip2(), Zstd(), Deflate())
 
 # What is packed, but not in a way that is known here: as lines it would be rubbish.
-UNKNOWN: Final = (".deflate", ".lz4", ".lzo", ".lzma", ".snappy", ".xz")
+UNKNOWN: Final = (".lz4", ".lzo", ".lzo_deflate", ".lzma", ".snappy", ".xz")
 
 _NAMES: Final = {
     **{codec.name: codec for codec in ALL},
@@ -213,6 +226,8 @@ _NAMES: Final = {
     "org.apache.hadoop.io.compress.gzipcodec": ALL[0],
     "org.apache.hadoop.io.compress.bzip2codec": ALL[1],
     "org.apache.hadoop.io.compress.zstandardcodec": ALL[2],
+    "org.apache.hadoop.io.compress.defaultcodec": ALL[3],
+    "org.apache.hadoop.io.compress.deflatecodec": ALL[3],
 }
 
 

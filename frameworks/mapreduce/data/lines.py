@@ -1,6 +1,6 @@
-r"""Reading a split: lines, each of which belongs to the piece of the file it begins in.
+"""Reading a split: lines, each of which belongs to the piece of the file it begins in.
 
-A line begins at byte 0 and after each ``\n``; ``\r`` is a byte like others.  So a piece goes
+A line begins at byte 0 and after each LF, CRLF or CR (raw records: LF only).  So a piece goes
 from the first line that begins at its start or later to the first that begins at its end or
 later, and pieces that follow one another have each line once, however they were cut.
 """
@@ -10,14 +10,17 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
+import itertools
 import os
+import re
+from codecs import BOM_UTF8
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final
 
-import numpy as np
-
-from frameworks.mapreduce.data import codecs, files, sources
+from frameworks.mapreduce.data import codecs, files, formats, sources
+from frameworks.mapreduce.data.blocks import lines_in
 from frameworks.mapreduce.data.files import Unreadable
+from frameworks.mapreduce.data.formats import InputFormat
 from frameworks.mapreduce.data.sources import Source
 from frameworks.mapreduce.job import Piece
 
@@ -31,6 +34,8 @@ _NO_SENDFILE: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 _BAD_FILE: Final = (errno.EIO, errno.ESTALE)
 # A line is held in memory by those who ask for lines.
 MAX_LINE: Final = 1 << 30
+_LF: Final = re.compile(rb"\n")
+_LINE_END: Final = re.compile(rb"\r\n?|\n")
 
 
 class Reader:
@@ -45,6 +50,7 @@ class Reader:
     chunk: how many bytes are read at once; None: what suits the kind of file.
     offsets: `copy_to` writes in front of each line the byte of the file at which it begins, and
     a tab; each piece begins where a line does.
+    form: the input format; it overrides `offsets`.
     """
 
     def __init__(
@@ -55,8 +61,10 @@ class Reader:
         count: bool = True,
         chunk: int | None = None,
         offsets: bool = False,
+        form: InputFormat | None = None,
     ) -> None:
-        self._offsets = offsets
+        self._form = form or InputFormat(raw=formats.is_raw(conf), with_key=offsets)
+        self._line_end = _LF if self._form.raw else _LINE_END
         self._pieces = tuple(pieces)
         self._conf = conf
         self._count = count
@@ -114,29 +122,44 @@ class Reader:
             if not cut:
                 rest.append(chunk)
                 held += len(chunk)
-                if held > MAX_LINE:
-                    why = f"a line is longer than {MAX_LINE} bytes"
-                    raise Unreadable(piece.url, f"{why}; is it text?")
+                _check_length(piece, held)
                 continue
             yield b"".join((*rest, chunk[:cut]))
             rest = [chunk[cut:]] if cut < len(chunk) else []
             held = len(chunk) - cut
 
-    def _with_offsets(self, piece: Piece) -> Iterator[bytes]:
-        at = piece.start
-        for block in self._blocks(piece):
-            parts = []
-            for line in block[:-1].split(b"\n"):
-                parts.append(b"%d\t%b\n" % (at, line))
-                at += len(line) + 1
-            yield b"".join(parts)
+    def _formatted(self, piece: Piece) -> Iterator[bytes]:
+        """Yield blocks of mapper input for formats that need work on each record."""
+        form = self._form
+        ending = re.compile(re.escape(form.delimiter)) if form.delimiter else self._line_end
+        held = bytearray()
+        with sources.opened(piece.url, self._conf, self._chunk) as source:
+            at, chunks = self._content(source, piece)
+            # A byte order mark counts towards the first record, whose offset stays 0.
+            offset = at if piece.start else 0
+            for chunk in itertools.chain(chunks, (b"",)):
+                scanned = max(0, len(held) - max(len(form.delimiter), 1))
+                held += chunk
+                # A trailing CR may be the first half of a CRLF.
+                limit = len(held) - (ending is _LINE_END and chunk.endswith(b"\r"))
+                lines, used = [], 0
+                for cut, end in [each.span() for each in ending.finditer(held, scanned, limit)]:
+                    lines.append(form.line(offset, bytes(held[used:cut])))
+                    offset, used = at + end, end
+                del held[:used]
+                at += used
+                _check_length(piece, len(held))
+                if held and not chunk:
+                    lines.append(form.line(offset, bytes(held)))
+                self._records += len(lines) if self._count else 0
+                yield b"".join(lines)
 
     def _copy(self, piece: Piece, fd: int, on_bytes: Callable[[int], None]) -> None:
-        if self._offsets:
-            self._write(self._with_offsets(piece), fd, on_bytes)
+        if not self._form.is_plain:
+            self._write(self._formatted(piece), fd, on_bytes)
         elif piece.length >= 0 and codecs.by_extension(piece.url) is None:
             with sources.opened(piece.url, self._conf, self._chunk) as source:
-                begin, end = _bounds(source, piece)
+                begin, end = self._bounds(source, piece)
                 if source.fd is not None and end - begin > source.chunk:
                     self._send(source.fd, source, begin, end, fd, on_bytes)
                 else:
@@ -162,11 +185,16 @@ class Reader:
         on_bytes: Callable[[int], None],
     ) -> None:
         # The bytes do not go through us: the kernel gives the file's pages to the pipe.
-        held = memoryview(bytearray(_PIPE if self._count else 0))
+        raw = self._form.raw
         at = begin
         while at < end:
+            size = min(_PIPE, end - at)
+            ahead = source.at(at, size) if self._count or not raw else b""
+            if not raw and b"\r" in ahead:
+                self._write(self._text(source, at, end), fd, on_bytes)
+                return
             try:
-                sent = os.sendfile(fd, plain, at, min(_PIPE, end - at))
+                sent = os.sendfile(fd, plain, at, len(ahead) or size)
             except OSError as error:
                 if error.errno in _NO_SENDFILE:
                     self._write(self._text(source, at, end), fd, on_bytes)
@@ -177,8 +205,7 @@ class Reader:
             if not sent:
                 raise Unreadable(source.url, "became shorter while it was read", at)
             if self._count:
-                read = os.preadv(plain, [held[:sent]], at)
-                self._records += int(np.count_nonzero(np.frombuffer(held[:read], np.uint8) == 10))
+                self._records += lines_in(ahead[:sent])
             at += sent
             self._position += sent
             on_bytes(sent)
@@ -187,18 +214,25 @@ class Reader:
 
     def _chunks(self, piece: Piece) -> Iterator[bytes]:
         """What belongs to the piece; its last line has its newline."""
-        codec = codecs.by_extension(piece.url)
         with sources.opened(piece.url, self._conf, self._chunk) as source:
-            if codec is None and piece.length >= 0:
-                yield from self._text(source, *_bounds(source, piece))
-                return
-            raw = self._whole(source)
-            last = b"\n"
-            for chunk in raw if codec is None else codec.unpack(raw, piece.url):
-                yield self._counted(chunk)
-                last = chunk[-1:]
-            if last != b"\n":
-                yield self._counted(b"\n")
+            yield from self._terminated(self._content(source, piece)[1])
+
+    def _content(self, source: Source, piece: Piece) -> tuple[int, Iterator[bytes]]:
+        """Return the offset and the decompressed bytes of the piece's records."""
+        codec = codecs.by_extension(piece.url)
+        if codec is None and piece.length >= 0:
+            begin, end = self._bounds(source, piece)
+            return begin, self._range(source, begin, end)
+        chunks = self._whole(source)
+        if codec is not None:
+            chunks = codec.unpack(chunks, piece.url)
+        if self._form.raw:
+            return 0, chunks
+        head = b""
+        while len(head) < len(BOM_UTF8) and (chunk := next(chunks, b"")):
+            head += chunk
+        rest = head.removeprefix(BOM_UTF8)
+        return len(head) - len(rest), itertools.chain((rest,) if rest else (), chunks)
 
     def _whole(self, source: Source) -> Iterator[bytes]:
         for chunk in source.range(0, 1 << 62):
@@ -206,15 +240,23 @@ class Reader:
             self._position += len(chunk)
 
     def _text(self, source: Source, begin: int, end: int) -> Iterator[bytes]:
-        last = b"\n"
+        return self._terminated(self._range(source, begin, end))
+
+    def _range(self, source: Source, begin: int, end: int) -> Iterator[bytes]:
         at = begin
         for chunk in source.range(begin, end):
-            yield self._counted(chunk)
+            yield chunk
             at += len(chunk)
             self._position += len(chunk)
-            last = chunk[-1:]
         if at < end:
             raise Unreadable(source.url, "became shorter while it was read", at)
+
+    def _terminated(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        """End every line with LF, including the last."""
+        last = b"\n"
+        for chunk in chunks if self._form.raw else formats.unix_lines(chunks):
+            yield self._counted(chunk)
+            last = chunk[-1:]
         if last != b"\n":
             yield self._counted(b"\n")
 
@@ -223,21 +265,28 @@ class Reader:
             self._records += chunk.count(b"\n")
         return chunk
 
+    def _bounds(self, source: Source, piece: Piece) -> tuple[int, int]:
+        """Return where the lines of the piece begin and end."""
+        stop = piece.start + piece.length
+        if 0 <= source.size < stop:
+            why = f"has {source.size} bytes, and had {stop} or more when the job was planned"
+            raise Unreadable(piece.url, why)
+        # No line that begins behind the piece is its own: no need to look for one there.
+        begin = _line_at(source, piece.start, stop - 1, self._line_end)
+        if begin >= stop:
+            return begin, begin
+        if begin == 0 and not self._form.raw:
+            head = b"".join(source.range(0, len(BOM_UTF8)))
+            begin = len(head) if head == BOM_UTF8 else 0
+        return begin, _line_at(source, stop, 1 << 62, self._line_end)
 
-def _bounds(source: Source, piece: Piece) -> tuple[int, int]:
-    """Where the lines of the piece begin and end."""
-    stop = piece.start + piece.length
-    if 0 <= source.size < stop:
-        why = f"has {source.size} bytes, and had {stop} or more when the job was planned"
-        raise Unreadable(piece.url, why)
-    # No line that begins behind the piece is its own: no need to look for one there.
-    begin = _line_at(source, piece.start, stop - 1)
-    if begin >= stop:
-        return begin, begin
-    return begin, _line_at(source, stop, 1 << 62)
+
+def _check_length(piece: Piece, held: int) -> None:
+    if held > MAX_LINE:
+        raise Unreadable(piece.url, f"a line is longer than {MAX_LINE} bytes; is it text?")
 
 
-def _line_at(source: Source, position: int, limit: int) -> int:
+def _line_at(source: Source, position: int, limit: int, ending: re.Pattern[bytes]) -> int:
     """Where the first line begins at `position` or later: the end of the file, if none does;
     beyond `limit` if the newline before it is not among the bytes up to there."""
     if position == 0:
@@ -248,8 +297,9 @@ def _line_at(source: Source, position: int, limit: int) -> int:
         found = source.at(at, min(step, limit - at))
         if not found:
             return at
-        if (newline := found.find(b"\n")) >= 0:
-            return at + newline + 1
+        if match := ending.search(found):
+            end = at + match.end()
+            return end + (match[0] == b"\r" and source.at(end, 1) == b"\n")
         at += len(found)
         step = min(step * 2, source.chunk)
     return limit + 1

@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.data import sources
+from frameworks.mapreduce.data import formats, sources
 from frameworks.mapreduce.data.inputs import FIELD, InputFile
 from frameworks.mapreduce.job import Piece, Split
 from mesos_py.errors import InvalidValue
@@ -41,7 +41,11 @@ def _ends(url: str, conf: Mapping[str, str], lines: int) -> Iterator[int]:
     last = at = seen = 0
     with sources.opened(url, conf) as source:
         for chunk in source.range(0, 1 << 62):
-            found = np.flatnonzero(np.frombuffer(chunk, np.uint8) == ord("\n"))
+            ends = np.frombuffer(chunk, np.uint8) == ord("\n")
+            if b"\r" in chunk and not formats.is_raw(conf):
+                before_lf = np.append(ends[1:], source.at(at + len(chunk), 1) == b"\n")
+                ends |= (np.frombuffer(chunk, np.uint8) == ord("\r")) & ~before_lf
+            found = np.flatnonzero(ends)
             for index in range(lines - 1 - seen % lines, len(found), lines):
                 last = at + int(found[index]) + 1
                 yield last

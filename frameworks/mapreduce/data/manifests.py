@@ -25,6 +25,7 @@ from frameworks.mapreduce.data import files
 from frameworks.mapreduce.data.inputs import InputFile
 from frameworks.mapreduce.data.locations import Block, Locator
 from mesos_py.errors import InvalidValue
+from mesos_py.textfiles import decode_text
 
 
 class _Block(msgspec.Struct, forbid_unknown_fields=True):
@@ -86,6 +87,6 @@ def _read(url: str, fs: files.FileSystem, path: str) -> _Manifest:
         # Each kind of file system raises what it likes.
         raise InvalidValue(field, url, f"cannot be read: {files.why(error)}") from error
     try:
-        return msgspec.json.decode(data, type=_Manifest)
+        return msgspec.json.decode(decode_text(field, data, source=url), type=_Manifest)
     except msgspec.MsgspecError as error:
         raise InvalidValue(field, url, f"is no location manifest: {error}") from None

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data import inputs, linesplits, locations
+from frameworks.mapreduce.data.formats import InputFormat
 from frameworks.mapreduce.data.inputs import InputFile
 from frameworks.mapreduce.data.locations import Block
 from frameworks.mapreduce.job import JobSpec, Piece, Split
@@ -34,6 +35,9 @@ def plan(spec: JobSpec) -> list[Split]:
     found = inputs.find(spec.inputs, spec.conf)
     if spec.input_format == linesplits.NLINE:
         return list(linesplits.divide(found, spec.conf, MAX_SPLITS))
+    if InputFormat.of(spec.input_format, spec.conf).delimiter:
+        # A delimiter can overlap itself, so records are only found from the start of a file.
+        found = [file._replace(parted=False) for file in found]
     where = locations.locator(spec.conf).hosts(found)
     return divide(found, where, spec.conf)
 

@@ -64,5 +64,6 @@ def _script(
         lines += [f"    export {name}={shlex.quote(value)}" for name, value in chosen.items()]
         lines.append("fi")
     lines.append(f"export {HOME_VARIABLE}={shlex.quote(str(directory))}")
-    lines.append(f'exec {shlex.quote(sys.executable)} -m frameworks.mapreduce.hadoop "$@"')
+    # -P keeps modules in the caller's directory from shadowing ours.
+    lines.append(f'exec {shlex.quote(sys.executable)} -P -m frameworks.mapreduce.hadoop "$@"')
     return "\n".join(lines) + "\n"

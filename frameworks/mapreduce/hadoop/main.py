@@ -9,8 +9,10 @@ import sys
 from collections.abc import Sequence
 from typing import Final, NoReturn
 
+from frameworks.mapreduce.extra import explain_missing_extra
 from frameworks.mapreduce.hadoop.words import FAILED, WRONG_USAGE, Streams
 from mesos_py import logs
+from mesos_py.errors import MesosPyError
 from mesos_py.version import VERSION
 
 # The Hadoop whose words these are; programs choose their options by it.
@@ -42,11 +44,15 @@ def run(words: Sequence[str], streams: Streams) -> int:
         return 0 if words else WRONG_USAGE
     command, *rest = words
     try:
-        return _run(command, rest, streams)
+        with explain_missing_extra():
+            return _run(command, rest, streams)
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:
         _no_reader()
+        return FAILED
+    except (MesosPyError, OSError, UnicodeError) as error:
+        streams.complain(f"hadoop: {error}")
         return FAILED
 
 

@@ -6,6 +6,7 @@ import difflib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from frameworks.mapreduce.conf import DEFAULT_FS
 from frameworks.mapreduce.hadoop import content, listing, tree
 from frameworks.mapreduce.hadoop.words import (
     FAILED,
@@ -17,6 +18,7 @@ from frameworks.mapreduce.hadoop.words import (
     WrongUsage,
     parted,
 )
+from frameworks.mapreduce.streaming import take_generic_options
 from mesos_py.errors import MesosPyError
 
 _PUT: Final = ("-f", "-p", "-l", "-d", "-t=", "-q=")
@@ -63,9 +65,10 @@ COMMANDS: Final[Mapping[str, Command]] = {
 def run(words: Sequence[str], conf: Mapping[str, str], streams: Streams) -> int:
     """One command, as `-ls -R DIR`; the exit code."""
     rest = list(words)
-    # Generic options of Hadoop's come first, and say nothing that matters to files here.
-    while rest and rest[0] in ("-D", "-conf", "-fs", "-jt"):
-        del rest[:2]
+    given = take_generic_options(rest)
+    for unused in sorted(given.keys() - {DEFAULT_FS.name}):
+        streams.complain(f"WARN fs.FsShell: {unused} has no effect")
+    conf = {**conf, **given}
     if not rest or rest[0] in ("-help", "-usage"):
         _help(rest[1:], streams)
         return 0 if rest else WRONG_USAGE

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path, PurePath
 from typing import Final
 
-from frameworks.mapreduce import api, streaming, submission
+from frameworks.mapreduce import api, conf, streaming, submission
 from frameworks.mapreduce.client import Target, from_environment
 from frameworks.mapreduce.hadoop.log4j import Log
 from frameworks.mapreduce.hadoop.places import qualified
@@ -61,6 +61,9 @@ def _run(options: Options, streams: Streams) -> int:
     given = options.output
     on_cluster(options)
     log = Log(_writer(streams), qualified(given), task_logs())
+    options.conf.setdefault(conf.RECORDS.name, conf.HADOOP)
+    for warning in options.warnings:
+        log.note(warning)
     with interrupts() as asked:
         job = api.start(options, submission.commands(options), target)
         with job:

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from frameworks.mapreduce.conf import MARK_SUCCESS
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.job import JobSpec
 from frameworks.mapreduce.names import parse_attempt
@@ -119,8 +120,9 @@ class Output:
         if self._owner():
             return
         self._fs.makedirs(self._path, exist_ok=True)
-        # It is empty, so it is never half there, and leaves nothing beside it.
-        self._fs.pipe_file(f"{self._path}/{SUCCESS}", b"")
+        if MARK_SUCCESS.of(self._conf):
+            # It is empty, so it is never half there, and leaves nothing beside it.
+            self._fs.pipe_file(f"{self._path}/{SUCCESS}", b"")
         if files.is_local(self._fs):
             files.sync_directory(Path(self._path))
 

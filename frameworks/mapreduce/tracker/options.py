@@ -33,7 +33,7 @@ class TrackerOptions:
     order: of jobs among each other.
     standby: one of several trackers with the same state, of which one is active.
     worker_python: the interpreter on agents, which has this package.
-    worker_env: of workers, and of the programs in them.
+    worker_env: of workers, and of the programs in them (except our own PYTHONPATH entry).
     worker_needs, max_workers, idle_s: as in `core.options`.
     rack_attribute: the attribute of agents that names their rack.
     failover_s: so long the cluster keeps the framework when no tracker is there.

@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from frameworks.common.endings import is_framework_removed
 from frameworks.mapreduce.core.views import JobView, TaskState, TaskView
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.data.splits import plan
@@ -29,6 +30,7 @@ from frameworks.mapreduce.tracker.tenure import Tenure
 from frameworks.mapreduce.tracker.wire import TrackerInfo
 from frameworks.runtime.rounds import Rounds
 from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__, logs
+from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import (
     AlreadyExists,
     Conflict,
@@ -45,7 +47,6 @@ log = logs.get("mapreduce.tracker")
 T = TypeVar("T")
 
 # Why a master refuses an id for good.
-_REMOVED: Final = "Framework has been removed"
 _LOOK_EVERY_S: Final = 0.05
 _LOCKS: Final = 64
 
@@ -374,6 +375,7 @@ class Tracker:
             implicit_acknowledgements=False,
             standby=options.standby,
             connect_timeout_s=options.connect_s,
+            election_timeout_s=ELECTION_TIMEOUT_S,
         )
 
     def _drive(self) -> None:
@@ -384,7 +386,7 @@ class Tracker:
                 self._driver.run()
                 return
             except Refused as error:
-                if self._known or self._stopping or _REMOVED not in error.message:
+                if self._known or self._stopping or not is_framework_removed(error):
                     self._failed(error)
                     return
                 log.warning("framework of before was removed", framework=self._framework_id)

@@ -31,7 +31,7 @@ def epoch_of(worker_id: str) -> int | None:
 
 def start_of(options: TrackerOptions) -> WorkerStart:
     return WorkerStart(
-        command=(options.worker_python, "-m", MODULE),
+        command=(options.worker_python, "-P", "-m", MODULE),
         env=dict(options.worker_env),
         cpus=options.worker_needs.scalar("cpus"),
         mem_mb=options.worker_needs.scalar("mem"),

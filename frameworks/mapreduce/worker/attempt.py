@@ -7,13 +7,14 @@ import resource
 import time
 import traceback
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
 
 from frameworks.mapreduce import conf, records
-from frameworks.mapreduce.data import files
+from frameworks.mapreduce.data import files, formats
 from frameworks.mapreduce.data.parts import PartWriter, output_codec
 from frameworks.mapreduce.job import JobSpec, Program
 from frameworks.mapreduce.messages import Running as Report
@@ -152,7 +153,10 @@ class Attempt:
         """What the program writes, in blocks of whole lines; afterwards it has ended well.
         Raises AttemptFailed if it has not."""
         pump = Pump(running, self.reports, self.progress, also)
-        yield from pump.run(blocks)
+        # A CR in a function's output is part of a key or value.
+        raw = running.word >= 0 or formats.is_raw(self.spec.conf)
+        with closing(pump.run(blocks)) as written:
+            yield from written if raw else formats.unix_lines(written)
         strict = conf.EXIT_IS_FAILURE.of(self.spec.conf)
         checked(pump, running.what, self.reports, self.own_files, strict)
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
 from frameworks.mapreduce import conf
@@ -15,6 +17,8 @@ from frameworks.mapreduce.work import Work
 MAX_VALUE: Final = 64 * 1024
 MAX_ALL: Final = 1024 * 1024
 
+_OWN_ROOT: Final = Path(__file__).resolve().parents[3]
+_REFERENCE: Final = re.compile(r"\$(\w+)|\$\{(\w+)\}")
 _NOT_IN_NAME: Final = re.compile(r"[^A-Za-z0-9_]")
 
 # Older names of what describes a task; those of properties are in `conf`.
@@ -92,8 +96,24 @@ def of_program(
             if size <= MAX_VALUE and size <= room and "\0" not in text:
                 shown[_NOT_IN_NAME.sub("_", known)] = text
                 room -= size
-    found = {**given, **shown, "TMPDIR": tmp, "PWD": cwd, **env}
+    found = {**_without_own_path(given), **shown, "TMPDIR": tmp, "PWD": cwd}
+    # Job files without this property predate the validation of task variables.
+    if conf.RECORDS.name in properties:
+        kind = "map" if properties.get("mapreduce.task.ismap") == "true" else "reduce"
+        for name, text in conf.task_variables(properties, kind).items():
+            found[name] = _REFERENCE.sub(lambda used: found.get(used[1] or used[2], ""), text)
+    found.update(env)
     found["PATH"] = f"{cwd}:{found.get('PATH', '/usr/local/bin:/usr/bin:/bin')}"
+    return found
+
+
+def _without_own_path(given: Mapping[str, str]) -> dict[str, str]:
+    """Drop our installation from PYTHONPATH, where it would shadow a program's packages."""
+    found = dict(given)
+    entries = found.pop("PYTHONPATH", "").split(os.pathsep)
+    kept = [each for each in entries if each[:1] != "/" or Path(each).resolve() != _OWN_ROOT]
+    if any(kept):
+        found["PYTHONPATH"] = os.pathsep.join(kept)
     return found
 
 

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from frameworks.mapreduce.data.formats import InputFormat
 from frameworks.mapreduce.data.lines import Reader
 from frameworks.mapreduce.job import Split
 from frameworks.mapreduce.worker import failures
@@ -36,17 +37,24 @@ class Fed(msgspec.Struct, frozen=True):
 
 
 class Feeder:
-    """Reads a split into `stdin`, the end of a pipe from which a program is to read.  offsets: as
-    `lines.Reader` has it."""
+    """Reads a split into `stdin`, the end of a pipe from which a program is to read.  See
+    `lines.Reader` for `offsets` and `form`."""
 
     def __init__(
-        self, split: Split, conf: Mapping[str, str], log: int, *, offsets: bool = False
+        self,
+        split: Split,
+        conf: Mapping[str, str],
+        log: int,
+        *,
+        offsets: bool = False,
+        form: InputFormat | None = None,
     ) -> None:
+        reader = Reader(split.pieces, conf, offsets=offsets, form=form)
         self.stdin, sink = pipe()
         self._reports, reports = os.pipe()
         try:
             self.child: Child = forked(
-                lambda: _feed(split, Reader(split.pieces, conf, offsets=offsets), sink, reports),
+                lambda: _feed(split, reader, sink, reports),
                 fds=(sink, reports),
                 std=(log, log, log),
             )

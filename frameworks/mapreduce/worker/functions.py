@@ -66,7 +66,7 @@ def runner(
         os.chdir(cwd)
         os.environ.clear()
         os.environ.update(env)
-        sys.path.insert(0, str(cwd))
+        sys.path[:0] = [str(cwd), *filter(None, env.get("PYTHONPATH", "").split(os.pathsep))]
         sys.argv = [role]
         _own_streams()
         records = Records(os.fdopen(0, "rb", _BUFFER, closefd=False), form.coded)
@@ -74,6 +74,7 @@ def runner(
         write = coded_lines() if coded else text_line
         try:
             called = unpacked(function)
+            _prefer_shipped_modules(cwd)
             made = records.mapped(called) if role == "mapper" else records.reduced(called)
             with os.fdopen(1, "wb", _BUFFER, closefd=False) as out:
                 write_all(made, out, write)
@@ -92,6 +93,15 @@ def runner(
         return 0
 
     return run
+
+
+def _prefer_shipped_modules(cwd: Path) -> None:
+    """Let the function import a shipped module that is named like one of our packages."""
+    for name in ("agent", "master", "frameworks"):
+        loaded = getattr(sys.modules.get(name), "__file__", None)
+        shipped = (cwd / f"{name}.py").is_file() or (cwd / name / "__init__.py").is_file()
+        if shipped and loaded and not Path(loaded).is_relative_to(cwd):
+            del sys.modules[name]
 
 
 def _own_streams() -> None:

@@ -18,6 +18,7 @@ from typing import Final
 
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce import names, records
+from frameworks.mapreduce.conf import MARK_SUCCESS
 from frameworks.mapreduce.data import files, splits
 from frameworks.mapreduce.data.parts import output_codec, part_name
 from frameworks.mapreduce.job import JobSpec, Split
@@ -129,6 +130,7 @@ class _Output:
         self._url = files.absolute(spec.output, spec.conf, "output").rstrip("/")
         self._fs, self._path = files.resolve(self._url, spec.conf, "output")
         self._codec = output_codec(spec.conf)
+        self._mark = MARK_SUCCESS.of(spec.conf)
         if files.entry(self._fs, self._path) is not None:
             raise AlreadyExists(f"output {self._url} exists already", output=self._url)
         self._made = False
@@ -148,8 +150,8 @@ class _Output:
     def succeed(self) -> None:
         with suppress(FileNotFoundError):
             self._fs.rm(f"{self._path}/_temporary", recursive=True)
-        with self._fs.open(f"{self._path}/_SUCCESS", "wb"):
-            pass
+        if self._mark:
+            self._fs.pipe_file(f"{self._path}/_SUCCESS", b"")
 
     def remove(self) -> None:
         """What was made of it."""

@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing
 
-from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.data import files
-from frameworks.mapreduce.data.linesplits import NLINE
+from frameworks.mapreduce.data import files, formats
 from frameworks.mapreduce.data.mapout import MapOutput
-from frameworks.mapreduce.job import JobSpec, Program, Split
+from frameworks.mapreduce.job import Program, Split
 from frameworks.mapreduce.work import MapDone
 from frameworks.mapreduce.worker import streaming
 from frameworks.mapreduce.worker.attempt import LOG, Attempt
@@ -64,7 +62,8 @@ def _for_reduces(attempt: Attempt, split: Split) -> MapDone:
 
 
 def _into_part(attempt: Attempt, split: Split) -> MapDone:
-    size = attempt.into_part(_mapped(attempt, split))
+    lines = streaming.for_output(_mapped(attempt, split), attempt.spec.conf, reduced=False)
+    size = attempt.into_part(lines)
     attempt.add_usage()
     return MapDone(part=size, counters=attempt.tally.all())
 
@@ -73,7 +72,8 @@ def _mapped(attempt: Attempt, split: Split) -> Iterator[bytes]:
     """What the mapper writes; when that is over, all has gone well."""
     spec, tally = attempt.spec, attempt.tally
     with doing("place", "starting to read the input"):
-        feeder = Feeder(split, spec.conf, LOG, offsets=_has_offsets(spec))
+        form = formats.InputFormat.of(spec.input_format, spec.conf)
+        feeder = Feeder(split, spec.conf, LOG, form=form)
 
     def take() -> bool:
         attempt.progress.moved()
@@ -115,18 +115,19 @@ def _read(fed: Fed, unread: int, split: Split) -> float:
     return min(share * fed.position / max(split.size, 1), 1.0)
 
 
-def _has_offsets(spec: JobSpec) -> bool:
-    """Hadoop gives programs the keys of all input formats but the one for text."""
-    return spec.input_format == NLINE and not properties.IGNORE_KEY.of(spec.conf)
-
-
 def _combined(attempt: Attempt, blocks: Iterator[bytes]) -> Iterator[bytes]:
     program = attempt.spec.combiner or Program()
     tally = attempt.tally
     read = streaming.counted(
         blocks, lambda lines, _size: tally.task("COMBINE_INPUT_RECORDS", lines)
     )
-    written = attempt.run(attempt.start(program, "combiner"), read)
+    running, conf = attempt.start(program, "combiner"), attempt.spec.conf
+    if formats.pads_keys(conf):
+        # Hadoop gives a combiner the separators of the reducer.
+        written = attempt.run(running, streaming.for_reducer(read, conf))
+        written = streaming.from_combiner(written, conf)
+    else:
+        written = attempt.run(running, read)
     yield from streaming.counted(
         written, lambda lines, _size: tally.task("COMBINE_OUTPUT_RECORDS", lines)
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import selectors
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from typing import Final, Protocol
 
 from frameworks.mapreduce.worker.failures import AttemptFailed, program_failed
@@ -61,7 +61,7 @@ class Pump:
         # When it ended, or was heard of after that.
         self._heard_at = 0.0
 
-    def run(self, blocks: Iterator[bytes] | None = None) -> Iterator[bytes]:
+    def run(self, blocks: Iterator[bytes] | None = None) -> Generator[bytes]:
         """Blocks of whole lines that the program writes; `blocks` is what it is to read (None:
         somebody else feeds it).  The program has ended afterwards, however this is left; its
         exit code is `code`.  A last line without a newline gets one."""

@@ -9,13 +9,15 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.data.keys import Keys, separator
+from frameworks.mapreduce.data import formats
+from frameworks.mapreduce.data.keys import Keys
 from frameworks.mapreduce.data.segments import codec_of
 from frameworks.mapreduce.data.shuffle import Shuffle
 from frameworks.mapreduce.job import Program
 from frameworks.mapreduce.messages import FetchFailed, WantMaps
 from frameworks.mapreduce.work import ReduceDone
 from frameworks.mapreduce.worker import streaming
+from frameworks.mapreduce.worker.aggregate import aggregate
 from frameworks.mapreduce.worker.attempt import Attempt
 from frameworks.mapreduce.worker.failures import AttemptFailed, doing
 from frameworks.mapreduce.worker.programs import Running
@@ -46,7 +48,6 @@ def run(attempt: Attempt) -> ReduceDone:
 def _reduced(attempt: Attempt, program: Program, early: Running | None) -> ReduceDone:
     spec, tally = attempt.spec, attempt.tally
     keys = Keys.of(spec.conf)
-    into = separator(properties.REDUCE_INPUT_SEPARATOR, spec.conf)
     shuffle = _shuffle(attempt, keys)
     attempt.progress.ahead = lambda: (_COPYING * shuffle.progress, "copy")
     merged = shuffle.run()
@@ -58,7 +59,7 @@ def _reduced(attempt: Attempt, program: Program, early: Running | None) -> Reduc
         tally.task("REDUCE_SHUFFLE_BYTES", shuffle.fetched_bytes + shuffle.local_bytes)
         running = early or attempt.start(program, "reducer")
         blocks = _counted(attempt, running, itertools.chain((first,), merged), listener.raw_bytes)
-        size = _into_part(attempt, running, streaming.rejoined(blocks, keys, into))
+        size = _into_part(attempt, _output(attempt, running, blocks))
     if program.function:
         tally.task("REDUCE_INPUT_GROUPS", running.groups)
     tally.task("SPILLED_RECORDS", shuffle.spilled_records)
@@ -100,12 +101,34 @@ def _counted(
     return streaming.counted(blocks, count)
 
 
-def _into_part(attempt: Attempt, running: Running, blocks: Iterator[bytes]) -> int:
+def _output(attempt: Attempt, running: Running, blocks: Iterator[bytes]) -> Iterator[bytes]:
+    """Reduce merged map output to the lines of the part file."""
+    conf = attempt.spec.conf
+    built_in = "" if formats.is_raw(conf) else properties.REDUCER_CLASS.of(conf)
+    # A built-in reducer runs in this process; the program is `cat`.
+    if built_in == properties.IDENTITY_REDUCER:
+        return attempt.run(running, streaming.for_output(blocks, conf, reduced=False))
+    if built_in == properties.AGGREGATE_REDUCER:
+        between = formats.output_separator(conf)
+        return attempt.run(running, aggregate(_records(attempt, blocks), between))
+    written = attempt.run(running, streaming.for_reducer(blocks, conf))
+    return streaming.for_output(written, conf, reduced=True)
+
+
+def _records(attempt: Attempt, blocks: Iterator[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
+    keys = Keys.of(attempt.spec.conf)
+    for block in blocks:
+        # One key can take long and produces no output meanwhile.
+        attempt.progress.say_at_times()
+        yield from formats.pairs(block, keys)
+
+
+def _into_part(attempt: Attempt, blocks: Iterator[bytes]) -> int:
     tally = attempt.tally
     tally.task("REDUCE_OUTPUT_RECORDS", 0)
     return attempt.into_part(
         streaming.counted(
-            attempt.run(running, blocks),
+            blocks,
             lambda lines, _size: tally.task("REDUCE_OUTPUT_RECORDS", lines),
         )
     )

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 
-from frameworks.mapreduce.data.blocks import lines_in
-from frameworks.mapreduce.data.keys import Keys
+from frameworks.mapreduce import conf as properties
+from frameworks.mapreduce.data import formats
+from frameworks.mapreduce.data.blocks import Lines, lines_in
+from frameworks.mapreduce.data.keys import Keys, separator
 
 
 def counted(blocks: Iterator[bytes], count: Callable[[int, int], None]) -> Iterator[bytes]:
@@ -15,22 +17,51 @@ def counted(blocks: Iterator[bytes], count: Callable[[int, int], None]) -> Itera
         yield block
 
 
-def rejoined(blocks: Iterator[bytes], keys: Keys, separator: bytes) -> Iterator[bytes]:
-    """With `separator` between key and value, as the reducer is to read them.  A line that is
-    all key stays as it is."""
-    if separator == keys.separator:
-        yield from blocks
-        return
-    width = len(keys.separator)
+def rejoined(
+    blocks: Iterator[bytes], keys: Keys, separator: bytes, *, pad: bool = False
+) -> Iterator[bytes]:
+    """Put `separator` between key and value.  A key-only line gets it only with `pad`."""
+    alone = separator + b"\n" if pad else b"\n"
     for block in blocks:
-        lines = []
-        for line in block.split(b"\n")[:-1]:
-            key = keys.key(line)
-            if len(key) == len(line):
-                lines.append(line + b"\n")
-            else:
-                lines.append(b"%b%b%b\n" % (key, separator, line[len(key) + width :]))
-        yield b"".join(lines)
+        if separator == keys.separator and not (pad and _has_bare_keys(block, keys)):
+            yield block
+            continue
+        yield b"".join(
+            key + alone if value is None else b"%b%b%b\n" % (key, separator, value)
+            for key, value in formats.pairs(block, keys)
+        )
 
 
-__all__ = ["counted", "rejoined"]
+def _has_bare_keys(block: bytes, keys: Keys) -> bool:
+    lines = Lines.of(block)
+    return bool((keys.ends(lines) == lines.ends).any())
+
+
+def for_reducer(blocks: Iterator[bytes], conf: Mapping[str, str]) -> Iterator[bytes]:
+    """Format map output as a reducer reads it."""
+    between = separator(properties.REDUCE_INPUT_SEPARATOR, conf)
+    return rejoined(blocks, Keys.of(conf), between, pad=formats.pads_keys(conf))
+
+
+def from_combiner(blocks: Iterator[bytes], conf: Mapping[str, str]) -> Iterator[bytes]:
+    """Convert what a combiner wrote, in the format of a reducer, back to map output."""
+    keys, between = formats.reducer_keys(conf), separator(properties.MAP_SEPARATOR, conf)
+    for block in blocks:
+        yield b"".join(
+            b"%b%b%b\n" % (key, between, value) if value else key + b"\n"
+            for key, value in formats.pairs(block, keys)
+        )
+
+
+def for_output(
+    blocks: Iterator[bytes], conf: Mapping[str, str], *, reduced: bool
+) -> Iterator[bytes]:
+    """Format the lines of a reducer (`reduced`) or a mapper for a part file."""
+    if formats.is_raw(conf):
+        return blocks
+    keys = formats.reducer_keys(conf) if reduced else Keys.of(conf)
+    between = formats.output_separator(conf)
+    return rejoined(blocks, keys, between, pad=formats.pads_keys(conf))
+
+
+__all__ = ["counted", "for_output", "for_reducer", "from_combiner", "rejoined"]

@@ -163,9 +163,9 @@ def test_formats_by_class_and_short_name():
 
 
 def test_java_classes_as_programs_are_refused():
-    error = refused("-reducer", "org.apache.hadoop.mapred.lib.IdentityReducer")
+    error = refused("-reducer", "org.example.jobs.MyReducer")
     assert "Java" in error.reason
-    assert refused("-reducer", "aggregate").field == "-reducer"
+    assert refused("-combiner", "aggregate").field == "-combiner"
 
 
 def test_programs_with_dots_and_capitals_are_programs():

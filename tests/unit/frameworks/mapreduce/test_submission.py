@@ -69,7 +69,8 @@ def test_ids_are_of_the_form_of_all_ids_and_differ():
     "words",
     [
         ["-D", "mapreduce.job.output.key.comparator.class=a.b.Mine"],
-        ["-D", "mapreduce.map.output.compress=true", "-D", "mapreduce.map.output.compress.codec=x"],
+        ["-D", "stream.reduce.output.field.separator="],
+        ["-D", "mapreduce.map.env=no value"],
         ["-D", "mapred.output.compress=true", "-D", "mapred.output.compression.codec=x"],
         ["-D", "stream.map.output.field.separator="],
         ["-D", "stream.reduce.input.field.separator="],

@@ -377,3 +377,12 @@ def test_names_that_are_no_utf8_pass_through(fs):
     (fs.root / "d" / os.fsdecode(b"\xff")).write_bytes(b"odd")
     assert fs("-ls", "-C", "/d") == 0
     assert fs.raw == b"/d/\xff\n"
+
+
+@pytest.mark.parametrize("option", ["-fs {}", "-D fs.default.name={}", "-Dfs.defaultFS={}"])
+def test_generic_options_choose_the_file_system(fs, option):
+    fs.file("a")
+    (fs.here / "a").touch()
+    assert fs(*option.format(f"file://{fs.here}").split(), "-rm", "/a") == 0
+    assert fs.names() == ["a"]
+    assert not (fs.here / "a").exists()

@@ -13,7 +13,7 @@ from frameworks.mapreduce.work import Work
 from mesos_py import Resources
 from mesos_py.errors import InvalidValue
 
-OWN = WorkerStart(("python3", "-m", "w"), {"A": "new"}, 0.1, 64.0)
+OWN = WorkerStart(("python3", "-P", "-m", "w"), {"A": "new"}, 0.1, 64.0)
 OLD = WorkerStart(("python2", "-m", "w"), {"A": "old"}, 0.2, 32.0, "somebody")
 
 
