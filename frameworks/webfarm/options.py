@@ -52,7 +52,7 @@ class FarmFlags:
         help="Who servers run as; empty: who runs this, www-data instead of root",
     )
     cpus: float = flag(0.5, kind=config.number, check=at_least(0.01), help="Cores of a server")
-    mem: float = flag(128.0, kind=config.number, check=at_least(1), help="MB of a server")
+    mem: float = flag(128.0, kind=config.megabytes, check=at_least(1), help="Memory of a server")
     check_path: str = flag(
         "/",
         kind=config.text,

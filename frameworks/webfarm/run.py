@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
+from frameworks.common.endings import is_framework_removed
 from frameworks.webfarm.core.balancer import Balancer, Reading
 from frameworks.webfarm.core.farm import Farm, FarmRules, Instance, Order
 from frameworks.webfarm.core.policy import SAMPLES, Limits, Meter, Policy
@@ -36,7 +37,8 @@ from mesos_py import (
     logs,
     short_name,
 )
-from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable
 from mesos_py.states import (
     TASK_ERROR,
     TASK_FAILED,
@@ -63,7 +65,9 @@ KILL_GRACE_S: Final = 20.0
 ABSENCE_AGAIN_S: Final = 600.0
 _PORTS_LOOKED_AT: Final = 256
 # The cluster is asked for all that it may have told us in vain.
-_RECONCILE_S: Final = 60.0
+_RECONCILE_S: Final = 15.0
+# Agents only report failed checks: on their own they would all kill at the same time.
+_NEVER_KILL: Final = 2**31 - 1
 _FAULTS: Final = frozenset({TASK_FAILED, TASK_ERROR, TASK_FINISHED})
 
 
@@ -114,7 +118,12 @@ class Wrapper:
             record.rollout.begin(settings.site)
             record.asked = settings.site
         server.command("", 1, record.rollout.site)  # raises for a site that cannot be
-        self._client = SchedulerClient(
+        self._client = self._new_client()
+        self._was_subscribed = False
+
+    def _new_client(self) -> SchedulerClient:
+        settings, record = self._settings, self._record
+        return SchedulerClient(
             FrameworkInfo(
                 id=FrameworkID(value=record.framework_id) if record.framework_id else None,
                 name=settings.name,
@@ -127,6 +136,7 @@ class Wrapper:
             ),
             settings.master,
             connect_timeout_s=None if record.framework_id else CONNECT_S,
+            election_timeout_s=ELECTION_TIMEOUT_S,
             on_disconnected=lambda why: log.warning("master lost", why=why),
         )
 
@@ -145,6 +155,24 @@ class Wrapper:
             instances=len(self._record.instances),
             wanted=self._farm.wanted,
         )
+        try:
+            await self._supervise()
+        except* Refused as group:
+            # A teardown while we are subscribed is an operator's decision.
+            if self._was_subscribed or not all(map(is_framework_removed, group.exceptions)):
+                raise
+            self._forget_framework()
+            await self._supervise()
+
+    def _forget_framework(self) -> None:
+        log.warning("framework was removed, registering again", id=self._record.framework_id)
+        for instance in self._farm.instances:
+            self._farm.ended(instance.task_id, self._now_s(), fault=False, why="framework removed")
+        self._record.framework_id = ""
+        self._keep()
+        self._client = self._new_client()
+
+    async def _supervise(self) -> None:
         least = self._settings.limits.minimum
         self._client.request_resources([Need("web servers", self._settings.rules.each, least)])
         with self._signals():
@@ -197,6 +225,7 @@ class Wrapper:
                         log.warning("call refused", why=event.refused.message)
 
     def _subscribed(self) -> None:
+        self._was_subscribed = True
         self._record.framework_id = self._client.framework_id
         self._keep()
         self._reconcile()
@@ -253,6 +282,8 @@ class Wrapper:
             rollout.version,
         )
         command, uris = self._server.command(address, port, rollout.site)
+        health = self._server.health(port)
+        health.consecutive_failures = _NEVER_KILL
         task = command_task(
             f"{self._settings.name}-{rollout.version}",
             instance.task_id,
@@ -262,7 +293,7 @@ class Wrapper:
             kill_grace_s=KILL_GRACE_S,
             labels={"webfarm.version": str(rollout.version), "webfarm.at": instance.at},
             uris=uris,
-            health=self._server.health(port),
+            health=health,
         )
         self._farm.begin(instance, now_s)
         # Before it is there: whoever takes over asks for it.
@@ -277,6 +308,11 @@ class Wrapper:
                 log.warning("instance of nobody is ended", task=task_id)
                 self._client.kill_task(status.task_id, status.agent_id)
             elif status.state == TASK_RUNNING:
+                if status.HasField("healthy"):
+                    self._farm.checked(task_id, now_s, healthy=status.healthy, why=status.message)
+                    if not status.healthy:
+                        log.warning("instance is unhealthy", task=task_id, why=status.message)
+                        self._report.trouble = f"{task_id} is unhealthy: {status.message}"
                 if self._farm.running(task_id):
                     await self._round()
             elif status.state == TASK_KILLING:

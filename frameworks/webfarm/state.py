@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from frameworks.runtime.liveness import is_alive
 from frameworks.webfarm.core.farm import Instance
 from frameworks.webfarm.core.rollout import Rollout
 from mesos_py.errors import InvalidValue, NotFound
@@ -102,7 +103,8 @@ class StateDirectory:
         if found is None:
             return None
         fresh = abs(time.time() - found.get("at_s", 0.0)) < _STALE_S
-        found["running"] = fresh and Path(f"/proc/{found.get('pid')}").exists()
+        pid = found.get("pid")
+        found["running"] = fresh and isinstance(pid, int) and is_alive(pid)
         return found
 
     def clear(self) -> None:
@@ -115,7 +117,7 @@ class StateDirectory:
             found = json.loads((self.path / name).read_text())
         except FileNotFoundError:
             return None
-        except (OSError, ValueError) as error:
+        except (OSError, ValueError, RecursionError) as error:
             raise self._broken(name, error) from error
         if not isinstance(found, dict):
             raise self._broken(name, ValueError("it holds no object"))

@@ -296,3 +296,16 @@ async def test_another_server_behind_another_balancer(ground, tmp_path):
             await running
     assert balancer.closed
     assert state.record() is None
+
+
+def test_up_registers_again_after_removal_and_serves_odd_paths(farm, operator):
+    site = farm.directory / 'a "b" ${HOME} [x]* #\\\nListen 1'
+    site.mkdir()
+    (site / "it's$ok").write_text("ok")
+    options = (*QUICK, "--site", f"{site}/", "--check-path", "/it's$ok")
+    farm.up(*options).until_serving(1)
+    before = farm.status["framework_id"]
+    farm.kill_wrapper()
+    operator.teardown(before)
+    farm.up(*options).until(lambda: farm.status["framework_id"] not in ("", before))
+    farm.until_serving(1)

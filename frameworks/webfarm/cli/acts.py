@@ -11,11 +11,13 @@ from typing import Any, Final
 
 import click
 
+from frameworks.runtime import failover
 from frameworks.webfarm.core.haproxy import Front
 from frameworks.webfarm.haproxy.process import Haproxy
 from frameworks.webfarm.options import FarmFlags
 from frameworks.webfarm.run import Settings, Wrapper
 from frameworks.webfarm.state import StateDirectory
+from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unavailable
 from mesos_py.files import DirectoryLock
 from mesos_py.operator import DEFAULT_MASTER, OperatorClient
@@ -113,9 +115,13 @@ def end_farm(directory: Path, master: str | None, timeout_s: float) -> None:
         asyncio.run(_close_balancer(directory))
         if record.framework_id:
             where = master or record.master
-            with OperatorClient(where, timeout_s=MASTER_ANSWERS_S) as client:
+            with OperatorClient(
+                where,
+                timeout_s=MASTER_ANSWERS_S,
+                election_timeout_s=min(timeout_s, ELECTION_TIMEOUT_S),
+            ) as client:
                 try:
-                    client.teardown(record.framework_id)
+                    failover.teardown(client, record.framework_id)
                 except NotFound:
                     click.echo("the master does not know the farm any more", err=True)
         state.clear()

@@ -20,6 +20,8 @@ from mesos_py import Resources
 _STEP: Final = 7
 # A kill that nothing came of is said again.
 _KILL_AGAIN_S: Final = 10.0
+# An instance is replaced after failing its health checks for this long.
+UNHEALTHY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +94,9 @@ class Farm:
         self._killed: dict[str, tuple[float, bool]] = {}
         # Who has to go whatever the load, and when at last.
         self._leaving: dict[str, float] = {}
+        # Since when and why each instance fails the agent's health check.
+        self._unhealthy: dict[str, tuple[float, str]] = {}
+        self._replace_after_s = 0.0
 
     # ---- Who is there ------------------------------------------------------------
 
@@ -183,6 +188,13 @@ class Farm:
         self._running.add(task_id)
         return news
 
+    def checked(self, task_id: str, now_s: float, *, healthy: bool, why: str = "") -> None:
+        """Record the result of the agent's health check."""
+        if healthy:
+            self._unhealthy.pop(task_id, None)
+        elif task_id in self._instances:
+            self._unhealthy.setdefault(task_id, (now_s, why))
+
     def ended(
         self, task_id: str, now_s: float, *, fault: bool, why: str, site: bool = True
     ) -> Instance | None:
@@ -194,6 +206,7 @@ class Farm:
         self._running.discard(task_id)
         self._killed.pop(task_id, None)
         self._leaving.pop(task_id, None)
+        self._unhealthy.pop(task_id, None)
         unasked = member is not None and member.phase < Phase.ENDING
         if instance is not None and unasked and fault and site:
             self._failed(instance, why)
@@ -233,6 +246,7 @@ class Farm:
         self._taken = set(slots)
         free = [slot for slot in reading.slots if slot.mode is Mode.FREE]
         ready = self._serve(now_s, slots)
+        self._replace_unhealthy(now_s, slots)
         self._relieve(now_s, slots)
         self._shrink(now_s, slots)
         orders = [
@@ -258,8 +272,31 @@ class Farm:
             self.pool.works(instance.task_id, slot.sessions > 0, now_s)
             if slot.mode is Mode.HELD:
                 orders.append(Order("open", slot.name, instance))
-            self.pool.serves(instance.task_id, now_s)
+            if self.pool.serves(instance.task_id, now_s):
+                # New instances work.  Give the unhealthy ones time to recover as well.
+                self._replace_after_s = now_s + UNHEALTHY_S
         return orders
+
+    def _replace_unhealthy(self, now_s: float, slots: dict[str, Slot]) -> None:
+        """Replace unhealthy instances one at a time, because the cause may be outside them."""
+        retry_s = now_s + self.rules.start_s + self.pool.rules.backoff_cap_s
+        for task_id in self._unhealthy:
+            slot = slots.get(self._instances[task_id].at)
+            if slot is not None and slot.mode is Mode.OPEN:
+                # An adopted instance with an open slot is not a failed start.
+                self.pool.serves(task_id, now_s)
+        if self.pool.count(Phase.STARTING) and not self._serving(slots):
+            self._replace_after_s = retry_s
+        for task_id, (since_s, why) in self._unhealthy.items():
+            instance = self._instances[task_id]
+            if now_s < since_s + UNHEALTHY_S or self.phase(instance) > Phase.SERVING:
+                continue
+            self._failed(instance, why)
+            if self.phase(instance) == Phase.SERVING:
+                if now_s < self._replace_after_s:
+                    continue
+                self._replace_after_s = retry_s
+            self.pool.give_up(task_id, now_s)
 
     def _slots(self, slots: dict[str, Slot], free: list[Slot]) -> Iterator[Order]:
         """Each that runs is in a slot; who is drained gets nothing new."""

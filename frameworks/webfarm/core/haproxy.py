@@ -9,11 +9,12 @@ from __future__ import annotations
 import csv
 import io
 import ipaddress
+import re
 from dataclasses import dataclass
 from typing import Final
 
 from frameworks.webfarm.core.balancer import Mode, Reading, Slot
-from mesos_py.errors import InternalError
+from mesos_py.errors import InternalError, InvalidValue
 
 BACKEND: Final = "farm"
 FRONTEND: Final = "web"
@@ -27,6 +28,7 @@ _NO_NAME: Final = "slot.invalid"
 # Of `show servers state`: bits of srv_admin_state that we set or that mean "not in use".
 _MAINTENANCE: Final = 0x01 | 0x02 | 0x20
 _DRAINED: Final = 0x08 | 0x10
+_MAX_PATH: Final = 4096
 _STATE_VERSION: Final = "1"
 _LOG: Final = "    log global\n    option httplog\n"
 
@@ -50,6 +52,18 @@ class Front:
     idle_s: float = 30.0
     close_s: float = 30.0
     log_requests: bool = False
+
+    def __post_init__(self) -> None:
+        """Validate the text that goes into the configuration.  Raises InvalidValue."""
+        if self.bind not in ("", "*") and not _is_address(self.bind):
+            raise InvalidValue("--bind", self.bind, "must be an IP address, without a port")
+        path = self.check_path
+        if not path.startswith("/") or len(path) > _MAX_PATH:
+            why = f"must start with / and have at most {_MAX_PATH} characters"
+            raise InvalidValue("--check-path", path, why)
+        if not path.isprintable() or " " in path or "#" in path:
+            why = "must not contain spaces, control characters or #; percent-encode them"
+            raise InvalidValue("--check-path", path, why)
 
 
 def configuration(front: Front) -> str:
@@ -87,7 +101,7 @@ frontend {FRONTEND}
 
 backend {BACKEND}
     balance leastconn
-    option httpchk GET {front.check_path}
+    option httpchk GET {_escape(front.check_path)}
     default-server init-addr last,{_NOWHERE} check inter {_ms(front.check_s)} fall 2 rise 1
     default-server fastinter {_ms(front.check_s / 10)} downinter {_ms(front.check_s / 4)}
     default-server observe layer4 error-limit 1
@@ -97,6 +111,8 @@ backend {BACKEND}
 
 def put(slot: str, address: str, port: int) -> list[str]:
     """Commands that put a server into a slot: it is held, and not well before a look at it."""
+    if not _is_address(address):
+        raise InvalidValue("address", address, "is not a valid IP address")
     server = f"{BACKEND}/{slot}"
     return [
         f"set server {server} addr {address} port {port}",
@@ -187,6 +203,20 @@ def _slot(row: dict[str, str]) -> Slot:
 def _epoch(info: str) -> str:
     fields = dict(line.split(": ", 1) for line in info.splitlines() if ": " in line)
     return f"{int(fields['Pid'])}@{int(fields['Start_time_sec'])}"
+
+
+def _escape(word: str) -> str:
+    # haproxy expands $ only inside double quotes.
+    return re.sub(r"""['"\\]""", r"\\\g<0>", word)
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    # ipaddress accepts any text as an IPv6 zone.
+    return re.fullmatch(r"[\w.:%-]+", text, re.ASCII) is not None
 
 
 def _bind(front: Front) -> str:

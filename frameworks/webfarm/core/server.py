@@ -36,7 +36,7 @@ class Server(Protocol):
         """
 
     def health(self, port: int) -> HealthCheck:
-        """What the agent asks it."""
+        """Return the agent's health check.  The farm decides when failures end an instance."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,6 +112,8 @@ echo '<!DOCTYPE html><title>It serves</title><p>It serves, and has no site yet.'
   > "$site/index.html\""""
     if _is_directory(site):
         path = site.removeprefix("file://")
+        if not path.startswith("/") or "\0" in path:
+            raise InvalidValue("site", site, "a directory must be an absolute path on the agents")
         return f"site={shlex.quote(path.rstrip('/') or '/')}"
     # What was unpacked, away from what the agent writes beside it; an archive of one
     # directory is that directory.
@@ -119,7 +121,7 @@ echo '<!DOCTYPE html><title>It serves</title><p>It serves, and has no site yet.'
 site=$PWD/{SITE}
 mkdir "$site"
 for entry in *; do
-  case $entry in stdout|stderr) ;; *) mv "$entry" "$site/" ;; esac
+  case $entry in stdout|stderr) ;; *) mv -- "$entry" "$site/" ;; esac
 done
 set -- "$site"/*
 [ $# != 1 ] || [ ! -d "$1" ] || site=$1"""
@@ -127,6 +129,10 @@ set -- "$site"/*
 
 _FIND: Final = """\
 umask 022
+case $PWD in *[\\"\\\\*?[]* | *\\$\\{* | *[[:cntrl:]]*)
+  printf 'Apache cannot run in %s: special characters in --work-dir\\n' "$PWD" >&2
+  exit 1
+esac
 PATH=$PATH:/usr/sbin:/sbin
 program=$(command -v apache2 || command -v httpd) || {
   echo 'no apache2 or httpd on this agent' >&2
@@ -140,6 +146,7 @@ types=/etc/mime.types
 
 
 def _config(apache: Apache, listen: str) -> str:
+    # Apache expands ${...} and wildcards even in quotes, so it sees the site through a link.
     return f"""\
 cat > .httpd.conf <<END
 ServerRoot "$PWD"
@@ -151,15 +158,15 @@ LoadModule mpm_event_module $modules/mod_mpm_event.so
 LoadModule authz_core_module $modules/mod_authz_core.so
 LoadModule dir_module $modules/mod_dir.so
 LoadModule mime_module $modules/mod_mime.so
-TypesConfig $types
-DocumentRoot "$site"
+TypesConfig "$types"
+DocumentRoot "$PWD/.docroot"
 DirectoryIndex index.html
 <Directory />
   AllowOverride None
   Options FollowSymLinks
   Require all denied
 </Directory>
-<Directory "$site">
+<Directory "$PWD/.docroot">
   Require all granted
 </Directory>
 <FilesMatch "^\\.">
@@ -168,7 +175,10 @@ DirectoryIndex index.html
 StartServers 1
 KeepAlive Off
 GracefulShutdownTimeout {max(1, round(apache.finish_s))}
-END"""
+END
+[ -d "$site" ] || {{ printf 'site %s is not a directory\\n' "$site" >&2; exit 1; }}
+rm -rf .docroot
+ln -s "$site" .docroot"""
 
 
 def run_until_told(start: str, finish: str = "TERM") -> str:

@@ -44,3 +44,20 @@ def test_rules_have_what_was_said():
     rules = flags(cpus="0.25", mem="64", drain="7s", start="9s", batch="3").rules()
     assert rules.each.scalars == {"cpus": 250, "mem": 64000}
     assert (rules.drain_s, rules.start_s, rules.batch) == (7, 9, 3)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        *(("check_path", each) for each in ("ok", "/a b", "/a\n  retries 9", "/a#b", "/a\tb")),
+        *(("bind", each) for each in ("127.0.0.1:0", "host", "::1%lo\n  retries 9")),
+    ],
+)
+def test_text_that_haproxy_would_read_as_syntax_is_refused(name, value):
+    with pytest.raises(InvalidValue) as caught:
+        flags(**{name: value}).front()
+    assert caught.value.field == "--" + name.replace("_", "-")
+
+
+def test_memory_takes_units():
+    assert flags(mem="2GB").rules().each.scalar("mem") == 2048

@@ -366,3 +366,51 @@ def test_it_is_settled_when_nobody_comes_or_goes():
     assert settled(world)
     world.farm.rollout.begin("two")
     assert not settled(world)
+
+
+def check_health(world, well, steps):
+    """Run rounds in which the instances that `well` accepts pass their health checks."""
+    for _ in range(steps):
+        for task_id, each in world.running.items():
+            each.well = well(task_id)
+            world.farm.checked(task_id, world.now_s, healthy=each.well, why="404")
+        world.step()
+        world.check()
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_an_outside_failure_costs_one_instance_however_long_it_lasts(restart):
+    world = World(wanted=3).steps(3)
+    world.ill = {1}
+    if restart:
+        instances, world.farm = world.farm.instances, Farm(world.rules, world.farm.rollout, 3)
+        for instance in instances:
+            world.farm.adopt(instance, world.now_s)
+    check_health(world, lambda _: False, 2000)
+    assert world.ids() == {"t2", "t3"}
+    check_health(world, lambda _: True, 300)
+    assert world.ids() > {"t2", "t3"}
+
+
+@pytest.mark.parametrize(("wanted", "hung"), [(1, 1), (3, 1), (3, 3)])
+def test_hung_instances_are_replaced_without_spare_agents(wanted, hung):
+    world = World(agents=wanted, wanted=wanted).steps(3)
+    sick = set(sorted(world.ids())[:hung])
+    check_health(world, lambda task_id: task_id not in sick, 120)
+    assert len(world.ids() - sick) == len(world.open_and_well()) == wanted
+
+
+def test_a_short_health_check_failure_kills_nothing():
+    world = World(wanted=2).steps(3)
+    check_health(world, lambda _: False, 6)
+    check_health(world, lambda _: True, 30)
+    assert world.ids() == {"t1", "t2"}
+
+
+def test_an_unhealthy_new_instance_stops_the_deployment():
+    world = World().steps(3)
+    world.ill = {2}
+    world.farm.rollout.begin("two")
+    check_health(world, lambda task_id: task_id == "t1", 20)
+    assert world.farm.rollout.outcome == "failed"
+    assert set(world.running) == {"t1"}

@@ -137,3 +137,18 @@ def test_it_serves_on_for_a_while_when_it_is_told_to_end(tmp_path):
     process.terminate()
     assert process.wait(30) == 5
     assert (tmp_path / "slept").read_text() == f"{LINGER_S:g}\n"
+
+
+@pytest.mark.parametrize("site", ["site/", "https://host/site/"])
+def test_a_directory_must_be_an_absolute_path(site):
+    with pytest.raises(InvalidValue, match="absolute path"):
+        Apache().command("127.0.0.1", 80, site)
+
+
+@pytest.mark.parametrize("name", ['a"b', "a\\b", "a${b}", "a\nb", "a[b]", "a*"])
+def test_a_sandbox_path_that_apache_would_misread_is_reported(tmp_path, name):
+    (tmp_path / name).mkdir()
+    checks = Apache().command("127.0.0.1", 80, "")[0].partition("cat >")[0]
+    done = subprocess.run(["sh", "-c", checks], cwd=tmp_path / name, capture_output=True)
+    assert done.returncode == 1
+    assert b"--work-dir" in done.stderr
