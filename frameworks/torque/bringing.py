@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import getpass
 import json
+import re
+import shlex
 import socket
 from pathlib import Path
 from typing import Final
@@ -23,8 +25,9 @@ def backend_of(options: TorqueOptions) -> Backend:
     """Raises InvalidValue."""
     if options.backend == "torque":
         return Torque(options.node_port)
-    port, node_port = _ports(options)
     directory = options.state_dir.absolute()
+    _check_text(options, directory)
+    port, node_port = _ports(options)
     own_munge = options.munge_socket is None
     settings = Settings(
         cluster="torque",
@@ -39,11 +42,20 @@ def backend_of(options: TorqueOptions) -> Backend:
         # One for what may come, and for each one that ends while the next begins.
         most_nodes=2 * options.max_nodes + 1,
     )
-    for name in ("directory", "munge_socket"):
-        value = getattr(settings, name)
-        if any(sign.isspace() or sign in "#\"'\\,()=|" for sign in value):
-            raise InvalidValue(name, value, "must have no blanks and none of # \" ' \\ , ( ) = |")
     return Slurm(settings, own_munge)
+
+
+def _check_text(options: TorqueOptions, directory: Path) -> None:
+    """Refuse values that slurm.conf or scontrol would read as syntax."""
+    for name, value in (
+        ("--state-dir", str(directory)),
+        ("--munge-socket", str(options.munge_socket or "")),
+        ("--user", options.user),
+    ):
+        if not value.isprintable() or any(sign in " #\"'\\,()=|" for sign in value):
+            raise InvalidValue(name, value, "must have no blanks and none of # \" ' \\ , ( ) = |")
+    if not re.fullmatch(r"[\w.-]+", options.ip, re.ASCII):
+        raise InvalidValue("--ip", options.ip, "must be an IPv4 address or a host name")
 
 
 def _ports(options: TorqueOptions) -> tuple[int, int]:
@@ -77,7 +89,8 @@ def _free_ports(ip: str) -> tuple[int, int]:
 
 def environment_text(backend: Backend) -> str:
     """For users' shells."""
-    return "".join(f"export {key}={value}\n" for key, value in backend.user_environment().items())
+    variables = backend.user_environment().items()
+    return "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables)
 
 
 def environment_file(state_dir: Path) -> Path:

@@ -19,6 +19,7 @@ from mesos_py import (
     resources_of,
 )
 from mesos_py.errors import InvalidResources
+from mesos_py.local_hosts import agent_name
 from mesos_py.v1.types_pb2 import Role
 
 _KILL_GRACE_S: Final = 5.0
@@ -91,6 +92,7 @@ def resources_for(size: Size, overhead_mb: int) -> Resources:
 
 def node_name(hostname: str, number: int) -> str:
     """Unlike any other; of the host's name, short or full, its first word."""
+    hostname = agent_name(hostname)
     word = hostname.partition(".")[0].lower() if not hostname[:1].isdigit() else "host"
     word = re.sub(r"[^a-z0-9]+", "-", word).strip("-")[:_NAME].strip("-") or "host"
     # A digit at its end would run into the number's for whoever reads "n[1-12]".

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from frameworks.common.endings import is_framework_removed
 from frameworks.torque import book
 from frameworks.torque.backend import Backend
 from frameworks.torque.cluster import limit_of, size_in
@@ -45,10 +46,12 @@ class _Callbacks(Scheduler):
 
     def __init__(self, events: queue.SimpleQueue[Event | None]) -> None:
         self._events = events
+        self.was_registered = False
 
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
+        self.was_registered = True
         self._events.put(lambda engine, now_s: engine.subscribed(framework_id, now_s))
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
@@ -85,9 +88,11 @@ class Wrapper:
         self._backend = backend
         self._events: queue.SimpleQueue[Event | None] = queue.SimpleQueue()
         self._census_at_s = 0.0
+        self._stopping = False
 
     def stop(self) -> None:
         """From any thread, or a signal's handler: `run` returns, all else goes on."""
+        self._stopping = True
         self._events.put(None)
 
     def run(self, ready: Callable[[], None]) -> None:
@@ -99,22 +104,32 @@ class Wrapper:
         self._backend.start()
         ready()
         kept = book.read(self._options.state_dir / BOOK)
-        driver = SchedulerDriver(
-            _Callbacks(self._events), self._framework(kept.framework_id), self._options.master
-        )
+        while not self._stopping:
+            callbacks = _Callbacks(self._events)
+            try:
+                self._drive(kept, callbacks)
+                return
+            except Refused as error:
+                expired, kept.framework_id = kept.framework_id, ""
+                if is_framework_removed(error):
+                    kept.nodes.clear()
+                kept.save()
+                # A teardown while we are subscribed is an operator's decision.
+                if callbacks.was_registered or not (expired and is_framework_removed(error)):
+                    raise
+                log.warning("framework was removed, registering again", id=expired)
+                self._events = queue.SimpleQueue()
+
+    def _drive(self, kept: book.Book, callbacks: _Callbacks) -> None:
+        framework = self._framework(kept.framework_id)
+        driver = SchedulerDriver(callbacks, framework, self._options.master)
         engine = Engine(self._options, self._backend, kept, driver, time.monotonic())
         driver.start()
         try:
             self._rounds(engine, driver)
         finally:
             driver.stop(failover=True)
-            try:
-                driver.join()
-            except Refused:
-                # Its id is of no use any more: the next one begins anew.
-                kept.framework_id = ""
-                kept.save()
-                raise
+            driver.join()
 
     def _framework(self, framework_id: str) -> FrameworkInfo:
         options = self._options

@@ -13,6 +13,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any, Final
 
+from frameworks.runtime import failover
 from frameworks.torque import book
 from frameworks.torque.backend import Backend, BatchError
 from frameworks.torque.bringing import backend_of, environment_file, environment_text
@@ -27,6 +28,7 @@ from mesos_py import (
     is_terminal,
     logs,
 )
+from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.files import DirectoryLock, write_atomically
 from mesos_py.operator import OperatorClient
 
@@ -93,9 +95,10 @@ def end(state_dir: Path, force: bool) -> None:
 
 
 def _tear_down(address: str, framework_id: str) -> None:
-    until_s = time.monotonic() + _GONE_S
-    with OperatorClient(address) as master, contextlib.suppress(NotFound):
-        master.teardown(framework_id)
+    master = OperatorClient(address, election_timeout_s=ELECTION_TIMEOUT_S)
+    with master, contextlib.suppress(NotFound):
+        failover.teardown(master, framework_id)
+        until_s = time.monotonic() + _GONE_S
         while time.monotonic() < until_s and not all(
             is_terminal(task.state) or task.state == TASK_UNREACHABLE
             for task in master.tasks(framework_id)

@@ -182,3 +182,11 @@ def _kill(batch: Batch, *names: str) -> None:
         return all(pids and pids != [pid] for pids, pid in zip(found, before, strict=True))
 
     until(come_again, LIMIT_S)
+
+
+def test_up_registers_again_after_the_framework_was_removed(batch):
+    before = batch.framework_id
+    batch.kill()
+    batch.cluster.operator.teardown(before)
+    batch.up()
+    until(lambda: batch.framework_id not in ("", before), LIMIT_S)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -54,11 +55,11 @@ class UpFlags:
         check=at_least(1),
         help="Give a node up that has not come so long after its start",
     )
-    job_mem_mb: int = flag(
+    job_mem_mb: float = flag(
         256,
-        kind=config.integer,
+        kind=config.megabytes,
         check=at_least(1),
-        help="MB for each cpu of a job that asks for none",
+        help="Memory for each cpu of a job that asks for none",
     )
     beyond_guarantee: bool = flag(
         False,
@@ -113,8 +114,8 @@ def options_of(flags: UpFlags) -> TorqueOptions:
             ip=flags.ip,
             port=flags.port,
             node_port=flags.node_port,
-            munge_socket=flags.munge_socket,
-            job_mem_mb=flags.job_mem_mb,
+            munge_socket=flags.munge_socket and flags.munge_socket.absolute(),
+            job_mem_mb=math.ceil(flags.job_mem_mb),
             beyond_guarantee=flags.beyond_guarantee,
             poll_s=flags.poll_s,
             failover_s=flags.failover_s,

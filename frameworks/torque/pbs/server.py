@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from frameworks.torque.backend import BatchError, Daemon, run
@@ -71,6 +72,8 @@ class Torque:
         )
 
     def register(self, name: str, size: Size, address: str, life_s: float | None) -> None:
+        if not re.fullmatch(r"\w[\w.-]*", address):
+            raise BatchError(f"{address!r} is not a valid host name for qmgr")
         if self._find(name) is None:
             what = f"create node {address} np={size.cpus},properties='{PROPERTY},{name}'"
             self._run("qmgr", "-c", what)

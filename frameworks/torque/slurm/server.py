@@ -14,6 +14,7 @@ from typing import Final
 
 import psutil
 
+from frameworks.runtime.liveness import is_alive, wait_for_exit
 from frameworks.torque.backend import BatchError, Daemon, run
 from frameworks.torque.core.records import Job, Node, Size
 from frameworks.torque.slurm import config, reading
@@ -94,8 +95,10 @@ class Slurm:
         return all(daemon.find() is not None for daemon in self._daemons())
 
     def stop(self) -> None:
-        for daemon in self._daemons():
-            daemon.end()
+        # Stop every daemon even if one fails.
+        with contextlib.ExitStack() as stack:
+            for daemon in reversed(self._daemons()):
+                stack.callback(daemon.end)
 
     def _daemons(self) -> list[_Standing]:
         """Those that are ours, in the order in which they end."""
@@ -270,7 +273,7 @@ class _Standing:
     def find(self) -> psutil.Process | None:
         if self._child is not None and self._child.poll() is not None:
             self._child = None
-        if self._process is not None and _runs(self._process):
+        if self._process is not None and is_alive(self._process):
             return self._process
         self._process = next(filter(self._is_it, psutil.process_iter()), None)
         return self._process
@@ -287,18 +290,22 @@ class _Standing:
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
             )
+        # A search would miss it: /proc/PID/cmdline can still be empty.
+        self._process = psutil.Process(self._child.pid)
 
     def end(self) -> None:
         process = self.find()
         if process is None:
             return
-        with contextlib.suppress(psutil.NoSuchProcess):
-            process.terminate()
-            try:
-                process.wait(_END_S)
-            except psutil.TimeoutExpired:
-                process.kill()
-                process.wait(_END_S)
+        try:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process.terminate()
+                if not wait_for_exit(process, _END_S):
+                    process.kill()
+        except psutil.AccessDenied:
+            raise BatchError(f"no permission to stop {self} (pid {process.pid})") from None
+        if not wait_for_exit(process, _END_S):
+            raise BatchError(f"{self} (pid {process.pid}) did not exit after SIGKILL")
         self.find()
 
     def _is_it(self, process: psutil.Process) -> bool:
@@ -308,14 +315,7 @@ class _Standing:
             return False
         # Its program may stand there with its path.
         same = argv[1:] == self._argv[1:] and Path(argv[0]).name == self._argv[0]
-        return same and _runs(process)
-
-
-def _runs(process: psutil.Process) -> bool:
-    try:
-        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return False
+        return same and is_alive(process)
 
 
 def _listens(path: str) -> bool:

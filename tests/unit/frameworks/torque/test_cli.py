@@ -31,3 +31,8 @@ def test_the_master_is_found_where_all_commands_look(served, tmp_path, words, en
     assert result.exception is None, result.output
     (options,) = served
     assert options.master == master
+
+
+def test_job_memory_takes_units(served, tmp_path):
+    CliRunner().invoke(command, ["up", "--state-dir", str(tmp_path), "--job-mem-mb", "2GB"])
+    assert str(served[0].job_mem_mb) == "2048"
