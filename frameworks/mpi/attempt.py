@@ -12,6 +12,7 @@ from frameworks.common.gang import Share, times
 from frameworks.mpi.backends.base import Host, Launch
 from frameworks.mpi.cluster import Agent, answers
 from frameworks.mpi.core import job
+from frameworks.mpi.core.mismatch import MismatchGuard
 from frameworks.mpi.core.streams import Reports, Text
 from frameworks.mpi.files import Files
 from frameworks.mpi.launcher import Launcher
@@ -21,6 +22,7 @@ from frameworks.mpi.requests import Requests
 from frameworks.mpi.settings import Settings
 from frameworks.runtime.addresses import own_address
 from mesos_py import CommandInfo, MesosPyError, TaskInfo, TaskStatus, command_task
+from mesos_py.local_hosts import agent_name
 
 # For the launcher to say what it wants: much, as machines may be starved.  Offers that do not
 # last so long are not missed here, but when they are to be used.
@@ -48,6 +50,7 @@ class Attempt:
         self._now_s = now_s
         self._word = secrets.token_hex(12)
         self._reports = Reports(self._word.encode())
+        self.mismatch = MismatchGuard(settings.backend.name, settings.ask.slots)
         self._files = Files(settings.files)
         self._uris: list[CommandInfo.URI] = []
         self._requests = Requests(settings.backend, len(shares))
@@ -157,7 +160,7 @@ class Attempt:
             share.agent_id,
             watched(command.strip()),
             resources=times(settings.ask.each, share.slots),
-            env=settings.env,
+            env={**self.mismatch.env, **settings.env},
             user=settings.user or None,
             uris=[*settings.uris, *self._uris],
             container=settings.container,
@@ -180,6 +183,8 @@ class Attempt:
         self.news.set()
 
     async def _on_text(self, stream: str, text: Text) -> None:
+        if stream == "stderr":
+            self.mismatch.feed(text)
         if stream == "stderr" and text.rank is None:
             text = self._without_states(text)
         elif stream == "stderr":
@@ -231,7 +236,7 @@ class Attempt:
 
 def host_names(agents: Sequence[Agent]) -> list[str]:
     """A name for each, unique: the address, by which others find it, where that will do."""
-    for names in ([a.address for a in agents], [a.hostname for a in agents]):
+    for names in ([a.address for a in agents], [agent_name(a.hostname) for a in agents]):
         if all(names) and len(set(names)) == len(names):
             return names
     return [agent.agent_id for agent in agents]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from mesos_py.cli.options import DURATION, master_option, naming_the_default
+from mesos_py.cli.options import DURATION, MEGABYTES, master_option, naming_the_default
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
 
@@ -39,7 +39,9 @@ def command() -> None:
     "--ppn", type=click.IntRange(1), metavar="N", help="At most so many ranks on one agent."
 )
 @click.option("--cpus", type=float, default=1, show_default=True, help="Cores for each rank.")
-@click.option("--mem", type=float, default=128, show_default=True, help="MB for each rank.")
+@click.option(
+    "--mem", type=MEGABYTES, default=128, show_default=True, help="Memory per rank: MB, or 2GB."
+)
 @click.option(
     "--placement",
     type=click.Choice(["pack", "spread", "one-per-agent"]),

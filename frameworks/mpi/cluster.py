@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping, Sequence
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeVar
 
 from frameworks.common.gang import Ask, never_fits, over
+from frameworks.runtime import failover
 from frameworks.runtime.addresses import address_of
 from mesos_py import MesosPyError, Resources
+from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
 from mesos_py.v1.types_pb2 import Value
+
+T = TypeVar("T")
 
 ANSWER_S: Final = 10.0
 
@@ -45,18 +51,31 @@ class Master:
 
     async def agents(self) -> dict[str, Agent]:
         """The active agents, by id.  Raises MasterUnreachable."""
-        return await asyncio.to_thread(self._agents)
+        return await _in_background(self._agents)
+
+    async def awaits_agents(self) -> bool:
+        """Return whether agents have yet to re-register after a failover."""
+        return await _in_background(self._awaits_agents)
 
     async def limits(self, role: str) -> list[Limits]:
         """Of the role and those above it, as far as something is set."""
-        return await asyncio.to_thread(self._limits, role)
+        return await _in_background(lambda: self._limits(role))
 
     async def reasons(self, framework_id: str) -> list[str]:
         """Why the framework gets nothing, what matters most first; nothing if it cannot be had."""
-        return await asyncio.to_thread(self._reasons, framework_id)
+        return await _in_background(lambda: self._reasons(framework_id))
+
+    def _connect(self) -> OperatorClient:
+        return OperatorClient(
+            self._where, timeout_s=ANSWER_S, election_timeout_s=ELECTION_TIMEOUT_S
+        )
+
+    def _awaits_agents(self) -> bool:
+        with self._connect() as client:
+            return failover.awaits_agents(client)
 
     def _agents(self) -> dict[str, Agent]:
-        with OperatorClient(self._where, timeout_s=ANSWER_S) as client:
+        with self._connect() as client:
             rows = [row for row in client.agents() if row.active and not row.deactivated]
         found = {}
         for row in rows:
@@ -69,7 +88,7 @@ class Master:
     def _limits(self, role: str) -> list[Limits]:
         parts = role.split("/")
         names = {"/".join(parts[:count]) for count in range(1, len(parts) + 1)}
-        with OperatorClient(self._where, timeout_s=ANSWER_S) as client:
+        with self._connect() as client:
             return [
                 Limits(row.name, _amounts(row.policy.limits), _amounts(row.policy.guarantees))
                 for row in client.roles()
@@ -82,6 +101,21 @@ class Master:
                 told = client.explain(framework_id)
             return [text for each in told for text in each.findings]
         return []
+
+
+async def _in_background(call: Callable[[], T]) -> T:
+    """Run a call on a daemon thread, so that Ctrl-C does not wait for an election."""
+    future: Future[T] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(call())
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="mpi operator call", daemon=True).start()
+    return await asyncio.wrap_future(future)
 
 
 def refusal(

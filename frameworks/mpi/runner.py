@@ -17,10 +17,13 @@ from frameworks.mpi.core.contest import Contest, Turn
 from frameworks.mpi.core.job import LOST, Verdict
 from frameworks.mpi.output import Output
 from frameworks.mpi.settings import Settings
+from frameworks.runtime import failover
 from mesos_py import FrameworkInfo, MesosPyError, Need, Offer, Resources, SchedulerClient
 from mesos_py.cli.exits import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.signals import on_ending_signals
+from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.local_hosts import agent_name
 from mesos_py.v1.scheduler_pb2 import Event
 
 # The exit code of a job that this cluster, role or guarantee has no room for.
@@ -35,6 +38,7 @@ EXPLAIN_AFTER_S: Final = 3.0
 REFUSE_S: Final = 3600.0
 KILLED_WITHIN_S: Final = 8.0
 ENDED_WITHIN_S: Final = 3.0
+RECONCILE_EVERY_S: Final = 3.0
 MOST_ATTEMPTS: Final = 10
 
 
@@ -53,6 +57,7 @@ class Runner:
             ),
             settings.master,
             connect_timeout_s=CONNECT_S,
+            election_timeout_s=ELECTION_TIMEOUT_S,
             on_disconnected=self._disconnected,
         )
         self._gang = Gang(settings.ask)
@@ -67,25 +72,31 @@ class Runner:
         self._wake = asyncio.Event()
         self._said = ""
         self._not_admitted = ""
+        # Agents by task, for tasks that the master has not confirmed since we resubscribed.
+        self._unconfirmed: dict[str, str] = {}
 
     async def run(self) -> int:
         """Returns the exit code; raises what keeps it from running at all."""
         settings = self._settings
         settings.backend.program()
-        self._agents = await self._master.agents()
-        limits = await self._master.limits(settings.role)
-        why = refusal(settings.ask, self._agents, limits, beyond=settings.beyond)
+        self._begun_s = self._now_s()
+        try:
+            async with asyncio.timeout(settings.timeout_s):
+                why = await self._refusal()
+        except TimeoutError:
+            self._say(f"not done within {settings.timeout_s:g} s: waiting for the master")
+            return Exit.TIMED_OUT
         if why:
             self._say(why)
             return TOO_LARGE
         self._contest = Contest(settings.ask, beyond=settings.beyond)
-        self._begun_s = self._now_s()
         with on_ending_signals(self._on_signal):
             async with self._client:
                 self._contend()
                 helpers = [
                     asyncio.create_task(self._events()),
                     asyncio.create_task(self._explain()),
+                    asyncio.create_task(self._reconcile()),
                 ]
                 try:
                     await self._until_over(helpers)
@@ -97,7 +108,30 @@ class Runner:
         assert self._verdict is not None
         if self._verdict.why:
             self._say(self._verdict.why)
+        if self._verdict.code and self._attempt is not None and self._attempt.mismatch.hint:
+            self._say(self._attempt.mismatch.hint)
         return self._verdict.code
+
+    async def _refusal(self) -> str:
+        """Return why the job can never run, once agents had time to join a new leader."""
+        settings = self._settings
+        limits = await self._master.limits(settings.role)
+        deadline_s = self._now_s() + failover.REREGISTER_S
+        recovering = True
+        while True:
+            self._agents = await self._master.agents()
+            why = refusal(settings.ask, self._agents, limits, beyond=settings.beyond)
+            if not why or not recovering or self._now_s() >= deadline_s:
+                return why
+            if recovering := await self._master.awaits_agents():
+                await asyncio.sleep(failover.POLL_S)
+
+    async def _reconcile(self) -> None:
+        """Ask until answered: a new master does not report tasks lost during the failover."""
+        while True:
+            await asyncio.sleep(RECONCILE_EVERY_S)
+            if self._unconfirmed and self._client.connected:
+                self._client.reconcile_tasks(list(self._unconfirmed.items()))
 
     async def _until_over(self, helpers: Sequence[asyncio.Task[None]]) -> None:
         while not self._look():
@@ -120,8 +154,13 @@ class Runner:
                         await self._offers(event.offers.offers)
                     case Event.RESCIND:
                         self._rescinded(event.rescind.offer_id.value)
-                    case Event.UPDATE if self._attempt is not None:
-                        self._attempt.status(event.update.status)
+                    case Event.SUBSCRIBED if self._attempt and self._attempt.job:
+                        live = self._attempt.job.live_tasks
+                        self._unconfirmed = {host.task_id: host.agent_id for host in live}
+                    case Event.UPDATE:
+                        self._unconfirmed.pop(event.update.status.task_id.value, None)
+                        if self._attempt is not None:
+                            self._attempt.status(event.update.status)
                     case Event.NEEDS:
                         self._needs_answered(event.needs)
                     case Event.REFUSED:
@@ -222,7 +261,7 @@ class Runner:
     def _launch(self, shares: Sequence[Share]) -> None:
         self._attempts += 1
         # Ranks are numbered by host name, not by who happened to be offered first.
-        shares = sorted(shares, key=lambda share: self._agents[share.agent_id].hostname)
+        shares = sorted(shares, key=lambda share: agent_name(self._agents[share.agent_id].hostname))
         if self._prepared is not None and self._prepared.is_for(shares):
             attempt, self._prepared = self._prepared, None
             attempt.shares = shares

@@ -202,3 +202,11 @@ def test_a_hangup_ends_all(parts):
     parts.wrapper.send_signal(signal.SIGHUP)
     code, err = parts.end()
     assert (code, "interrupted by SIGHUP" in err) == (129, True), err
+
+
+def test_a_program_built_with_the_other_mpi_fails_and_names_its_backend(cluster, mpi, tmp_path):
+    other = OPENMPI if mpi is MPICH else MPICH
+    program = str(build(tmp_path, other.compiler))
+    ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", *SMALL, "env", program))[0])
+    assert ended.code != 0
+    assert f"use --backend {other.name}" in ended.err

@@ -1,0 +1,45 @@
+"""Detects a program that was built with another MPI than the backend's.
+
+Such a program finds no process manager and runs each rank as a separate job of size 1.  The
+variables here make the other library fail in MPI_Init instead, with a marker in its message.
+Unlike a check of the executable, this also works behind scripts and for modules such as mpi4py.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from frameworks.mpi.core.streams import Text
+
+_MARKER: Final = "wrong-mpi-backend"
+# By backend: the other library, its backend, and the variables that stop it.
+_OTHER: Final = {
+    # An isolated singleton prints its errors itself; a helper daemon would lose them.
+    "mpich": (
+        "Open MPI",
+        "openmpi",
+        {"OMPI_MCA_bml": _MARKER, "OMPI_MCA_ess_singleton_isolated": "1"},
+    ),
+    # Without a colon the value fails to parse, so no host is looked up.
+    "openmpi": ("MPICH", "mpich", {"PMI_PORT": _MARKER}),
+}
+
+
+class MismatchGuard:
+    """env: variables for the ranks.  hint: advice for the user, once a mismatch was seen."""
+
+    def __init__(self, backend: str, ranks: int) -> None:
+        library, other, env = _OTHER.get(backend, ("", "", {}))
+        # A single rank is correct under either launcher.
+        self.env = dict(env) if ranks > 1 else {}
+        self.hint = ""
+        self._advice = f"the program was built with {library}: use --backend {other}"
+        self._tails: dict[int | None, bytes] = {}
+
+    def feed(self, text: Text) -> None:
+        """Search a piece of stderr for the marker."""
+        data = self._tails.get(text.rank, b"") + text.data
+        self._tails[text.rank] = data[-len(_MARKER) :]
+        # The space tells an error message from a dump of the environment.
+        if self.env and b" " + _MARKER.encode() in data:
+            self.hint = self._advice
