@@ -170,6 +170,7 @@ class AgentDaemon:
         files = FileService(
             work_dir, lambda: self._agent_id, core.find_task, keeper.removals, keeper.cuts
         )
+        stack.callback(files.close)
         executors = ExecutorStreams(shell)
         fetcher = Fetcher(work_dir, flags.fetcher_limits(), metrics)
         launcher = self._launcher = Launcher(
