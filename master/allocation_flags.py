@@ -161,8 +161,9 @@ class AllocationFlags:
         None,
         kind=config.duration_s,
         check=at_least(0),
-        help="A framework has so long to answer its first offers; the time doubles up to"
-        " offer-timeout when it does not, and shrinks when it does (default: 2s, or"
+        help="Time to answer the first offers when another framework wants the resources; it"
+        " doubles up to offer-timeout after a timeout and shrinks after an answer"
+        " (default: 2s, or"
         " offer-timeout if that is less; 0: always offer-timeout)",
     )
 

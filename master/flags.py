@@ -11,6 +11,7 @@ from master.core.cluster import Options
 from mesos_py import config, rpc
 from mesos_py.config import at_least, between, flag
 from mesos_py.errors import InvalidValue
+from mesos_py.ids import check_role
 
 ENV_PREFIX: Final = "MESOS_PY_MASTER_"
 
@@ -228,7 +229,7 @@ def parse_weights(items: tuple[str, ...]) -> dict[str, float]:
     weights: dict[str, float] = {}
     for item in items:
         role, equals, text = item.partition("=")
-        if role.strip() in weights:
+        if check_role("--weights", role.strip()) in weights:
             raise InvalidValue("--weights", item, "names a role twice")
         try:
             weights[role.strip()] = float(text)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import difflib
 import gc
 import importlib.util
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -168,6 +169,9 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     # Looking for garbage among modules is a tenth of a daemon's start; see _collect_again.
     gc.disable()
+    # Names in the cluster may not be representable in the terminal's encoding.
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
+        sys.stdout.reconfigure(errors="backslashreplace")
     sys.exit(run(args))
 
 

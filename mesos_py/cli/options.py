@@ -51,7 +51,10 @@ def expand_file_uri(ctx: click.Context, param: click.Parameter, value: str | Non
     """Replace file://PATH by the content of the file; use as an option's callback."""
     if value is None or ctx.resilient_parsing:
         return value
-    return textfiles.expand_file_uri(param.opts[0], value)
+    content = textfiles.expand_file_uri(param.opts[0], value)
+    if value and not content:
+        raise InvalidValue(param.opts[0], value, "is an empty file")
+    return content
 
 
 master_option: Final = click.option(

@@ -119,7 +119,9 @@ def _percent(share: float | None) -> str:
 @click.option("--no-need-limit", is_flag=True, help="Its frameworks may need what they like.")
 @click.option("--no-agents", is_flag=True, help="No agents are its own any more.")
 @click.option(
-    "--force", is_flag=True, help="Guarantee more than the agents of now have, all roles together."
+    "--force",
+    is_flag=True,
+    help="Allow guarantees above the cluster's capacity, and names that look misspelt.",
 )
 @with_master
 def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -> None:

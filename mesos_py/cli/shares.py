@@ -77,7 +77,7 @@ def shares(machine: Machine, agents: int, text: str = "") -> list[str]:
 
 
 def _to_json(resources: Resources, absent: set[str]) -> str:
-    items = [jsonpb.to_object(each) for each in resources.to_proto()]
+    items = [jsonpb.as_object(each) for each in resources.to_proto()]
     items += [{"name": name, "type": "SCALAR", "scalar": {"value": 0}} for name in sorted(absent)]
     return json.dumps(items)
 

@@ -10,7 +10,7 @@ from agent import cli as agent
 from agent.flags import AgentFlags
 from agent.resources import offered, parse_attributes, parse_domain
 from master import cli as master
-from master.flags import MasterFlags
+from master.flags import MasterFlags, parse_weights
 from mesos_py import config, mesos_flags
 from mesos_py.errors import InvalidValue
 from mesos_py.policy import parse_amounts
@@ -174,3 +174,9 @@ def test_a_domain_needs_a_region_and_a_zone():
     assert domain.fault_domain.zone.name == "z"
     with pytest.raises(InvalidValue, match="domain"):
         parse_domain("{}")
+
+
+@pytest.mark.parametrize("weights", [("a/../b=1",), ("=1",), ("a=1", "a=2")])
+def test_weights_need_valid_and_distinct_roles(weights):
+    with pytest.raises(InvalidValue, match="--weights"):
+        parse_weights(weights)
