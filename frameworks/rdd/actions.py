@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 from frameworks.rdd.elements import Elements, count_elements
 from frameworks.rdd.hashing import one_nan
 from frameworks.rdd.jobs import Coming
+from frameworks.rdd.nodes import Node
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -25,7 +26,7 @@ class Actions(Elements[T]):
 
     def collect(self) -> list[T]:
         """All elements, in the order of partitions.  They must fit the driver's memory."""
-        return [each for part in self.ctx.run(self.node, _list) for each in part]
+        return [each for part in self.ctx.run(self._captured(), _list) for each in part]
 
     def collectWithJobGroup(
         self, groupId: str, description: str, interruptOnCancel: bool = False
@@ -37,10 +38,13 @@ class Actions(Elements[T]):
     def toLocalIterator(self, prefetchPartitions: bool = False) -> Generator[T, None, None]:
         """All elements, of which the driver holds one partition at a time (two, if the next
         one is fetched meanwhile).  Each partition is a job of its own."""
+        return self._iterate(self._captured(), prefetchPartitions)
+
+    def _iterate(self, node: Node, prefetchPartitions: bool) -> Generator[T, None, None]:
         coming: deque[Coming[list[T]]] = deque()
         try:
             for split in range(self.node.partitions):
-                coming.append(self.ctx.results(self.node, _list, [split]))
+                coming.append(self.ctx.results(node, _list, [split]))
                 if len(coming) > int(prefetchPartitions):
                     yield from _only(coming.popleft())
             while coming:

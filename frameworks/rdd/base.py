@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
+from frameworks.rdd.capture import capture
 from frameworks.rdd.errors import NotPicklable
 from frameworks.rdd.nodes import Mapped, Node, PartitionFunction
 from frameworks.rdd.places import place
@@ -24,8 +25,22 @@ class Base(Generic[T]):
     """Made by a SparkContext or by another data set, never by users."""
 
     def __init__(self, node: Node, ctx: SparkContext) -> None:
-        self.node = node
+        self._pipeline = node
+        self._capture: Node | None = None
         self.ctx = ctx
+
+    @property
+    def node(self) -> Node:
+        """The node that derived RDDs and most actions build on: live unless it is persisted."""
+        if self._capture is not None and self._capture.storage:
+            return self._capture
+        return self._pipeline
+
+    def _captured(self) -> Node:
+        """Return the node with its closures fixed by the first call.  Raises NotPicklable."""
+        if self._capture is None:
+            self._capture = capture(self.ctx, self._pipeline, keep_id=True)
+        return self._capture
 
     # ---- Who it is -------------------------------------------------------------------------
 
@@ -39,13 +54,13 @@ class Base(Generic[T]):
         return self.node.partitioner
 
     def id(self) -> int:
-        return self.node.id
+        return self._captured().id
 
     def name(self) -> str | None:
-        return self.node.name or None
+        return self._captured().name or None
 
     def setName(self, name: str) -> RDD[T]:
-        self.node.name = name
+        self._captured().name = self._pipeline.name = name
         return self._self()
 
     def getNumPartitions(self) -> int:
@@ -77,6 +92,7 @@ class Base(Generic[T]):
             partitioner=self.node.partitioner if keeps else None,
             place=place(),
             function=function,
+            live=True,
         )
         return self.ctx.rdd(node)
 
@@ -102,24 +118,24 @@ class Base(Generic[T]):
                 f"it is {self.node.storage}; unpersist it first",
                 rdd=self.node.id,
             )
-        self.node.storage = storageLevel
+        self._captured().storage = storageLevel
         return self._self()
 
     def unpersist(self, blocking: bool = False) -> RDD[T]:
         """blocking: return only when all executors have dropped it."""
-        if self.node.storage:
-            self.node.storage = NONE
+        if self._captured().storage:
+            self._captured().storage = NONE
             self.ctx.runner.unpersist(self.node.id, blocking=blocking)
         return self._self()
 
     def getStorageLevel(self) -> StorageLevel:
-        return self.node.storage
+        return self._captured().storage
 
     # ---- Lineage ---------------------------------------------------------------------------
 
     def toDebugString(self) -> bytes:
         """Its lineage, a line for each data set; indented where a shuffle is between."""
-        return "\n".join(_lineage(self.node)).encode()
+        return "\n".join(_lineage(self._captured())).encode()
 
 
 # What Spark calls the kinds of nodes, for people who know its lineages.

@@ -36,7 +36,7 @@ def marked(node: Node, wanted: set[int]) -> list[Node]:
         if node.id in seen or node.checkpoint:
             continue
         seen.add(node.id)
-        if node.id in wanted:
+        if node.id in wanted and not node.live:
             found.append(node)
         pending += node.parents
         if node.shuffle is not None and node.shuffle.parent is not None:

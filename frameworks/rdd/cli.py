@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import os
 import sys
 from collections.abc import Callable, Sequence
@@ -12,11 +13,13 @@ import click
 
 from mesos_py.cli.options import MASTER_VARIABLE
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.version import VERSION
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_SHELL: Final = "from frameworks.rdd.shell import *"
+# -P keeps the working directory off sys.path while our modules load.
+_LAUNCHER: Final = ("-P", "-m", "frameworks.rdd.launcher")
 # Option, property, what it says.
 _SHORT: Final = (
     ("--name", "spark.app.name", "TEXT", "What to call the program."),
@@ -32,6 +35,40 @@ _SHORT: Final = (
     ("--image", "spark.mesos.executor.docker.image", "IMAGE", "Run executors in this image."),
     ("--python", "spark.pyspark.python", "PATH", "Python on the agents.  [default: as here]"),
 )
+_FILE_LISTS: Final = {
+    "--py-files": "spark.submit.pyFiles",
+    "--files": "spark.files",
+    "--archives": "spark.archives",
+}
+# Other spark-submit options that set a property, which validation.py reports or refuses.
+_SPARK_PROPERTIES: Final = {
+    "--deploy-mode": "spark.submit.deployMode",
+    "--driver-class-path": "spark.driver.extraClassPath",
+    "--driver-cores": "spark.driver.cores",
+    "--driver-java-options": "spark.driver.extraJavaOptions",
+    "--driver-library-path": "spark.driver.extraLibraryPath",
+    "--driver-memory": "spark.driver.memory",
+    "--exclude-packages": "spark.jars.excludes",
+    "--jars": "spark.jars",
+    "--keytab": "spark.kerberos.keytab",
+    "--packages": "spark.jars.packages",
+    "--principal": "spark.kerberos.principal",
+    "--queue": "spark.yarn.queue",
+    "--remote": "spark.remote",
+    "--repositories": "spark.jars.repositories",
+}
+_SPARK_REFUSED: Final = {
+    "--class": "only Python programs can be submitted",
+    "--kill": "use `mesos-py teardown`",
+    "--proxy-user": "spark.mesos_py.user sets the user of executors",
+    "--status": "use `mesos-py frameworks`",
+}
+
+
+def _refuse(ctx: click.Context, option: click.Parameter, value: str | None) -> None:
+    if value is not None:
+        name = option.opts[0]
+        raise InvalidValue(name, value, f"is not supported: {_SPARK_REFUSED[name]}")
 
 
 def _options(function: F) -> F:
@@ -64,17 +101,33 @@ def _options(function: F) -> F:
             help="Files for SparkFiles.get.  Repeatable.",
         ),
         click.option(
+            "--archives",
+            multiple=True,
+            metavar="PATH[#NAME][,...]",
+            help="Zip or tar files that SparkFiles.get extracts.  Repeatable.",
+        ),
+        click.option(
             "--conf",
             "-c",
             multiple=True,
             metavar="NAME=VALUE",
-            help="A property (docs/rdd.md lists them).  Repeatable.",
+            help="A property (docs/configuration.md lists them).  Repeatable.",
         ),
         click.option(
             "--properties-file",
             type=click.Path(exists=True, dir_okay=False, path_type=Path),
             help="A file of properties, a name and a value on each line.",
         ),
+        click.option(
+            "--load-spark-defaults",
+            is_flag=True,
+            help="Also read spark-defaults.conf in $SPARK_CONF_DIR or $SPARK_HOME/conf.",
+        ),
+        click.option("--verbose", "-v", is_flag=True, help="Log the driver's activity."),
+        click.version_option(VERSION, message="mesos-py %(version)s"),
+        click.option("--supervise", is_flag=True, hidden=True),
+        *(click.option(option, hidden=True) for option in _SPARK_PROPERTIES),
+        *(click.option(option, hidden=True, callback=_refuse) for option in _SPARK_REFUSED),
     ]
     for decorator in reversed(decorators):
         function = decorator(function)
@@ -86,7 +139,7 @@ def command() -> None:
     """Data sets that stay in the cluster's memory, for programs written for PySpark.
 
     \b
-    from frameworks.rdd import SparkContext
+    from pyspark import SparkContext
     sc = SparkContext()
     print(sc.textFile("books/*.txt").flatMap(str.split).countByValue())
     """
@@ -104,67 +157,100 @@ def submit(script: Path, arguments: Sequence[str], **options: Any) -> None:
     mesos-py rdd submit --master zk://z1,z2/mesos_py --executor-cores 4 \\
         --executor-memory 8g --conf spark.speculation=true pagerank.py links.txt
 
-    What the program sets itself (SparkConf().set) goes before what is given here.  It ends as
-    the program does.
+    In the program, `import pyspark` resolves to this engine.  Properties that it sets override
+    those given here.  Other spark-submit options are reported or refused (docs/rdd.md).  The
+    exit code is the program's.
     """
-    conf, env = _settings(options)
-    if "spark.app.name" not in conf:
-        conf["spark.app.name"] = script.name
-    _become([sys.executable, str(script), *arguments], env(conf))
+    if script.suffix in (".jar", ".R"):
+        raise InvalidValue("SCRIPT", str(script), _SPARK_REFUSED["--class"])
+    conf = {"spark.app.name": script.name} | _settings(options)
+    _become([sys.executable, *_LAUNCHER, str(script), *arguments], conf)
 
 
 @command.command("shell")
 @_options
 def shell(**options: Any) -> None:
-    """Python with a context, `sc`.  Ctrl-C cancels a job, Ctrl-D leaves."""
-    conf, env = _settings(options)
-    conf.setdefault("spark.app.name", "shell")
-    _become([sys.executable, "-i", "-c", _SHELL], env(conf))
+    """Python with a context `sc` and a session `spark`.  Ctrl-C cancels a job, Ctrl-D leaves."""
+    _become([sys.executable, "-i", *_LAUNCHER], {"spark.app.name": "shell"} | _settings(options))
 
 
-def _settings(
-    options: dict[str, Any],
-) -> tuple[dict[str, str], Callable[[dict[str, str]], dict[str, str]]]:
-    """The properties, and what makes of them the environment of the program.  Raises
-    InvalidValue."""
-    from frameworks.rdd import submission
+def _settings(options: dict[str, Any]) -> dict[str, str]:
+    """Merge and check the properties of files, options and --conf.  Raises MesosPyError."""
+    if importlib.util.find_spec("cloudpickle") is None:
+        raise MesosPyError("cloudpickle is not installed: pip install 'mesos-py[rdd]'")
+    from frameworks.rdd import masters, ruling, submission
 
-    conf: dict[str, str] = {}
+    conf = _spark_defaults(options["load_spark_defaults"])
     if options["properties_file"] is not None:
         conf |= submission.read_properties(options["properties_file"])
-    if options["master"]:
-        conf["spark.master"] = options["master"]
-    for option, name, _, _ in _SHORT:
-        value = options[option.removeprefix("--").replace("-", "_")]
-        if value is not None:
-            conf[name] = value
-    if options["num_executors"] is not None:
-        for bound in ("minExecutors", "maxExecutors"):
-            conf[f"spark.dynamicAllocation.{bound}"] = str(options["num_executors"])
+    conf |= _option_properties(options)
     for text in options["conf"]:
         name, equals, value = text.partition("=")
         if not equals or not name.strip():
             raise InvalidValue("--conf", text, "must be NAME=VALUE")
         conf[name.strip()] = value.strip()
-    py_files = _paths("--py-files", options["py_files"])
-    files = _paths("--files", options["files"])
-    for name, paths in ((submission.PY_FILES, py_files), (submission.FILES, files)):
-        if paths:
+    for option, name in _FILE_LISTS.items():
+        if paths := _paths(option, options[_key(option)]):
             conf[name] = ",".join(paths)
     submission.checked(conf)
-    return conf, lambda made: submission.environment(os.environ, made, py_files)
+    masters.check(conf.get("spark.master", "local"))
+    ruling.rules_of(conf)
+    for variable in ("PYSPARK_PYTHON", "PYSPARK_DRIVER_PYTHON"):
+        if os.environ.get(variable, sys.executable) != sys.executable:
+            _warn(f"{variable} has no effect; --python selects the interpreter on agents")
+    return conf
+
+
+def _spark_defaults(load: bool) -> dict[str, str]:
+    from frameworks.rdd import submission
+
+    home = os.environ.get("SPARK_HOME")
+    directory = os.environ.get("SPARK_CONF_DIR") or (home and f"{home}/conf")
+    if not directory or not (path := Path(directory, "spark-defaults.conf")).exists():
+        if load:
+            _warn("--load-spark-defaults: no such file in $SPARK_CONF_DIR or $SPARK_HOME/conf")
+    elif load:
+        return submission.read_properties(path)
+    else:
+        _warn(f"{path} is read only with --load-spark-defaults")
+    return {}
+
+
+def _option_properties(options: dict[str, Any]) -> dict[str, str]:
+    names = {option: name for option, name, _, _ in _SHORT} | _SPARK_PROPERTIES
+    conf = {name: options[_key(option)] for option, name in names.items()} | {
+        "spark.master": options["master"] or None,
+        "spark.dynamicAllocation.minExecutors": options["num_executors"],
+        "spark.dynamicAllocation.maxExecutors": options["num_executors"],
+        "spark.driver.supervise": "true" if options["supervise"] else None,
+        "spark.log.level": "INFO" if options["verbose"] else None,
+    }
+    return {name: str(value) for name, value in conf.items() if value is not None}
+
+
+def _key(option: str) -> str:
+    return option.removeprefix("--").replace("-", "_")
+
+
+def _warn(text: str) -> None:
+    click.echo(f"mesos-py: warning: {text}", err=True)
 
 
 def _paths(option: str, given: Sequence[str]) -> list[str]:
-    paths = [path for text in given for path in text.split(",") if path]
+    from frameworks.rdd import properties, submission
+
+    paths = list(properties.split_list(",".join(given)))
     for path in paths:
-        if "://" not in path and not Path(path).exists():
-            raise InvalidValue(option, path, "is not there")
+        local = submission.local_path(path.partition("#")[0] if option == "--archives" else path)
+        if local is not None and not local.is_file():
+            raise InvalidValue(option, path, "is not a file" if local.exists() else "is not there")
     return paths
 
 
-def _become(argv: Sequence[str], env: dict[str, str]) -> None:
+def _become(argv: Sequence[str], conf: dict[str, str]) -> None:
     """So signals, the terminal and the exit code are the program's own."""
+    from frameworks.rdd import submission
+
     sys.stdout.flush()
     sys.stderr.flush()
-    os.execve(argv[0], list(argv), env)
+    os.execve(argv[0], list(argv), submission.environment(os.environ, conf))

@@ -16,12 +16,16 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from frameworks.rdd.blaming import Culprit, find
+from frameworks.rdd.broadcasts import Broadcast
 from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.errors import NotPicklable
 from frameworks.rdd.executor import frames
 from frameworks.rdd.executor.pickling import Buffers
 from frameworks.rdd.messages import StageWork
 from frameworks.rdd.nodes import Node, ShuffleDependency
+from frameworks.rdd.places import caller
+from frameworks.rdd.runner import Runner
+from frameworks.rdd.snapshots import Snapshot
 from frameworks.runtime import sources
 from mesos_py import logs
 from mesos_py.errors import shortened
@@ -55,7 +59,15 @@ _DRIVER_ONLY: Final[dict[str, str]] = {
 class _Pickler(sources.Pickler):
     """One that refuses what only the driver has, with a text that teaches."""
 
+    def __init__(self, file: io.BytesIO, **options: Any) -> None:
+        super().__init__(file, **options)
+        self.broadcasts: list[Broadcast[Any]] = []
+
     def reducer_override(self, obj: Any) -> Any:
+        if type(obj) is Broadcast:
+            self.broadcasts.append(obj)
+        elif type(obj) is Snapshot:
+            self.files.update(obj.files)
         if (teaching := driver_only(obj)) is not None:
             raise NotPicklable(teaching)
         return super().reducer_override(obj)
@@ -103,14 +115,41 @@ def pack(
             ([_alone(node) for node in plan.nodes], links, shuffle, function)
         )
     except Exception as error:
-        raise _explained(plan, shuffle, function, what, error) from error
+        raise _explained(plan.nodes, shuffle, function, what, error) from error
     if len(blob) > LARGE_BYTES:
-        log.warning(
-            "large closure: what it captures is sent to every executor; use a broadcast",
-            action=what or plan.node.name,
-            mb=round(len(blob) / (1 << 20), 1),
-        )
+        _warn_large(what or plan.node.name, blob)
     return blob
+
+
+def snapshot(
+    values: list[Any],
+    runner: Runner,
+    *,
+    nodes: Sequence[Node] = (),
+    shuffle: ShuffleDependency | None = None,
+) -> Snapshot:
+    """Pickle `values`, the functions of `nodes` or `shuffle`.  Raises NotPicklable."""
+    content = io.BytesIO()
+    pickler = _Pickler(content, protocol=5)
+    try:
+        pickler.dump(values)
+    except Exception as error:
+        raise _explained(nodes, shuffle, None, "", error) from error
+    blob = content.getvalue()
+    if len(blob) <= LARGE_BYTES:
+        return Snapshot(blob, pickler.broadcasts, pickler.files)
+    _warn_large(caller()[0], blob)
+    # Otherwise each stage of an iterative program would carry one copy per earlier iteration.
+    shared: Broadcast[Any] = Broadcast(runner.broadcast(pickle.PickleBuffer(blob)), None, runner)
+    return Snapshot(shared, pickler.broadcasts, pickler.files)
+
+
+def _warn_large(action: str, blob: bytes) -> None:
+    log.warning(
+        "large closure: what it captures is sent to every executor; use a broadcast",
+        action=action,
+        mb=round(len(blob) / (1 << 20), 1),
+    )
 
 
 def pack_value(value: object) -> bytes:
@@ -165,14 +204,14 @@ def _alone(node: Node) -> Node:
 
 
 def _explained(
-    plan: Plan,
+    nodes: Sequence[Node],
     shuffle: ShuffleDependency | None,
     function: Any,
     what: str,
     error: Exception,
 ) -> NotPicklable:
     """The error for the user: who cannot be pickled, and by what it is reached."""
-    culprit = _culprit(plan, shuffle, function)
+    culprit = _culprit(nodes, shuffle, function)
     if culprit is None:
         text = f"cannot be sent to workers: {type(error).__name__}: {shortened(error)}"
         return NotPicklable(f"{what or 'a function'} {text}")
@@ -189,20 +228,22 @@ def _named(culprit: Culprit, what: str) -> NotPicklable:
     )
 
 
-def _culprit(plan: Plan, shuffle: ShuffleDependency | None, function: Any) -> Culprit | None:
-    for name, part, place in _parts(plan, shuffle, function):
+def _culprit(
+    nodes: Sequence[Node], shuffle: ShuffleDependency | None, function: Any
+) -> Culprit | None:
+    for name, part, place in _parts(nodes, shuffle, function):
         if (culprit := find(name, part, dumps, place=place, enough=driver_only)) is not None:
             return culprit
     return None
 
 
 def _parts(
-    plan: Plan, shuffle: ShuffleDependency | None, function: Any
+    nodes: Sequence[Node], shuffle: ShuffleDependency | None, function: Any
 ) -> Iterable[tuple[str, object, str]]:
     """(what it is, the part itself, where the user made it)"""
     if function is not None:
         yield "the action's function", function, ""
-    for node in reversed(plan.nodes):
+    for node in reversed(nodes):
         name = f"{node.name or type(node).__name__} (RDD {node.id})"
         yield name, _alone(node), node.place
     if shuffle is not None:
@@ -223,7 +264,7 @@ def python_mismatch(python: tuple[int, int, int]) -> str:
     return (
         f"the driver runs Python {'.'.join(map(str, ours))} and the executor "
         f"{'.'.join(map(str, python))}: functions can only be sent between the same minor "
-        "version; set PYSPARK_PYTHON, or spark.pyspark.python, to a Python of the driver's version"
+        "version; set spark.pyspark.python to a Python of the driver's version"
     )
 
 
@@ -248,4 +289,5 @@ __all__ = [
     "pack",
     "pack_value",
     "python_mismatch",
+    "snapshot",
 ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import getpass
 import importlib.metadata
+import logging
 import os
 import shutil
 import sys
@@ -16,11 +17,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, TypeVar
 
-from frameworks.rdd import accumulators, masters, submission
+from frameworks.rdd import accumulators, masters, properties, usermodules, validation
 from frameworks.rdd.accumulators import Accumulator, AccumulatorParam
 from frameworks.rdd.broadcasts import Broadcast
 from frameworks.rdd.conf import SparkConf
-from frameworks.rdd.errors import NotPicklable
+from frameworks.rdd.errors import NotPicklable, Unsupported
 from frameworks.rdd.paths import opened, url_of
 from frameworks.rdd.places import place
 from frameworks.rdd.runner import Runner
@@ -31,6 +32,8 @@ from mesos_py import logs
 from mesos_py.errors import Conflict, InvalidValue
 
 T = TypeVar("T")
+
+log = logs.get("rdd.context")
 
 # Spark's levels, and ours.
 _LEVELS = {
@@ -85,7 +88,13 @@ class SparkContext(Sources):
         self.appName = self._text("spark.app.name")
         self.sparkHome = self.conf.get("spark.home")
         self.startTime = int(time.time() * 1000)
-        here = self.master.startswith("local")
+        here = masters.local(self.master) is not None
+        values = dict(self.conf.getAll())
+        validation.check_and_report(values, local=here)
+        if serializer is not None:
+            log.warning("serializer has no effect: elements are always pickled")
+        if properties.LOG_LEVEL.name in values:
+            self.setLogLevel(properties.LOG_LEVEL.of(values))
         name = f"local-{self.startTime}" if here else f"rdd-{uuid.uuid4().hex[:12]}"
         self.conf.setIfMissing("spark.app.id", name)
         self._batch = batchSize
@@ -100,7 +109,9 @@ class SparkContext(Sources):
             self._runner: Runner | None = runner or masters.start(self.conf)
             SparkContext._active = self
         try:
-            self._add_given(pyFiles or ())
+            self._add_given(pyFiles or (), values)
+            if usermodules.script is not None and not here:
+                self._add_script_modules(usermodules.script)
         except BaseException:
             self.stop()
             raise
@@ -116,13 +127,19 @@ class SparkContext(Sources):
                 f"(app={other.appName}, master={other.master}) created by {other._made_at}"
             )
 
-    def _add_given(self, py_files: Sequence[str]) -> None:
-        for path in [*py_files, *self._text(submission.PY_FILES).split(",")]:
-            if path:
-                self.addPyFile(path)
-        for path in self._text(submission.FILES).split(","):
-            if path:
-                self.addFile(path)
+    def _add_given(self, py_files: Sequence[str], conf: Mapping[str, str]) -> None:
+        for path in filter(None, [*py_files, *properties.PY_FILES.of(conf)]):
+            self.addPyFile(path)
+        for path in properties.FILES.of(conf):
+            self.addFile(path)
+        for path in properties.ARCHIVES.of(conf):
+            self.addArchive(path)
+
+    def _add_script_modules(self, script: Path) -> None:
+        with tempfile.NamedTemporaryFile() as file:
+            if usermodules.bundle(script, Path(file.name)):
+                copy = self._copied(*opened(file.name), usermodules.BUNDLE)
+                self.runner.add_file(str(copy), python=True)
 
     @classmethod
     def getOrCreate(cls, conf: SparkConf | None = None) -> SparkContext:
@@ -134,6 +151,9 @@ class SparkContext(Sources):
                 if there is None:
                     return cls(conf=conf)
                 if there._runner is not None:
+                    if conf is not None:
+                        given = dict(set(conf.getAll()) - set(SparkConf().getAll()))
+                        validation.report_late(given, dict(there.conf.getAll()))
                     return there
             if not there._await_end():
                 raise Conflict("this thread is just stopping the context", app=there.appName)
@@ -209,6 +229,19 @@ class SparkContext(Sources):
         return importlib.metadata.version("mesos-py")
 
     @property
+    def pythonVer(self) -> str:
+        return f"{sys.version_info.major}.{sys.version_info.minor}"
+
+    @property
+    def pythonExec(self) -> str:
+        return self._text("spark.pyspark.python") or sys.executable
+
+    @property
+    def _conf(self) -> SparkConf:
+        """Private in PySpark, but widely used."""
+        return self.conf
+
+    @property
     def applicationId(self) -> str:
         return self._text("spark.app.id")
 
@@ -238,6 +271,9 @@ class SparkContext(Sources):
         level = _LEVELS.get(logLevel.upper())
         if level is None:
             raise InvalidValue("logLevel", logLevel, f"is none of {', '.join(_LEVELS)}")
+        if level in ("debug", "info") and not logging.getLogger(logs.ROOT).hasHandlers():
+            # Python's fallback handler drops everything below warnings.
+            logs.setup(level)
         logs.set_level(level)
 
     # ---- What tasks share ------------------------------------------------------------------
@@ -270,7 +306,8 @@ class SparkContext(Sources):
         packed = name.endswith(self.PACKAGE_EXTENSIONS)
         entry = str(self._files / name if packed else self._files)
         if entry not in sys.path:
-            sys.path.insert(1, entry)
+            usermodules.prepend([*sys.path[:1], entry])
+        importlib.invalidate_caches()
 
     def addArchive(self, path: str) -> None:
         """A zip or tar file: tasks of later jobs find the directory with what is in it as
@@ -334,8 +371,9 @@ class SparkContext(Sources):
     if not TYPE_CHECKING:  # or every name would be taken for an attribute
 
         def __getattr__(self, name: str) -> NoReturn:
-            text = ABSENT.get(name, f"a SparkContext has no {name!r}")
-            raise AttributeError(text, name=name, obj=self)
+            if name in ABSENT:
+                raise Unsupported(f"SparkContext.{name} is not supported: {ABSENT[name]}")
+            raise AttributeError(f"a SparkContext has no {name!r}", name=name, obj=self)
 
 
 def _remove(directory: Path, pid: int) -> None:
@@ -348,6 +386,7 @@ _HADOOP = "it needs Hadoop's classes, and there is no JVM here; textFile and pic
 
 # Of PySpark's SparkContext what is not here, and why: for programs that try it.
 ABSENT = {
+    **dict.fromkeys(("_gateway", "_jsc", "_jvm"), "there is no JVM"),
     "dump_profiles": "tasks are not profiled here",
     "show_profiles": "tasks are not profiled here",
     **dict.fromkeys(

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from frameworks.rdd import piping
 from frameworks.rdd.base import Base
+from frameworks.rdd.capture import capture
 from frameworks.rdd.nodes import Coalesced, Product, Zipped
 from frameworks.rdd.places import place
 
@@ -63,7 +64,9 @@ class Elements(Base[T]):
         before = self.node.partitions
         after = min(numPartitions, before)
         groups = [range(i * before // after, (i + 1) * before // after) for i in range(after)]
-        node = Coalesced(self.ctx.next_id(), after, (self.node,), place=place(), groups=groups)
+        node = Coalesced(
+            self.ctx.next_id(), after, (self._captured(),), place=place(), groups=groups
+        )
         return self.ctx.rdd(node)
 
     def pipe(
@@ -119,7 +122,7 @@ class Elements(Base[T]):
         node = Product(
             self.ctx.next_id(),
             self.node.partitions * other.node.partitions,
-            (self.node, other.node),
+            (self._captured(), other._captured()),
             place=place(),
         )
         return self.ctx.rdd(node)
@@ -133,7 +136,7 @@ class Elements(Base[T]):
         node = Zipped(
             self.ctx.next_id(),
             self.node.partitions,
-            (self.node, other.node),
+            (capture(self.ctx, self.node), capture(self.ctx, other.node)),
             place=place(),
             function=_zip,
         )
@@ -200,14 +203,14 @@ def _values(split: int, pairs: Iterator[Any]) -> Iterable[Any]:
 
 
 def _map_values(f: Callable[..., Any], split: int, pairs: Iterator[Any]) -> Iterable[Any]:
-    for key, value in pairs:
-        yield key, f(value)
+    for pair in pairs:
+        yield pair[0], f(pair[1])
 
 
 def _flat_map_values(f: Callable[..., Any], split: int, pairs: Iterator[Any]) -> Iterable[Any]:
-    for key, value in pairs:
-        for each in f(value):
-            yield key, each
+    for pair in pairs:
+        for each in f(pair[1]):
+            yield pair[0], each
 
 
 def flat(parts: Iterator[Iterable[Any]]) -> Iterator[Any]:

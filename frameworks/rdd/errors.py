@@ -30,6 +30,20 @@ class Unstable(MesosPyError):
     code = "unstable-key"
 
 
+class Unsupported(MesosPyError, AttributeError, NotImplementedError):
+    """A part of PySpark that this engine lacks.  An AttributeError, so that hasattr works."""
+
+    code = "unsupported"
+
+
+def unsupported(what: str) -> str:
+    """Build the message for a part of PySpark that this engine lacks."""
+    return (
+        f"{what} is not supported: mesos-py implements the RDD API, without DataFrames, SQL, "
+        "MLlib or streaming. Use spark.sparkContext or spark.read.text(path).rdd"
+    )
+
+
 class FetchFailed(MesosPyError):
     """What a map has left could not be had: `map_index`, or with -1 nothing of `executor_id`."""
 

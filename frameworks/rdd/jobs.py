@@ -102,7 +102,7 @@ class Jobs:
         values, called = dict(self._local), caller() if named else None
 
         def run() -> U:
-            self._thread.values = values
+            self._thread.values = dict(values)
             self._thread.called = called
             return function()
 

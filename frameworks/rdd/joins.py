@@ -102,8 +102,8 @@ def _some_placed(every: Sequence[RDD[Any]], partitioner: Partitioner) -> bool:
 
 
 def _tag(index: int, split: int, pairs: Iterator[Any]) -> Iterator[Any]:
-    for key, value in pairs:
-        yield key, (index, value)
+    for pair in pairs:
+        yield pair[0], (index, pair[1])
 
 
 def _lists_of(width: int, tagged: tuple[int, Any]) -> Lists:
@@ -121,7 +121,7 @@ def _merged(lists: Lists, others: Lists) -> Lists:
     return lists
 
 
-def _iterables(lists: Lists) -> tuple[ResultIterable, ...]:
+def _iterables(lists: Lists) -> tuple[ResultIterable[Any], ...]:
     return tuple(map(ResultIterable, lists))
 
 

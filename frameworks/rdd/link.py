@@ -186,6 +186,7 @@ class Link:
                 _log.exception("the link to the executors has ended")
 
     async def _serve(self, ready: Future[None], ip: str, host: str, port: int) -> None:
+        asyncio.get_running_loop().set_exception_handler(ignore_foreign_completions)
         self._ending = asyncio.Event()
         server = rpc.new_server()
         handlers: wire.Handlers = {
@@ -317,6 +318,20 @@ class Link:
         except MesosPyError as error:
             raise Unavailable(error.message, address=address) from None
         return b"".join(parts)
+
+
+def ignore_foreign_completions(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Handle a loop's errors, except those that gRPC causes on behalf of another loop.
+
+    grpc.aio has one completion queue per process, and every loop polls it.  This loop can lose
+    the race for an event, or get one for the scheduler driver's loop after that has closed.
+    """
+    error = context.get("exception")
+    if "PollerCompletionQueue" in context.get("message", "") and (
+        isinstance(error, BlockingIOError) or str(error) == "Event loop is closed"
+    ):
+        return
+    loop.default_exception_handler(context)
 
 
 def _reason(task: asyncio.Task[None]) -> str:

@@ -22,6 +22,7 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from frameworks.rdd.bars import Bars
 
+_FOREIGN = ("spark://", "k8s://", "sc://")
 _LOCAL = re.compile(r"local(?:\[\s*(\*|[0-9]+)\s*(?:,\s*([0-9]+)\s*)?\])?")
 
 
@@ -38,7 +39,7 @@ def local(master: str) -> Local | None:
 
     Raises InvalidValue for one that begins so and is none of these.
     """
-    if not master.startswith("local"):
+    if not re.match(r"local($|[\s\[(]|-cluster\[)", master):
         return None
     found = _LOCAL.fullmatch(master)
     if found is None:
@@ -48,6 +49,13 @@ def local(master: str) -> Local | None:
     if slots < 1 or failures < 1:
         raise InvalidValue("master", master, "slots and failures are to be 1 or more")
     return Local(slots, failures)
+
+
+def check(master: str) -> None:
+    """Raise InvalidValue unless `master` is local[...] or the address of a mesos-py cluster."""
+    if master in ("yarn", "yarn-client", "yarn-cluster") or master.startswith(_FOREIGN):
+        raise InvalidValue("master", master, "is not supported: use local[N], HOST:PORT or zk://")
+    local(master)
 
 
 def _page(values: Mapping[str, str]) -> Page | None:
@@ -74,6 +82,7 @@ def start(conf: SparkConf) -> Runner:
     """
     values = dict(conf.getAll())
     master = properties.MASTER.of(values)
+    check(master)
     here = local(master)
     backend: Backend
     if here is not None:

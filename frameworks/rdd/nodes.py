@@ -14,10 +14,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, Final, Protocol
 
+from frameworks.rdd.snapshots import Snapshot
 from frameworks.rdd.storage import NONE, StorageLevel
 
 # (number of the partition, its elements) -> elements.
 PartitionFunction = Callable[[int, Iterator[Any]], Iterable[Any]]
+
+_SHUFFLE_FUNCTIONS: Final = ("partitioner", "aggregator", "ordering")
 
 
 class Partitioner(Protocol):
@@ -61,6 +64,7 @@ class ShuffleDependency:
     aggregator: None if the pairs are to arrive as they are.
     map_side: whether values are combined before they are sent as well; without, the reading
       side creates combiners from values.
+    captured: partitioner, aggregator and ordering as they were when the shuffle was defined.
     """
 
     shuffle_id: int
@@ -70,15 +74,23 @@ class ShuffleDependency:
     map_side: bool = True
     ordering: Ordering | None = None
     maps: int = 0  # how many partitions the parent has
+    captured: Snapshot | None = None
 
     def __getstate__(self) -> dict[str, Any]:
-        names = ("shuffle_id", "partitioner", "aggregator", "map_side", "ordering", "maps")
-        return {name: getattr(self, name) for name in names}
+        names = ("shuffle_id", "map_side", "maps", "captured")
+        live = _SHUFFLE_FUNCTIONS if self.captured is None else ()
+        return {name: getattr(self, name) for name in (*names, *live)}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         self.parent = None
+        if state["captured"] is not None:
+            state |= zip(_SHUFFLE_FUNCTIONS, state["captured"].values, strict=True)
         for name, value in state.items():
             setattr(self, name, value)
+
+    def functions(self) -> list[Any]:
+        """Return what `captured` must contain."""
+        return [getattr(self, name) for name in _SHUFFLE_FUNCTIONS]
 
 
 class Environment(Protocol):
@@ -110,6 +122,7 @@ class Node:
     storage: changes in the driver as users persist and unpersist; a stage is sent with what
       holds when it starts.  checkpoint: the directory that has it, "" if none.
     name and place (file:line in the user's program) are for people.
+    live: its closure is not captured yet (see capture.py).
     """
 
     id: int
@@ -121,6 +134,7 @@ class Node:
     checkpoint: str = ""
     name: str = ""
     place: str = ""
+    live: bool = field(default=False, kw_only=True)
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
         """The elements of a partition, made as they are taken."""
@@ -241,8 +255,15 @@ class Zipped(Node):
 
 @dataclass(slots=True, eq=False)
 class Shuffled(Node):
-    """What comes out of a shuffle."""
+    """What comes out of a shuffle.
+
+    function: substitutes the reduce side's functions, which are captured later than the map
+      side's.
+    """
+
+    function: Callable[[ShuffleDependency], ShuffleDependency] | None = None
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
         assert self.shuffle is not None
-        return env.read_shuffle(self.shuffle, split)
+        shuffle = self.shuffle if self.function is None else self.function(self.shuffle)
+        return env.read_shuffle(shuffle, split)

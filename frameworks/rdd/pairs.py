@@ -5,10 +5,14 @@ from __future__ import annotations
 import copy
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from frameworks.rdd import closures
 from frameworks.rdd.actions import Actions
+from frameworks.rdd.capture import capture
+from frameworks.rdd.errors import Unstable
 from frameworks.rdd.hashing import one_nan, portable_hash
 from frameworks.rdd.nodes import Aggregator, Ordering, Shuffled, ShuffleDependency
 from frameworks.rdd.partitioners import Partitioner
@@ -57,12 +61,15 @@ class Pairs(Actions[T]):
     ) -> RDD[Any]:
         dependency = ShuffleDependency(
             self.ctx.next_shuffle_id(),
-            self.node,
+            capture(self.ctx, self.node),
             partitioner,
             aggregator,
             map_side and aggregator is not None,
             ordering,
             self.node.partitions,
+        )
+        dependency.captured = closures.snapshot(
+            dependency.functions(), self.ctx.runner, shuffle=dependency
         )
         node = Shuffled(
             self.ctx.next_id(),
@@ -71,6 +78,9 @@ class Pairs(Actions[T]):
             partitioner=partitioner,
             place=place(),
         )
+        if aggregator is not None or ordering is not None:
+            node.function = partial(replace, aggregator=aggregator, ordering=ordering)
+            node.live = True
         return self.ctx.rdd(node)
 
     def combineByKey(
@@ -177,7 +187,7 @@ class Pairs(Actions[T]):
         return [value for part in parts for value in part]
 
 
-class ResultIterable:
+class ResultIterable(Generic[T]):
     """The values of a key: can be iterated over, again and again, and has a length."""
 
     def __init__(self, data: Sequence[Any]) -> None:
@@ -233,8 +243,15 @@ def _extended(values: list[Any], others: list[Any]) -> list[Any]:
 
 def _of_key(key: Any, split: int, pairs: Iterator[Any]) -> list[Any]:
     # As members of tuples: those are equal if they are the same object, be it NaN.
-    wanted = (one_nan(key),)
-    return [value for each, value in pairs if (one_nan(each),) == wanted]
+    wanted = (_lookup_key(key),)
+    return [pair[1] for pair in pairs if (_lookup_key(pair[0]),) == wanted]
+
+
+def _lookup_key(key: Any) -> Any:
+    try:
+        return one_nan(key)
+    except Unstable:  # lookup only compares, so unhashable keys are fine
+        return key
 
 
 def _combine(aggregator: Aggregator, split: int, pairs: Iterator[Any]) -> Iterable[Any]:

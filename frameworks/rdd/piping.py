@@ -7,7 +7,10 @@ import selectors
 import shlex
 import subprocess
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import IO, Any, Final
+
+from frameworks.rdd.usermodules import ROOT
 
 _READ_BYTES: Final = 1 << 16
 
@@ -23,6 +26,10 @@ def through(
     """
     # What is ours alone (the secret of the link) is not for other programs.
     inherited = {k: v for k, v in os.environ.items() if not k.startswith("MESOS_PY_")}
+    # Another Python would load our site-packages instead of its own.
+    entries = inherited.pop("PYTHONPATH", "").split(os.pathsep)
+    if theirs := [each for each in entries if each and Path(each).resolve() != ROOT]:
+        inherited["PYTHONPATH"] = os.pathsep.join(theirs)
     process = subprocess.Popen(
         shlex.split(command),
         env=inherited | dict(env),

@@ -1,14 +1,15 @@
 """The properties of a SparkConf that mean something here, each declared once.
 
-Names are Spark's where it has one for the thing; ours begin with `spark.mesos_py.`.  What
-nobody here reads is kept and shown to programs (`sc.getConf()`), as Spark does.
+Names are Spark's where it has one for the thing; ours begin with `spark.mesos_py.`.  Other
+names are reported or refused by validation.py.
 """
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Generic, TypeVar
 
 from mesos_py import config_kinds as kinds
@@ -17,7 +18,7 @@ from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
 
-_JVM_SIZE: Final = re.compile(r"([0-9]{1,18})\s*([bkmgtp]?)b?", re.ASCII | re.IGNORECASE)
+_JVM_SIZE: Final = re.compile(r"([0-9]{1,18})\s*(?:([bkmgtp])(?:i?b)?)?", re.ASCII | re.IGNORECASE)
 _UNITS: Final[dict[str, int]] = {unit: 1024**power for power, unit in enumerate("bkmgtp")}
 
 
@@ -26,7 +27,7 @@ def _size(default_unit: str) -> Kind[int]:
         match = _JVM_SIZE.fullmatch(given.strip())
         if match is None:
             raise ValueError("is not a size")
-        return int(match[1]) * _UNITS[match[2].lower() or default_unit]
+        return int(match[1]) * _UNITS[(match[2] or default_unit).lower()]
 
     def show(value: int) -> str:
         unit = next(u for u in reversed(_UNITS) if not value % _UNITS[u]) if value else "b"
@@ -36,6 +37,37 @@ def _size(default_unit: str) -> Kind[int]:
     return Kind("jvm_size", "SIZE", allowed, parse, show, (int,))
 
 
+def _duration(default_unit: str) -> Kind[float]:
+    def parse(given: str) -> float:
+        text = given.strip().lower()
+        if text == "infinity":
+            return kinds.MAX_DURATION_S
+        if text.isdecimal():
+            text += default_unit
+        return kinds.parse_duration(re.sub("min$", "m", text))
+
+    allowed = f"a duration such as 250ms, 10s or 5min (without a unit: {default_unit})"
+    return replace(kinds.duration_s, parse=parse, allowed=allowed)
+
+
+def _double(given: str) -> float:
+    try:
+        value = float(given.strip().rstrip("dDfF"))
+    except ValueError:
+        raise ValueError("is not a number") from None
+    if not math.isfinite(value):
+        raise ValueError("is not a number")
+    return value
+
+
+def split_list(given: str) -> tuple[str, ...]:
+    return tuple(filter(None, map(str.strip, given.split(","))))
+
+
+SECONDS: Final = _duration("s")
+MILLISECONDS: Final = _duration("ms")
+DOUBLE: Final = replace(kinds.number, parse=_double)
+LIST: Final = replace(kinds.text_list, parse=split_list)
 BYTES: Final = _size("b")
 MEBIBYTES: Final = _size("m")
 
@@ -89,6 +121,13 @@ def _positive(value: float) -> None:
 
 MASTER: Final = Property("spark.master", kinds.text, "", "local[N], or where the master is")
 APP_NAME: Final = Property("spark.app.name", kinds.text, "", "What the program is called")
+APP_ID: Final = Property("spark.app.id", kinds.text, "", "sc.applicationId; empty: generated")
+LOG_LEVEL: Final = Property(
+    "spark.log.level",
+    kinds.choice("ALL", "TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"),
+    "WARN",
+    "The driver's log level",
+)
 PARALLELISM: Final = Property(
     "spark.default.parallelism",
     kinds.integer,
@@ -124,23 +163,23 @@ ALLOCATION_FILE: Final = Property(
 )
 LOCALITY_WAIT_S: Final = Property(
     "spark.locality.wait",
-    kinds.duration_s,
+    MILLISECONDS,
     3.0,
-    "How long a task waits for a slot where its data are",
+    "How long a task waits for a slot where its data are; a whole number is milliseconds",
 )
 SPECULATION: Final = Property(
     "spark.speculation", kinds.boolean, False, "Start a second attempt of tasks that are slow"
 )
 SPECULATION_QUANTILE: Final = Property(
     "spark.speculation.quantile",
-    kinds.number,
+    DOUBLE,
     0.9,
     "The share of a stage's tasks that must have ended before",
     _share,
 )
 SPECULATION_MULTIPLIER: Final = Property(
     "spark.speculation.multiplier",
-    kinds.number,
+    DOUBLE,
     3.0,
     "How many times slower than the median a task must be",
     _positive,
@@ -163,7 +202,7 @@ MAX_RESULT_BYTES: Final = Property(
 
 MEMORY_FRACTION: Final = Property(
     "spark.memory.fraction",
-    kinds.number,
+    DOUBLE,
     0.6,
     "The share of an executor's memory for what is persisted",
     _share,
@@ -179,8 +218,14 @@ WORKER_REUSE: Final = Property(
     "spark.python.worker.reuse", kinds.boolean, True, "Run many tasks in one process"
 )
 LOCAL_DIR: Final = Property(
-    "spark.local.dir", kinds.text, "", "Where local[N] has its files; empty: the system's place"
+    "spark.local.dir",
+    kinds.text,
+    "",
+    "Where local[N] has its files (the first of a list); empty: the system's place",
 )
+PY_FILES: Final = Property("spark.submit.pyFiles", LIST, (), "Passed to addPyFile at start-up")
+FILES: Final = Property("spark.files", LIST, (), "Passed to addFile at start-up")
+ARCHIVES: Final = Property("spark.archives", LIST, (), "Passed to addArchive at start-up")
 
 # ---- The driver ---------------------------------------------------------------------------
 
@@ -190,6 +235,12 @@ DRIVER_HOST: Final = Property(
     "",
     "An address of the driver's machine that executors reach; empty: the one that leads to "
     "the master",
+)
+BIND_ADDRESS: Final = Property(
+    "spark.driver.bindAddress",
+    kinds.text,
+    "",
+    "The address on which the driver listens for executors; empty: spark.driver.host, or all",
 )
 DRIVER_PORT: Final = Property(
     "spark.driver.port", kinds.port_number, 0, "The port that executors call; 0: any"
@@ -226,7 +277,24 @@ EXECUTOR_OVERHEAD: Final = Property(
     _none_or_more,
 )
 MAX_CORES: Final = Property(
-    "spark.cores.max", kinds.integer, 0, "The most that all executors take; 0: all there is"
+    "spark.cores.max",
+    kinds.integer,
+    0,
+    "The most that all executors take; 0: all there is",
+    _none_or_more,
+)
+INSTANCES: Final = Property(
+    "spark.executor.instances",
+    kinds.integer,
+    0,
+    "A fixed number of executors, unless dynamic allocation is configured; 0: dynamic",
+    _none_or_more,
+)
+DYNAMIC: Final = Property(
+    "spark.dynamicAllocation.enabled",
+    kinds.boolean,
+    True,
+    "Release idle executors; if set to true, spark.executor.instances is only a minimum",
 )
 MIN_EXECUTORS: Final = Property(
     "spark.dynamicAllocation.minExecutors",
@@ -244,19 +312,19 @@ MAX_EXECUTORS: Final = Property(
 )
 IDLE_S: Final = Property(
     "spark.dynamicAllocation.executorIdleTimeout",
-    kinds.duration_s,
+    SECONDS,
     60.0,
     "An executor without work and without persisted partitions ends after this",
 )
 CACHED_IDLE_S: Final = Property(
     "spark.dynamicAllocation.cachedExecutorIdleTimeout",
-    kinds.duration_s,
+    SECONDS,
     kinds.MAX_DURATION_S,
     "One with persisted partitions ends after this",
 )
 START_S: Final = Property(
     "spark.mesos_py.executor.startTimeout",
-    kinds.duration_s,
+    SECONDS,
     120.0,
     "An executor that has not called by then is given up",
     _positive,
@@ -269,7 +337,7 @@ IMAGE: Final = Property(
     "Run executors in containers of this image, which has Python and mesos-py",
 )
 URIS: Final = Property(
-    "spark.mesos.uris", kinds.text_list, (), "What agents fetch into each executor's sandbox"
+    "spark.mesos.uris", LIST, (), "What agents fetch into each executor's sandbox"
 )
 PYTHON: Final = Property(
     "spark.pyspark.python",
@@ -288,6 +356,11 @@ ALL: Final[tuple[Property[object], ...]] = tuple(
     )
 )
 EXECUTOR_ENV: Final = "spark.executorEnv."
+
+
+def is_used(name: str) -> bool:
+    """Return whether the engine reads this property."""
+    return name.startswith(EXECUTOR_ENV) or any(each.name == name for each in ALL)
 
 
 def executor_environment(conf: Mapping[str, str]) -> dict[str, str]:

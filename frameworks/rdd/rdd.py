@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NoReturn, TypeVar
 
+from frameworks.rdd.errors import Unsupported
 from frameworks.rdd.saving import Saving
 
 T = TypeVar("T")
@@ -19,9 +20,13 @@ class RDD(Saving[T]):
     if not TYPE_CHECKING:  # or every name would be taken for an attribute
 
         def __getattr__(self, name: str) -> NoReturn:
-            text = ABSENT.get(name, f"an RDD has no {name!r}")
-            raise AttributeError(text, name=name, obj=self)
+            if name in ABSENT:
+                raise Unsupported(f"RDD.{name} is not supported: {ABSENT[name]}")
+            raise AttributeError(f"an RDD has no {name!r}", name=name, obj=self)
 
+
+# PySpark's class for transformed RDDs, which programs use in type checks.
+PipelinedRDD = RDD
 
 _HADOOP = (
     "it needs Hadoop's classes, and there is no JVM here; there are saveAsTextFile and "

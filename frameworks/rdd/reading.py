@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import codecs
+import contextlib
 import pickle
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, fields
 from typing import IO, Any, Final
@@ -18,6 +21,7 @@ _BLOCK: Final = 32 << 20
 _REMOTE_BLOCK: Final = 128 << 20
 # The last part of a file may be so much larger than the others.
 _SLOP: Final = 1.1
+_SURROGATE: Final = re.compile(rb"\xed[\xa0-\xbf][\x80-\xbf]?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +80,7 @@ def whole(files: Sequence[File], wanted: int) -> list[list[Piece]]:
     found: list[list[Piece]] = []
     size = most + 1
     for file in files:
-        if size + file.size > most:
+        if size >= max(most, 1):
             found.append([])
             size = 0
         found[-1].append(Piece(file.url, 0, file.size))
@@ -97,30 +101,49 @@ def _open(url: str) -> IO[bytes]:
     return file
 
 
+@contextlib.contextmanager
+def _decompressed(url: str) -> Iterator[IO[bytes]]:
+    """Open a file, decompressing by its extension.  Errors of the codec name the file."""
+    with _open(url) as file:
+        try:
+            with wrapped(file, url, "rb") as unpacked:
+                yield unpacked
+        except Exception as error:
+            error.add_note(f"while reading {url}")
+            raise
+
+
+def _decode_invalid(data: bytes) -> str:
+    """Replace invalid UTF-8 as Java does: one U+FFFD for a whole encoded surrogate."""
+    return _SURROGATE.sub(b"\xff", data).decode("utf-8", "replace")
+
+
 def text(piece: Piece) -> Iterator[str]:
     """Its lines, decoded; what is no UTF-8 becomes U+FFFD."""
     for line in lines(piece):
-        yield line.decode("utf-8", "replace")
+        try:
+            yield line.decode()
+        except UnicodeDecodeError:
+            yield _decode_invalid(line)
 
 
 def lines(piece: Piece) -> Iterator[bytes]:
-    """The lines that begin in this piece, without what ends them: LF, CR LF or CR."""
-    with _open(piece.url) as file:
-        if is_packed(piece.url):
-            with wrapped(file, piece.url, "rb") as unpacked:
-                for line in _broken(unpacked):
-                    yield line.rstrip(b"\r\n")
-            return
-        # One byte before it, so that an end of line there is seen.
-        at = max(piece.begin - 1, 0)
-        file.seek(at)
-        first = piece.begin > 0
-        for line in _broken(file):
-            if at >= piece.end:
+    """Read the piece's lines, without LF, CR LF or CR and without the file's byte order mark.
+
+    As in Hadoop, a line that starts exactly at the end of a piece belongs to that piece.
+    """
+    with _decompressed(piece.url) as file:
+        if piece.begin:
+            file.seek(piece.begin)
+        found = _broken(file)
+        first = next(found, b"")
+        if not piece.begin and (line := first.removeprefix(codecs.BOM_UTF8)):
+            yield line.rstrip(b"\r\n")
+        at, bounded = piece.begin + len(first), not is_packed(piece.url)
+        for line in found:
+            if bounded and at > piece.end:
                 return
-            if not first:
-                yield line.rstrip(b"\r\n")
-            first = False
+            yield line.rstrip(b"\r\n")
             at += len(line)
 
 
@@ -143,14 +166,14 @@ def _broken(file: IO[bytes]) -> Iterator[bytes]:
 
 
 def whole_text(piece: Piece) -> Iterator[tuple[str, str]]:
-    for url, content in content_of(piece):
-        yield url, content.decode("utf-8", "replace")
+    with _decompressed(piece.url) as file:
+        yield piece.url, _decode_invalid(file.read())
 
 
-def whole_bytes(piece: Piece) -> Iterator[tuple[str, bytes]]:
-    """As text files are: unpacked."""
-    with _open(piece.url) as file, wrapped(file, piece.url, "rb") as unpacked:
-        yield piece.url, unpacked.read()
+def whole_bytes(piece: Piece) -> Iterator[tuple[bytes, bytes]]:
+    """Read as `whole_text` does, with both the URL and the content as bytes."""
+    with _decompressed(piece.url) as file:
+        yield piece.url.encode(errors="surrogateescape"), file.read()
 
 
 def content_of(piece: Piece) -> Iterator[tuple[str, bytes]]:
@@ -182,8 +205,11 @@ def unpickled(piece: Piece) -> Iterator[Any]:
     """The elements of lists that were pickled one after the other."""
     with _open(piece.url) as file:
         while True:
+            start = file.tell()
             try:
                 batch = pickle.load(file)
             except EOFError:
+                if file.seek(0, 2) > start:
+                    raise InvalidValue("path", piece.url, "is truncated") from None
                 return
             yield from batch

@@ -7,6 +7,7 @@ from typing import Final
 
 from frameworks.rdd import pools, properties
 from frameworks.rdd.core.rules import Rules
+from mesos_py.config_kinds import MAX_DURATION_S
 
 # So many failures within a minute, of any tasks, and an executor gets none for a minute.
 EXCLUDE_FAILURES: Final = 5
@@ -20,6 +21,7 @@ def rules_of(conf: Mapping[str, str], *, max_failures: int | None = None) -> Rul
     wait_s = properties.LOCALITY_WAIT_S.of(conf)
     fair = properties.SCHEDULER_MODE.of(conf) == "FAIR"
     exclude = properties.EXCLUDE.of(conf)
+    dynamic = properties.DYNAMIC.of(conf)
     return Rules(
         max_failures=properties.MAX_FAILURES.of(conf) if max_failures is None else max_failures,
         stage_attempts=properties.STAGE_ATTEMPTS.of(conf),
@@ -31,8 +33,8 @@ def rules_of(conf: Mapping[str, str], *, max_failures: int | None = None) -> Rul
         twins=properties.SPECULATION.of(conf),
         twin_multiplier=properties.SPECULATION_MULTIPLIER.of(conf),
         twin_quantile=properties.SPECULATION_QUANTILE.of(conf),
-        idle_s=properties.IDLE_S.of(conf),
-        idle_keeping_s=properties.CACHED_IDLE_S.of(conf),
+        idle_s=properties.IDLE_S.of(conf) if dynamic else MAX_DURATION_S,
+        idle_keeping_s=properties.CACHED_IDLE_S.of(conf) if dynamic else MAX_DURATION_S,
         max_result_bytes=properties.MAX_RESULT_BYTES.of(conf),
     )
 

@@ -1,5 +1,6 @@
 """Samples.  Each partition has its own source of chance, made of the seed and its number: what
-is computed again comes out the same."""
+is computed again comes out the same.  For a given seed the elements are those that PySpark picks.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +10,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import pairwise
+from numbers import Integral
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from frameworks.rdd.sorting import Sorting
@@ -21,8 +23,8 @@ T = TypeVar("T")
 # What the size of a sample may be, so that its square root can still be added ten times.
 _MOST: Final = sys.maxsize - int(10 * math.sqrt(sys.maxsize))
 
-# Above this exp(-mean) is too small a number to count down from.
-_MEAN: Final = 100.0
+# From this mean on, PySpark draws Poisson counts from exponential waiting times.
+_MEAN: Final = 20.0
 
 
 class Sampling(Sorting[T]):
@@ -65,9 +67,9 @@ class Sampling(Sorting[T]):
             found = self.collect()
         else:
             fraction = _fraction(num, count, withReplacement)
-            found = []
+            found = self.sample(withReplacement, fraction, seed).collect()
             while len(found) < num:
-                again = chance.randrange(sys.maxsize)
+                again = chance.randint(0, sys.maxsize)
                 found = self.sample(withReplacement, fraction, again).collect()
         chance.shuffle(found)
         return found[:num]
@@ -103,9 +105,12 @@ def _fraction(num: int, total: int, replacement: bool) -> float:
 # ---- What runs in tasks ----------------------------------------------------------------------
 
 
-def _chance(seed: int, split: int) -> random.Random:
-    """Seeds that are near to one another give sources that have nothing in common."""
-    return random.Random(f"{seed}/{split}")
+def _chance(seed: object, split: int) -> random.Random:
+    """Create the generator in the state that PySpark's has for this seed and partition."""
+    chance = random.Random(int(seed) ^ split if isinstance(seed, Integral) else f"{seed}/{split}")
+    for _ in range(10):
+        chance.randrange(2)
+    return chance
 
 
 def _sample(
@@ -137,7 +142,7 @@ def _sample_by_key(
     pairs: Iterator[Any],
 ) -> Iterator[Any]:
     chance = _chance(seed, split)
-    for pair in pairs:
+    for pair in map(_as_tuple, pairs):
         fraction = fractions[pair[0]]
         if replacement:
             for _ in range(poisson(chance, fraction)):
@@ -146,12 +151,18 @@ def _sample_by_key(
             yield pair
 
 
+def _as_tuple(row: Any) -> Any:
+    return tuple(row) if isinstance(row, list) else row
+
+
 def poisson(chance: random.Random, mean: float) -> int:
-    """Distributed so; Knuth's method, in steps of a mean that it can bear."""
+    """Draw from a Poisson distribution."""
     count = 0
-    while mean > _MEAN:
-        count += poisson(chance, _MEAN)
-        mean -= _MEAN
+    if mean >= _MEAN:
+        elapsed = 0.0
+        while (elapsed := elapsed + chance.expovariate(mean)) < 1:
+            count += 1
+        return count
     floor, product = math.exp(-mean), chance.random()
     while product > floor:
         count += 1

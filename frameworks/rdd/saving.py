@@ -30,7 +30,7 @@ class Saving(Figures[T]):
         """A line for each element, as str has it, in a file for each partition of a new
         directory; `_SUCCESS` is there when all are.
 
-        compressionCodecClass: the name of Hadoop's GzipCodec, BZip2Codec or ZStandardCodec.
+        compressionCodecClass: Hadoop's GzipCodec, BZip2Codec, DefaultCodec or ZStandardCodec.
         Raises AlreadyExists if something is at `path`, InvalidValue for another codec.
         """
         extension = extension_of(compressionCodecClass)
@@ -56,16 +56,17 @@ class Saving(Figures[T]):
                 "comes first",
                 rdd=self.node.id,
             )
+        self._pipeline = self._captured()
         self.is_checkpointed = True
         self.ctx.mark(self.node)
 
     def isCheckpointed(self) -> bool:
         """Whether it was written."""
-        return bool(self.node.checkpoint) or self._locally
+        return bool(self._captured().checkpoint) or self._locally
 
     def getCheckpointFile(self) -> str | None:
         """The directory that has it, once it was written."""
-        return self.node.checkpoint or None
+        return self._captured().checkpoint or None
 
     def localCheckpoint(self) -> None:
         """Kept by the executors, in memory or on disk.  Unlike Spark's it can still be

@@ -1,4 +1,4 @@
-"""What the shell begins with: `sc`, and the names that programs import."""
+"""What the shell begins with: `sc`, `spark`, and the names that programs import."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ import sys
 from typing import Final
 
 from frameworks.rdd import SparkConf, SparkContext, StorageLevel
+from frameworks.rdd.compat.session import SparkSession
 from mesos_py.version import VERSION
 
 sc: Final = SparkContext.getOrCreate()
+spark: Final = SparkSession(sc)
 _PAGE: Final = f"\nWhat it does is shown at {sc.uiWebUrl}" if sc.uiWebUrl else ""
 
 print(  # noqa: T201
@@ -17,4 +19,4 @@ print(  # noqa: T201
     file=sys.stderr,
 )
 
-__all__ = ["SparkConf", "SparkContext", "StorageLevel", "sc"]
+__all__ = ["SparkConf", "SparkContext", "SparkSession", "StorageLevel", "sc", "spark"]

@@ -6,6 +6,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterator
 from functools import partial
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from frameworks.rdd.hashing import portable_hash
@@ -47,7 +48,9 @@ class Sorting(Joins[T]):
             numPartitions = self._default_partitions()
         ordering = Ordering(keyfunc, bool(ascending))
         if numPartitions == 1 or not self.node.partitions:
-            return self._shuffled(Partitioner(1, _first), ordering=ordering)
+            # PySpark keeps whole rows here, whatever their type and length.
+            rows = self.keyBy(_key)._shuffled(Partitioner(1, _first), ordering=ordering)
+            return rows.map(itemgetter(1), preservesPartitioning=True)
         bounds = self._bounds(numPartitions, keyfunc)
         if bounds is None:
             return self._self()

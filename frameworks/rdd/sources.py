@@ -85,7 +85,7 @@ class Sources(Jobs):
         placed their keys alike, each partition is those with its number of all."""
         if not rdds:
             raise InvalidValue("rdds", rdds, "must not be empty")
-        parents = tuple(each.node for each in rdds)
+        parents = tuple(each._captured() for each in rdds)
         first = parents[0].partitioner
         if first is not None and all(each.partitioner == first for each in parents):
             count = first.partitions
@@ -101,9 +101,9 @@ class Sources(Jobs):
         self, name: str, minPartitions: int | None = None, use_unicode: bool = True
     ) -> RDD[Any]:
         """Its lines, without their ends.  Files are cut into at least `minPartitions` parts,
-        but packed ones (.gz, .bz2, .xz, .zst) are not.  use_unicode: texts; otherwise bytes."""
+        but packed ones (.gz, .bz2 and others) are not.  use_unicode: texts; otherwise bytes."""
         files = paths.listed(name)
-        wanted = _count("minPartitions", minPartitions, self.defaultMinPartitions)
+        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
         read = reading.text if use_unicode else reading.lines
         return self._pieces(reading.split_evenly(files, wanted), read)
 
@@ -111,15 +111,15 @@ class Sources(Jobs):
         self, path: str, minPartitions: int | None = None, use_unicode: bool = True
     ) -> RDD[Any]:
         """Pairs (path, all that is in the file), for many small files."""
-        files = paths.listed(path)
-        wanted = _count("minPartitions", minPartitions, self.defaultMinPartitions)
+        files = paths.listed(path, skip_directories=True)
+        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
         read = reading.whole_text if use_unicode else reading.whole_bytes
         return self._pieces(reading.whole(files, wanted), read)
 
     def binaryFiles(self, path: str, minPartitions: int | None = None) -> RDD[tuple[str, bytes]]:
         """Pairs (path, all bytes of the file)."""
-        files = paths.listed(path)
-        wanted = _count("minPartitions", minPartitions, self.defaultMinPartitions)
+        files = paths.listed(path, skip_directories=True)
+        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
         return self._pieces(reading.whole(files, wanted), reading.content_of)
 
     def binaryRecords(self, path: str, recordLength: int) -> RDD[bytes]:

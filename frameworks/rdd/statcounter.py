@@ -21,7 +21,7 @@ class StatCounter:
         self.m2: Any = 0.0  # the sum of squared differences from the mean
         self.maxValue: Any = -math.inf
         self.minValue: Any = math.inf
-        for each in values or ():
+        for each in () if values is None else values:
             self.merge(each)
 
     def merge(self, value: Any) -> StatCounter:
@@ -83,15 +83,15 @@ class StatCounter:
         return self.sampleVariance() ** 0.5
 
     def asDict(self, sample: bool = False) -> dict[str, Any]:
-        """sample: variance and stdev as of a sample."""
+        """Return all statistics.  As in PySpark, `sample=False` gives the sample variance."""
         return {
             "count": self.count(),
             "mean": self.mean(),
             "sum": self.sum(),
             "min": self.min(),
             "max": self.max(),
-            "stdev": self.sampleStdev() if sample else self.stdev(),
-            "variance": self.sampleVariance() if sample else self.variance(),
+            "stdev": self.stdev() if sample else self.sampleStdev(),
+            "variance": self.variance() if sample else self.sampleVariance(),
         }
 
     def __repr__(self) -> str:
@@ -106,4 +106,6 @@ def _picked(plain: Any, of_numpy: str, one: Any, other: Any) -> Any:
         import numpy as np
 
         return getattr(np, of_numpy)(one, other)
-    return plain(one, other)
+    # PySpark uses numpy throughout: NaN propagates, and integers become floats.
+    picked = other if other != other else plain(one, other)  # noqa: PLR0124
+    return float(picked) if isinstance(picked, int) and abs(picked) <= 2**53 else picked

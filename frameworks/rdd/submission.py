@@ -5,18 +5,27 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from frameworks.rdd import properties
+from frameworks.rdd import properties, validation
+from mesos_py import textfiles
 from mesos_py.errors import InvalidValue
 
 # A JSON object of texts: the defaults of every SparkConf in a program.
 CONF_VARIABLE: Final = "MESOS_PY_RDD_CONF"
 # Lists, separated by commas: what a context adds (addPyFile, addFile) as it starts.
-PY_FILES: Final = "spark.submit.pyFiles"
-FILES: Final = "spark.files"
+PY_FILES: Final = properties.PY_FILES.name
+FILES: Final = properties.FILES.name
+
+_BLANK: Final = " \t\f"
+_ENTRY: Final = re.compile(r"((?:\\.|[^\\=: \t\f])*+)[ \t\f]*[=:]?[ \t\f]*(.*)")
+_ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|.)")
+_CONTROLS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
+# Linux allows 128 KiB per environment variable.
+MAX_CONF_BYTES: Final = 120 << 10
 
 
 def defaults(environ: Mapping[str, str]) -> dict[str, str]:
@@ -34,40 +43,71 @@ def defaults(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def read_properties(path: Path) -> dict[str, str]:
-    """A file as spark-defaults.conf: a name and a value on a line, between them a space, "=" or
-    ":"; lines that begin with # are comments.  Raises InvalidValue, OSError."""
+    """Read a file in Java's properties syntax, such as spark-defaults.conf.
+
+    Raises InvalidValue.
+    """
     found = {}
-    for number, line in enumerate(path.read_text().splitlines(), start=1):
-        text = line.strip()
-        if not text or text.startswith("#"):
-            continue
-        words = text.split(None, 1)
-        for separator in "=:":
-            head, found_it, tail = text.partition(separator)
-            if found_it and len(head) < len(words[0]):
-                words = [head.strip(), tail.strip()]
-        if len(words) == 1:
-            words = [*words[0].rstrip("=:").split(None, 1), ""]
-        if not words[0]:
+    for number, line in _logical_lines(textfiles.read_text("--properties-file", path)):
+        entry = _ENTRY.fullmatch(line)
+        if entry is None or not entry[1]:
             raise InvalidValue(f"{path}:{number}", line, "has no name before its value")
-        found[words[0]] = words[1].lstrip("=: \t")
+        try:
+            found[_unescape(entry[1])] = _unescape(entry[2]).strip(_BLANK)
+        except ValueError:
+            raise InvalidValue(f"{path}:{number}", entry[1], "has an invalid \\u escape") from None
     return found
 
 
+def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
+    """Skip comments and join continuation lines."""
+    parts: list[str] = []
+    for number, line in enumerate([*text.split("\n"), ""], start=1):
+        line = line.lstrip(_BLANK)
+        if not parts and line.startswith(("#", "!")):
+            continue
+        if (len(line) - len(line.rstrip("\\"))) % 2:
+            parts.append(line[:-1])
+            continue
+        if joined := "".join([*parts, line]):
+            yield number - len(parts), joined
+        parts = []
+
+
+def _unescape(text: str) -> str:
+    def character(match: re.Match[str]) -> str:
+        code = match[1]
+        return chr(int(code[1:], 16)) if code[0] == "u" else _CONTROLS.get(code, code)
+
+    # The round trip joins surrogate pairs.
+    return _ESCAPE.sub(character, text).encode("utf-16", "surrogatepass").decode("utf-16")
+
+
 def checked(conf: Mapping[str, str]) -> None:
-    """Raises InvalidValue for a property of ours that has no value of its kind."""
-    for each in properties.ALL:
-        each.of(conf)
+    """Raise InvalidValue unless the properties are valid and fit in the environment."""
+    validation.check(conf)
+    if (size := len(json.dumps(dict(conf)))) > MAX_CONF_BYTES:
+        raise InvalidValue("properties", f"{size} bytes", f"exceed {MAX_CONF_BYTES} bytes in total")
+
+
+def local_path(url: str) -> Path | None:
+    """Convert a path or file: URL to an absolute path; return None for other URLs."""
+    path = re.sub("^(file|local):(//)?", "", url)
+    return None if "://" in path else Path(path).absolute()
+
+
+def import_path(py_files: Sequence[str]) -> list[str]:
+    """List the sys.path entries from which the driver imports local Python files."""
+    paths = filter(None, map(local_path, py_files))
+    return [str(each.parent if each.suffix == ".py" else each) for each in paths]
 
 
 def environment(
     environ: Mapping[str, str], conf: Mapping[str, str], py_files: Sequence[str] = ()
 ) -> dict[str, str]:
     """What the program's process gets: the properties, and its Python files in the path."""
-    path = [*(str(Path(each).absolute()) for each in py_files), environ.get("PYTHONPATH", "")]
     made = {**environ, CONF_VARIABLE: json.dumps(dict(conf), sort_keys=True)}
     if py_files:
-        # What is no package is imported from its directory.
-        names = [each if not each.endswith(".py") else str(Path(each).parent) for each in path]
+        names = [*import_path(py_files), environ.get("PYTHONPATH", "")]
         made["PYTHONPATH"] = os.pathsep.join(filter(None, dict.fromkeys(names)))
     return made

@@ -55,7 +55,7 @@ class Arrays:
         return [self.driver.value(task) for task in tasks]
 
     def expected(self, each: int) -> list[list]:
-        return [[(10.0 * split + n, False, False) for n in range(each)] for split in (0, 1)]
+        return [[(10.0 * split + n, False, True) for n in range(each)] for split in (0, 1)]
 
     def kept(self) -> list:
         return [self.driver.kept.get(("rdd", self.node.id, split)) for split in (0, 1)]
@@ -143,7 +143,7 @@ def test_a_broadcast_is_fetched_once_and_seen_by_all_workers_without_a_copy(driv
         array = broadcast.value["array"]
         return int(array.sum()), array.flags.writeable, broadcast.value["text"]
 
-    expected = (int(array.sum()), False, "x")
+    expected = (int(array.sum()), True, "x")
     assert [driver.call(uses) for _ in range(4)] == [expected] * 4
     # In the end it has told of all that it can give to others.
     has = {block for asked in driver.asked for block in asked.has if block[0] == "broadcast"}

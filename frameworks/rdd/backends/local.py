@@ -21,6 +21,7 @@ from typing import Final
 
 from frameworks.rdd import properties
 from frameworks.rdd.backend import BlockServer, Listener
+from frameworks.rdd.compat import importer
 from frameworks.rdd.executor.settings import HASHES, Settings
 from frameworks.rdd.link import Link
 from frameworks.rdd.messages import FromDriver, FromExecutor, Hello, Leave
@@ -51,7 +52,8 @@ class LocalBackend:
         )
         self._worker_memory_bytes = properties.WORKER_MEMORY.of(conf)
         self._reuse = properties.WORKER_REUSE.of(conf)
-        self._base = properties.LOCAL_DIR.of(conf) or None
+        self._base = properties.LOCAL_DIR.of(conf).partition(",")[0].strip() or None
+        self._env = properties.executor_environment(conf)
         self._secret = secrets.token_hex(32)
         self._link = Link(self._secret, self)
         self._lock = threading.Lock()
@@ -163,11 +165,12 @@ class LocalBackend:
                 preload=("numpy",) if "numpy" in sys.modules else (),
                 worker_memory_bytes=self._worker_memory_bytes,
                 reuse=self._reuse,
+                pyspark=importer.is_installed(),
             )
             self._process = subprocess.Popen(
                 # -P: what lies in the user's directory is not taken for a module of ours.
                 [sys.executable, "-P", "-m", "frameworks.rdd.executor"],
-                env={**HASHES, **os.environ, **settings.variables(self._secret)},
+                env={**HASHES, **os.environ, **self._env, **settings.variables(self._secret)},
                 stdin=subprocess.DEVNULL,
                 # What tasks print is seen where the driver's errors are.
                 stdout=2,

@@ -19,6 +19,7 @@ from typing import Final
 from frameworks.common.pool import PoolRules
 from frameworks.rdd import properties
 from frameworks.rdd.backend import BlockServer, Listener
+from frameworks.rdd.compat import importer
 from frameworks.rdd.core.fleet import REFUSE_S, Fleet, Orders, Shape, Start
 from frameworks.rdd.executor.settings import HASHES, Settings
 from frameworks.rdd.link import Link
@@ -42,6 +43,7 @@ from mesos_py import (
     docker_container,
     logs,
 )
+from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
 
 log = logs.get("rdd.mesos")
@@ -55,7 +57,8 @@ _HOW_S: Final = 3.0
 _LEAVE_S: Final = 10.0
 _EXPLAIN_EVERY_S: Final = 10.0
 _MB: Final = 2**20
-_MODULE: Final = ["-m", "frameworks.rdd.executor"]
+# -P: files in the sandbox must not shadow our modules.
+_MODULE: Final = ["-P", "-m", "frameworks.rdd.executor"]
 
 
 def shape_of(conf: Mapping[str, str]) -> Shape:
@@ -68,6 +71,11 @@ def shape_of(conf: Mapping[str, str]) -> Shape:
 
 def rules_of(conf: Mapping[str, str]) -> PoolRules:
     """How many executors.  Raises InvalidValue."""
+    if instances := properties.INSTANCES.of(conf):
+        bounds = [properties.MIN_EXECUTORS.name]
+        if not (properties.DYNAMIC.name in conf and properties.DYNAMIC.of(conf)):
+            bounds.append(properties.MAX_EXECUTORS.name)
+        conf = {**dict.fromkeys(bounds, str(instances)), **conf}
     most = properties.MAX_EXECUTORS.of(conf)
     if cores := properties.MAX_CORES.of(conf):
         most = min(most, max(1, cores // properties.EXECUTOR_CORES.of(conf)))
@@ -136,7 +144,9 @@ class MesosBackend:
         self._secret = secrets.token_hex(32)
         self._master = master
         self._shape = shape_of(conf)
-        self._host = properties.DRIVER_HOST.of(conf)
+        self._bind = properties.BIND_ADDRESS.of(conf)
+        bound = "" if self._bind in ("0.0.0.0", "::") else self._bind
+        self._host = properties.DRIVER_HOST.of(conf) or bound
         self._image = properties.IMAGE.of(conf)
         own = "python3" if self._image else sys.executable
         self._python = properties.PYTHON.of(conf) or own
@@ -154,7 +164,11 @@ class MesosBackend:
             checkpoint=True,
         )
         self._driver = SchedulerDriver(
-            _Callbacks(self), framework, master, connect_timeout_s=_CONNECT_S
+            _Callbacks(self),
+            framework,
+            master,
+            connect_timeout_s=_CONNECT_S,
+            election_timeout_s=ELECTION_TIMEOUT_S,
         )
         self._env = properties.executor_environment(conf)
         # Executors that have said hello: id -> when the link ended, None while it holds.
@@ -181,7 +195,7 @@ class MesosBackend:
         host = self._host
         port = properties.DRIVER_PORT.of(self._conf)
         # Without a word of the user's: whatever address leads to the agent that is to call.
-        self._link.start(host or "0.0.0.0", host or "127.0.0.1", port)
+        self._link.start(self._bind or host or "0.0.0.0", host or "127.0.0.1", port)
         self._started = True
         self._rounds.start()
         self._driver.start()
@@ -237,6 +251,7 @@ class MesosBackend:
         self._master_host = master_host
         # What has happened meanwhile.
         self._driver.reconcile_tasks()
+        self.fleet.subscribed(time.monotonic())
 
     def unlinked(self) -> None:
         self.fleet.unlinked()
@@ -266,6 +281,8 @@ class MesosBackend:
             driver.decline_offers(orders.declined, REFUSE_S)
         for task_id, agent_id in orders.kills:
             driver.kill_task(task_id, agent_id or None)
+        if orders.reconcile:
+            driver.reconcile_tasks(orders.reconcile)
         for executor_id in orders.leaving:
             self.listener.executor_leaving(executor_id, "its place is wanted back")
         if orders.needs_offers is not None:
@@ -380,6 +397,9 @@ class MesosBackend:
             agent_id=offer.agent_id.value,
             worker_memory_bytes=self._worker_memory_bytes(shape),
             reuse=properties.WORKER_REUSE.of(self._conf),
+            # Tasks can import what spark.mesos.uris fetched into the sandbox.
+            python_path=(".",),
+            pyspark=importer.is_installed(),
         )
         return command_task(
             f"executor {start.executor_id}",

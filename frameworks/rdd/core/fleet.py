@@ -28,6 +28,7 @@ REFUSE_S: Final = 5.0
 # has: something is wrong with the program or the machines, and waiting longer is of no use.
 # Those that were there together count once: they may be one machine's.
 MOST_FAILED_STARTS: Final = 3
+RECONCILE_EVERY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +78,7 @@ class Orders:
     leaving: list[str] = field(default_factory=list)
     needs_offers: bool | None = None
     given_up: str = ""
+    reconcile: list[tuple[str, str]] = field(default_factory=list)
 
 
 class Fleet:
@@ -96,6 +98,9 @@ class Fleet:
         self._joined = False
         self._last_failure = ""
         self._leaving: set[str] = set()
+        # Executor id -> agent id, for those that the current master has not reported yet.
+        self._unconfirmed: dict[str, str] = {}
+        self._reconcile_at_s = 0.0
 
     # ---- What happens ----------------------------------------------------------------
 
@@ -113,6 +118,12 @@ class Fleet:
         """There is no master: what was offered is dead, and asked for anew afterwards."""
         self._offers.clear()
         self._needs_offers = None
+        self._unconfirmed.clear()
+
+    def subscribed(self, now_s: float) -> None:
+        """Reconcile explicitly: a new master does not know agents that died in the failover."""
+        self._unconfirmed = {member.task_id: member.agent_id for member in self._pool}
+        self._reconcile_at_s = now_s
 
     def joined(self, executor_id: str, now_s: float) -> bool:
         """It has said hello.  False for one that is not ours, or was told to end."""
@@ -129,6 +140,7 @@ class Fleet:
         """May come twice, late, and of what was forgotten."""
         orders = Orders()
         task_id = status.task_id.value
+        self._unconfirmed.pop(task_id, None)
         if not has_ended(status):
             if task_id not in self._pool:
                 # Its agent was taken for lost and is back, or a kill was.
@@ -173,6 +185,9 @@ class Fleet:
     def look(self, now_s: float) -> Orders:
         """To be called after anything has happened, and at `wake_s`."""
         orders = Orders()
+        if self._unconfirmed and now_s >= self._reconcile_at_s:
+            orders.reconcile = list(self._unconfirmed.items())
+            self._reconcile_at_s = now_s + RECONCILE_EVERY_S
         for member in self._pool.overdue(now_s):
             if self._pool.give_up(member.task_id, now_s):
                 start_s = self._pool.rules.start_s
@@ -194,7 +209,8 @@ class Fleet:
 
     def wake_s(self, now_s: float) -> float | None:
         """When time alone asks for another look; None: never."""
-        return self._pool.wake_s(now_s)
+        wakes = (self._pool.wake_s(now_s), self._reconcile_at_s if self._unconfirmed else None)
+        return min((at_s for at_s in wakes if at_s is not None), default=None)
 
     def waiting(self, now_s: float) -> str:
         """Why there are fewer executors than wanted, in words; "" if there are not."""

@@ -6,7 +6,7 @@ A batch is a pickle of protocol 5 of a list, and the buffers that pickle left ou
     each buffer at the next multiple of 64 bytes, zeros up to the next multiple of 64
 
 All positions count from the beginning of the file.  Whoever maps the file gets objects whose
-big buffers are read-only views of it, without a copy.
+big buffers are copy-on-write views of it.
 """
 
 from __future__ import annotations
@@ -113,11 +113,14 @@ def batches(elements: Iterable[Any], size: Callable[[], int]) -> Iterator[list[A
 
 
 def mapped(fd: int) -> memoryview:
-    """All of a file, read-only.  The mapping lasts as long as any view of it; fd may be closed."""
+    """Map a whole file copy-on-write: writes reach neither the file nor other mappings.
+
+    The mapping lasts as long as any view of it; fd may be closed.
+    """
     size = os.fstat(fd).st_size
     if not size:
         return memoryview(b"")
-    return memoryview(mmap.mmap(fd, size, prot=mmap.PROT_READ))
+    return memoryview(mmap.mmap(fd, size, access=mmap.ACCESS_COPY))
 
 
 def read(view: memoryview, end: int | None = None) -> Iterator[list[Any]]:

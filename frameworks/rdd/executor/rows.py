@@ -40,7 +40,7 @@ class Columns:
 
 
 def rows(array: numpy.ndarray[Any, Any]) -> list[Any]:
-    # What is read may be shared and read-only; small arrays are everyone's own.
+    # Copied, so that a small row does not keep the whole block mapped.
     return list(array.copy())
 
 

@@ -32,9 +32,10 @@ class Settings:
     files_url: where the agent's file server has `directory`, "" if nowhere.
     parent_pid: whoever starts it; it ends when that does; 0: any.  remove: its directory,
     with all that is in it, when it ends; and the one around it, if its parent is gone.
-    python_path: put at the end of the workers' sys.path.  preload: modules to be loaded
+    python_path: put first on the workers' sys.path.  preload: modules to be loaded
     before workers are forked.  worker_memory_bytes: what a task may hold while it combines
     or sorts.  reuse: whether a worker runs more than one task.
+    pyspark: whether `import pyspark` resolves to this engine, as it does in the driver.
     """
 
     executor_id: str
@@ -52,6 +53,7 @@ class Settings:
     preload: tuple[str, ...] = ()
     worker_memory_bytes: int = properties.WORKER_MEMORY.default
     reuse: bool = properties.WORKER_REUSE.default
+    pyspark: bool = False
 
     @property
     def place(self) -> Path:

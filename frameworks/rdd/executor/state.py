@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from frameworks.rdd import broadcasts
+from frameworks.rdd import broadcasts, usermodules
 from frameworks.rdd.executor import frames, orders
 from frameworks.rdd.executor.page import Page
 from frameworks.rdd.executor.settings import Settings
@@ -66,11 +66,18 @@ class WorkerState:
 
     def add_paths(self, order: orders.Paths) -> None:
         SparkFiles.root = order.files
+        added = []
         for path in (order.files, *order.paths):
-            if path not in sys.path:
-                sys.path.insert(1, path)
+            if path in sys.path:
+                continue
+            if Path(path).name == usermodules.BUNDLE:
+                # Last: it has only sources, so an installed copy of a package is more complete.
+                sys.path.append(path)
+            else:
+                added.append(path)
         # Modules of a file that was added again are not loaded again, as everywhere in Python.
         sys.path_importer_cache.clear()
+        usermodules.prepend(added[::-1])
 
     @property
     def scratch(self) -> Path:

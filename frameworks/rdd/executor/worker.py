@@ -15,6 +15,8 @@ import time
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
+from frameworks.rdd import usermodules
+from frameworks.rdd.compat import importer
 from frameworks.rdd.executor import orders, packets, tasks
 from frameworks.rdd.executor.ending import Cancelled, Gone
 from frameworks.rdd.executor.page import Page
@@ -45,7 +47,9 @@ def load(settings: Settings) -> None:
 
 def run(settings: Settings, link: socket.socket, page: int) -> int:
     """Until the parent wants no more tasks to be run.  The exit code."""
-    sys.path.extend(path for path in settings.python_path if path not in sys.path)
+    usermodules.prepend([str(Path(path).absolute()) for path in settings.python_path])
+    if settings.pyspark:
+        importer.install()
     with contextlib.suppress(OSError):
         Path("/proc/self/oom_score_adj").write_bytes(_OOM_SCORE)
     signal.signal(signal.SIGTERM, _cancel)

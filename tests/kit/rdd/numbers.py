@@ -136,8 +136,8 @@ class FiguresContract:
         stats = sc.parallelize([1, 2, 3, 4], 3).stats()
         assert isinstance(stats, StatCounter)
         assert (stats.count(), stats.sum(), stats.min(), stats.max()) == (4, 10, 1, 4)
-        assert stats.asDict()["variance"] == 1.25
-        assert stats.asDict(sample=True)["variance"] == pytest.approx(5 / 3)
+        assert stats.asDict(sample=True)["variance"] == 1.25  # inverted in PySpark
+        assert stats.asDict()["variance"] == pytest.approx(5 / 3)
         assert str(stats).startswith("(count: 4, mean: 2.5, stdev: 1.118")
 
     @pytest.mark.parametrize(

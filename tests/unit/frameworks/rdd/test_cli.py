@@ -11,6 +11,8 @@ from frameworks.rdd.submission import CONF_VARIABLE
 @pytest.fixture
 def become(monkeypatch):
     """What the command would have become."""
+    for name in ("SPARK_HOME", "SPARK_CONF_DIR", "PYSPARK_PYTHON", "PYSPARK_DRIVER_PYTHON"):
+        monkeypatch.delenv(name, raising=False)
     seen = []
     monkeypatch.setattr("os.execve", lambda path, argv, env: seen.append((argv, env)))
     return seen
@@ -30,7 +32,15 @@ def test_submit_becomes_the_program_with_its_properties(become, tmp_path):
     options += ["-c", "spark.speculation=true", "--py-files", str(module)]
     assert run("submit", *options, str(script), "--flag", "x") == (0, "")
     ((argv, env),) = become
-    assert argv == [sys.executable, str(script), "--flag", "x"]
+    assert argv == [
+        sys.executable,
+        "-P",
+        "-m",
+        "frameworks.rdd.launcher",
+        str(script),
+        "--flag",
+        "x",
+    ]
     assert json.loads(env[CONF_VARIABLE]) == {
         "spark.app.name": "job.py",
         "spark.dynamicAllocation.maxExecutors": "5",
@@ -40,7 +50,7 @@ def test_submit_becomes_the_program_with_its_properties(become, tmp_path):
         "spark.speculation": "true",
         "spark.submit.pyFiles": str(module),
     }
-    assert env["PYTHONPATH"].split(":")[0] == str(tmp_path)
+    assert str(tmp_path) not in env.get("PYTHONPATH", "")
 
 
 def test_options_go_before_properties_and_those_before_the_file(become, tmp_path):
@@ -64,6 +74,13 @@ def test_options_go_before_properties_and_those_before_the_file(become, tmp_path
         (("--executor-memory", "a lot"), "spark.executor.memory: 'a lot'"),
         (("--py-files", "absent.py"), "--py-files: 'absent.py': is not there"),
         (("--num-executors", "0"), "--num-executors"),
+        (("--master", "yarn"), "master: 'yarn': is not supported"),
+        (("--master", "local[x]"), "master: 'local[x]'"),
+        (("--deploy-mode", "cluster"), "spark.submit.deployMode: 'cluster'"),
+        (("--keytab", "file"), "requests a protection"),
+        (("--class", "Main"), "only Python programs"),
+        (("--files", "."), "is not a file"),
+        (("-c", "spark.x=" + "x" * 125_000), "in total"),
     ],
 )
 def test_a_wrong_option_is_named_and_nothing_is_started(become, words, said):
@@ -78,3 +95,23 @@ def test_a_script_that_is_not_there_is_said(become):
     assert code == 2
     assert "absent.py" in output
     assert become == []
+
+
+def test_a_missing_extra_is_named(become, monkeypatch):
+    monkeypatch.setitem(sys.modules, "cloudpickle", None)
+    assert "pip install 'mesos-py[rdd]'" in run("shell")[1]
+    assert become == []
+
+
+def test_spark_submit_options_become_properties(become):
+    words = ["--master", "localhost:5060", "--deploy-mode", "client", "--driver-memory", "2GB"]
+    assert run("shell", *words) == (0, "")
+    assert json.loads(become[0][1][CONF_VARIABLE])["spark.driver.memory"] == "2GB"
+
+
+def test_spark_defaults_are_loaded_or_reported(become, tmp_path, monkeypatch):
+    (tmp_path / "spark-defaults.conf").write_text("spark.cores.max 3")
+    monkeypatch.setenv("SPARK_CONF_DIR", str(tmp_path))
+    assert "is read only with --load-spark-defaults" in run("shell")[1]
+    assert run("shell", "--load-spark-defaults") == (0, "")
+    assert ["spark.cores.max" in env[CONF_VARIABLE] for _, env in become] == [False, True]

@@ -37,3 +37,20 @@ def test_defaults_are_values_that_may_be_given(each):
 def test_the_environment_of_executors_is_taken_by_its_prefix():
     conf = {"spark.executorEnv.A": "1", "spark.executorEnv.": "x", "spark.app.name": "n"}
     assert properties.executor_environment(conf) == {"A": "1"}
+
+
+@pytest.mark.parametrize(
+    ("each", "text", "value"),
+    [
+        (properties.EXECUTOR_MEMORY, "2GB", 2 << 30),
+        (properties.EXECUTOR_MEMORY, "2GiB", 2 << 30),
+        (properties.LOCALITY_WAIT_S, "3000", 3),
+        (properties.IDLE_S, "90", 90),
+        (properties.IDLE_S, "2MIN", 120),
+        (properties.MEMORY_FRACTION, ".5", 0.5),
+        (properties.MEMORY_FRACTION, "1e-1", 0.1),
+        (properties.FILES, "a, b,,", ("a", "b")),
+    ],
+)
+def test_spark_value_syntax(each, text, value):
+    assert each.of({each.name: text}) == value

@@ -48,3 +48,21 @@ def test_a_line_without_a_name_is_named(tmp_path):
     path.write_text("spark.app.name n\n = x\n")
     with pytest.raises(InvalidValue, match=r"defaults\.conf:2"):
         submission.read_properties(path)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
+def test_java_properties_syntax(tmp_path, encoding, newline):
+    lines = ["a 1,\\", "  #2", "! no\\", r"b\ c\:d = =\u00e9\ud83d\ude00\\", r"e x\ty", "f g\\"]
+    path = tmp_path / "conf"
+    path.write_text(newline.join(lines), encoding)
+    expected = {"a": "1,#2", "b c:d": "=\xe9\U0001f600\\", "e": "x\ty", "f": "g"}
+    assert submission.read_properties(path) == expected
+
+
+@pytest.mark.parametrize("content", [rb"a \u12", rb"a \ud800", b"a \xff"])
+def test_invalid_characters_name_the_file(tmp_path, content):
+    path = tmp_path / "conf"
+    path.write_bytes(content)
+    with pytest.raises(InvalidValue, match="invalid"):
+        submission.read_properties(path)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from frameworks.rdd.backends.mesos import MesosBackend
+from frameworks.rdd.backends.mesos import MesosBackend, rules_of
 from frameworks.rdd.core.fleet import Start
 from frameworks.rdd.messages import Hello
 from mesos_py import AgentID, Offer
@@ -40,4 +40,17 @@ def test_the_python_that_runs_executors(image):
             ("entrypoint", "/opt/python")
         ]
         words.insert(0, "/opt/python")
-    assert words == ["/opt/python", "-m", "frameworks.rdd.executor"]
+    assert words == ["/opt/python", "-P", "-m", "frameworks.rdd.executor"]
+
+
+@pytest.mark.parametrize(
+    ("more", "bounds"),
+    [
+        ({}, (3, 3)),
+        ({"spark.dynamicAllocation.enabled": "true"}, (3, 10_000)),
+        ({"spark.cores.max": "2"}, (2, 2)),
+    ],
+)
+def test_executor_instances(more, bounds):
+    rules = rules_of({"spark.executor.instances": "3", **more})
+    assert (rules.least, rules.most) == bounds

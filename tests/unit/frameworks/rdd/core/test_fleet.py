@@ -220,3 +220,15 @@ def test_room_that_is_wanted_back_is_left(scene):
     asked = AskedBack("o", "a", SHAPE.resources, (first, "other"), 5.0, "for others", "*")
     assert scene.fleet.asked_back(asked).leaving == [first]
     assert scene.fleet.asked_back(asked) == Orders()
+
+
+def test_executors_are_reconciled_until_a_new_master_reports_them(scene):
+    scene.fleet.want(2)
+    [executor] = scene.started()
+    scene.join(executor)
+    scene.fleet.subscribed(scene.now_s)
+    assert scene.look().reconcile == [(executor, "a")]
+    assert scene.look().reconcile == []
+    assert scene.look(scene.fleet.wake_s(scene.now_s) - scene.now_s).reconcile == [(executor, "a")]
+    assert scene.status(executor, TASK_LOST).gone
+    assert scene.look(60).reconcile == []

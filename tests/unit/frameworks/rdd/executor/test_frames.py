@@ -38,18 +38,17 @@ def test_batches_come_back_as_they_were(file):
     assert file.sink.elements == 4
 
 
-def test_arrays_are_views_of_the_file_that_nobody_can_change(file):
+def test_arrays_are_copy_on_write_views_of_the_file(file):
     file.sink.add([numpy.arange(10_000)])
     first, second = (next(iter(frames.read(file.mapped())))[0] for _ in range(2))
-    assert not first.flags.writeable
     assert not first.flags.owndata
-    with pytest.raises(ValueError, match="read-only"):
-        first[0] = 7
     assert first.ctypes.data % frames.ALIGNMENT == 0
     # Written to the file, it is seen in what was read from it before: no copy was made.
     place = bytes(file.mapped()).index(numpy.arange(10_000).tobytes())
     packets.write_all(file.fd, numpy.int64(42).tobytes(), place)
     assert first[0] == second[0] == 42
+    first[0] = 7
+    assert second[0] == next(frames.read(file.mapped()))[0][0] == 42
 
 
 def test_views_outlive_the_file_and_its_mapping():

@@ -1,0 +1,1 @@
+"""The `pyspark` package that programs see under `mesos-py rdd submit` and `rdd shell`."""

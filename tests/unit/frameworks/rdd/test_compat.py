@@ -1,0 +1,50 @@
+import importlib
+import sys
+
+import pytest
+
+from frameworks.rdd import SparkContext
+from frameworks.rdd.compat import importer
+from frameworks.rdd.compat.session import SparkSession
+from frameworks.rdd.errors import Unsupported
+from tests.kit.rdd.plain import PlainRunner
+
+
+@pytest.fixture
+def hook(monkeypatch):
+    assert not importer.is_installed()
+    monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
+    importer.install()
+    yield
+    for name in importer.MODULES:
+        sys.modules.pop(name, None)
+
+
+def test_every_exported_name_resolves(hook):
+    for name in importer.MODULES:
+        exec(f"from {name} import *", {})
+    assert importlib.import_module("pyspark").SparkContext is SparkContext
+
+
+@pytest.mark.parametrize("line", ["import pyspark.ml.linalg", "from pyspark.sql import Window"])
+def test_unsupported_imports_are_explained(hook, line):
+    with pytest.raises(ImportError, match="implements the RDD API"):
+        exec(line, {})
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "spark.sql('')",
+        "spark.createDataFrame([])",
+        "spark.read.csv(path)",
+        "spark.read.load(path)",
+        "spark.read.text(path, lineSep=';')",
+        "spark.read.text(path).select('value')",
+        "spark.read.text(path)['value']",
+        "spark.read.text(path).rdd.toDF()",
+    ],
+)
+def test_dataframe_calls_are_explained(call):
+    with SparkContext(runner=PlainRunner()) as sc, pytest.raises(Unsupported, match="DataFrames"):
+        eval(call, {"spark": SparkSession(sc), "path": __file__})
