@@ -48,21 +48,14 @@ class Reservation(NamedTuple):
 Stack = tuple[Reservation, ...]
 
 
-class _Made:
-    """Whether there is any such name: where nothing is ever reserved nobody looks further."""
-
-    any = False
-    volume = False
-
-
 def none_made() -> bool:
-    """Whether this process has not seen a reserved amount yet."""
-    return not _Made.any
+    """Return False: any process may hold reservations. Deprecated: use `Resources.has_reserved`."""
+    return False
 
 
 def no_volume_made() -> bool:
-    """Whether this process has not seen a persistent volume yet."""
-    return not _Made.volume
+    """Return False: any process may hold volumes. Deprecated: use `Resources.has_volumes`."""
+    return False
 
 
 def is_reserved(key: str) -> bool:
@@ -83,7 +76,6 @@ def key_of(name: str, stack: Stack, volume: Volume | None = None) -> str:
     """The one name of what is reserved so; `name` itself where nothing is."""
     if not stack:
         return name
-    _Made.any = True
     first = stack[0]
     if volume is None and len(stack) == 1 and first == Reservation(first.role):
         role = first.role
@@ -91,7 +83,6 @@ def key_of(name: str, stack: Stack, volume: Volume | None = None) -> str:
             return f"{name}({role})"
     items: list[object] = [_item(each) for each in stack]
     if volume is not None:
-        _Made.volume = True
         items.append({"volume": _volume_item(volume)})
     return f"{name}({json.dumps(items, separators=(',', ':'))})"
 

@@ -13,9 +13,9 @@ for "cpus" means those that are not reserved.  `plain` is for who does not care.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from decimal import Decimal
-from typing import Final
+from typing import Final, Literal
 
 from mesos_py import ranges as rng
 from mesos_py import reserved
@@ -63,7 +63,13 @@ class Resources:
         self.ranges = ranges if ranges is not None else {}
         self.sets = sets if sets is not None else {}
         self._proto: tuple[pb.Resource, ...] | None = None
-        self._plain: Resources | None = None
+        # False: nothing is reserved. Caching `self` instead would create a reference cycle.
+        self._plain: Resources | Literal[False] | None = None
+
+    def __getstate__(self) -> tuple[dict[str, object] | None, dict[str, object]]:
+        """Pickle the amounts without the caches."""
+        amounts = {"scalars": self.scalars, "ranges": self.ranges, "sets": self.sets}
+        return getattr(self, "__dict__", None), {**amounts, "_plain": None, "_proto": None}
 
     # ---- Making them ----------------------------------------------------
 
@@ -206,21 +212,33 @@ class Resources:
 
     @property
     def has_reserved(self) -> bool:
-        return not reserved.none_made() and any(map(reserved.is_reserved, self.names()))
+        if self._plain is False:
+            return False
+        # Hot path: the substring test avoids a call per name.
+        for name in (*self.scalars, *self.ranges, *self.sets):
+            if ")" in name and reserved.is_reserved(name):
+                return True
+        self._plain = False
+        return False
 
     @property
     def has_volumes(self) -> bool:
         """Whether there are persistent volumes among them."""
-        return not reserved.no_volume_made() and any(map(reserved.is_volume, self.scalars))
+        for name in self.scalars:
+            if ")" in name and reserved.is_volume(name):
+                return True
+        return False
 
     @property
     def plain(self) -> Resources:
         """By plain names: what is reserved counts like what is not.  Ports and items that
         are there both ways are there once.  The same object where nothing is reserved."""
-        if reserved.none_made():
+        if self._plain is False:
             return self
         if self._plain is None:
-            self._plain = self.renamed(reserved.plain_name) if self.has_reserved else self
+            if not self.has_reserved:
+                return self
+            self._plain = self.renamed(reserved.plain_name)
         return self._plain
 
     def renamed(self, name_of: Callable[[str], str]) -> Resources:
@@ -248,6 +266,14 @@ class Resources:
             {name: items for name, items in self.sets.items() if wanted(name)},
         )
 
+    def select(self, names: Collection[str]) -> Resources:
+        """Return the amounts with these names, without scanning the others."""
+        return Resources(
+            {name: self.scalars[name] for name in names if name in self.scalars},
+            {name: self.ranges[name] for name in names if name in self.ranges},
+            {name: self.sets[name] for name in names if name in self.sets},
+        )
+
     @property
     def unreserved(self) -> Resources:
         """Without what is reserved.  The same object where nothing is."""
@@ -271,17 +297,15 @@ class Resources:
         for name, milli in other.scalars.items():
             if mine.get(name, 0) < milli:
                 return False
+            if ")" in name and reserved.is_volume(name) and mine.get(name) != milli:
+                return False
         for name, spans in other.ranges.items():
             if not rng.contains(self.ranges.get(name, ()), spans):
                 return False
         for name, items in other.sets.items():
             if not items <= self.sets.get(name, frozenset()):
                 return False
-        return not other.has_volumes or self._has_whole_volumes(other)
-
-    def _has_whole_volumes(self, other: Resources) -> bool:
-        volumes = filter(reserved.is_volume, other.scalars)
-        return all(self.scalars.get(name) == other.scalars[name] for name in volumes)
+        return True
 
     def shortfalls(self, wanted: Resources) -> list[tuple[str, str, str]]:
         """What keeps `wanted` from fitting: (name, wanted, what there is), as texts."""
