@@ -156,6 +156,9 @@ def _volumes(field: str, container: pb.ContainerInfo) -> None:
         if of_sandbox and not source.HasField("sandbox_path"):
             text = "is missing; the type is SANDBOX_PATH"
             raise InvalidValue(f"{where}.source.sandbox_path", "", text)
+        if source.type == pb.Volume.Source.DOCKER_VOLUME and not source.docker_volume.name:
+            text = "is missing; the type is DOCKER_VOLUME"
+            raise InvalidValue(f"{where}.source.docker_volume.name", "", text)
 
 
 def _durations(task: pb.TaskInfo) -> None:

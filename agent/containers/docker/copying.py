@@ -11,7 +11,7 @@ from concurrent.futures import Executor
 from typing import Final
 
 from agent.containers.docker.engine import Engine, EngineError
-from agent.containers.docker.logs import Entry, Frames, OutputFiles, Positions
+from agent.containers.docker.logs import Entry, Frames, OutputFiles, Positions, TerminalFrames
 from mesos_py import logs
 
 log = logs.get("agent.docker")
@@ -30,8 +30,15 @@ class Copying:
     """Follows from `start` to `finish`.  What a full disk refuses is lost, and said."""
 
     def __init__(
-        self, engine: Engine, docker_id: str, files: OutputFiles, threads: Executor
+        self,
+        engine: Engine,
+        docker_id: str,
+        files: OutputFiles,
+        threads: Executor,
+        *,
+        tty: bool = False,
     ) -> None:
+        self._parser = TerminalFrames if tty else Frames
         self._engine = engine
         self._docker_id = docker_id
         self._files = files
@@ -95,7 +102,7 @@ class Copying:
 
     async def _copy(self, *, follow: bool) -> None:
         """Once through the stream, from where we are to its end."""
-        frames = Frames()
+        frames = self._parser()
         self._positions.resume()
         since = self._positions.since()
         async with contextlib.aclosing(
@@ -103,12 +110,14 @@ class Copying:
         ) as chunks:
             async for chunk in chunks:
                 await self._take_in(functools.partial(frames.feed, chunk))
+        await self._take_in(frames.flush)
 
     async def _copy_tail(self) -> bool:
         """Only the last entries, which are cheap to have; whether we know all before them."""
-        frames = Frames()
+        frames = self._parser()
         async with contextlib.aclosing(self._engine.logs(self._docker_id, tail=TAIL)) as chunks:
             entries = [entry async for chunk in chunks for entry in frames.feed(chunk)]
+        entries += frames.flush()
         if len(entries) >= TAIL and not self._positions.know(entries[0]):
             return False
         self._positions.resume()

@@ -23,6 +23,7 @@ class Standing:
     labels: Mapping[str, str]
     # In networks of its own.
     addresses: tuple[str, ...]
+    tty: bool = False
 
     @property
     def alive(self) -> bool:
@@ -62,6 +63,7 @@ def standing_of(inspected: Mapping[str, Any]) -> Standing:
         oom_killed=bool(state.get("OOMKilled")),
         error=str(state.get("Error") or ""),
         labels=config.get("Labels") or {},
+        tty=bool(config.get("Tty")),
         addresses=tuple(
             str(each[name])
             for each in networks.values()

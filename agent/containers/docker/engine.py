@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import json
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping
@@ -24,8 +25,14 @@ from docker import types as docker_types
 from docker.utils import parse_repository_tag
 
 from agent.containers.docker.ending import Standing, standing_of
-from agent.containers.docker.request import CreateRequest
-from agent.containers.docker.settings import LABEL_CONTAINER, LABELS, Dockerd, DockerSettings
+from agent.containers.docker.request import CreateRequest, MountPoint
+from agent.containers.docker.settings import (
+    LABEL_CONTAINER,
+    LABELS,
+    Dockerd,
+    DockerSettings,
+    negotiate,
+)
 from agent.containers.docker.transport import cut_off, new_client
 from mesos_py.errors import Unavailable, shortened
 
@@ -88,7 +95,7 @@ class Engine:
             ) from None
         self.dockerd = Dockerd(
             version=str(version.get("Version", "")),
-            api_version=str(version.get("ApiVersion", "")),
+            api_version=negotiate(version),
             cgroup_driver=str(info.get("CgroupDriver", "")),
             has_init=bool(info.get("InitBinary")),
         )
@@ -123,6 +130,9 @@ class Engine:
 
     async def start(self, docker_id: str) -> None:
         await self._call(lambda client: client.start(docker_id))
+
+    async def resize(self, docker_id: str, rows: int, columns: int) -> None:
+        await self._call(lambda client: client.resize(docker_id, rows, columns))
 
     async def inspect(self, name: str) -> Standing | None:
         """By docker id or name; None: there is none."""
@@ -199,7 +209,8 @@ class Engine:
         async with self._stream("GET", "/events", query) as response:
             yield "", ""
             async for line in _lines(response):
-                yield str(line.get("id", "")), str(line.get("status", ""))
+                # API 1.52 dropped the top-level `id` and `status`.
+                yield str(line.get("Actor", {}).get("ID", "")), str(line.get("Action", ""))
 
     async def logs(
         self, docker_id: str, *, since: str = "0", follow: bool = False, tail: int | None = None
@@ -233,8 +244,8 @@ class Engine:
         query = {"fromImage": repository, "tag": tag or "latest"}
         async with self._stream("POST", "/images/create", query, headers) as response:
             async for line in _lines(response):
-                if "error" in line:
-                    raise Declined(500, str(line["error"]))
+                if error := (line.get("errorDetail") or {}).get("message") or line.get("error"):
+                    raise Declined(500, str(error))
                 yield line
 
     @contextlib.asynccontextmanager
@@ -271,9 +282,11 @@ class Engine:
         return await asyncio.get_running_loop().run_in_executor(self._threads, run)
 
     def _describe(self) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-        """In a thread: what it is, asked in the oldest words that we speak."""
+        """Query the unversioned `/version`, then `/info` with a version that dockerd accepts."""
         with contextlib.closing(self._new_client(Dockerd().api_version)) as client:
-            return client.version(api_version=False), client.info()
+            version = client.version(api_version=False)
+        with contextlib.closing(self._new_client(negotiate(version))) as client:
+            return version, client.info()
 
     def _new_client(self, version: str) -> docker.APIClient:
         return new_client(str(self._settings.socket), version, self._settings.timeout_s)
@@ -328,6 +341,7 @@ def _host_config(client: docker.APIClient, request: CreateRequest) -> Any:
                 each.source,
                 type="volume" if each.is_volume else "bind",
                 read_only=each.read_only,
+                driver_config=_driver_config(each),
             )
             for each in request.mounts
         ],
@@ -338,10 +352,22 @@ def _host_config(client: docker.APIClient, request: CreateRequest) -> Any:
     )
 
 
+def _driver_config(mount: MountPoint) -> docker_types.DriverConfig | None:
+    if not mount.driver and not mount.driver_options:
+        return None
+    return docker_types.DriverConfig(mount.driver or "local", dict(mount.driver_options))
+
+
 def _credentials(settings: DockerSettings, repository: str) -> dict[str, str]:
     """What the operator's config.json has for the image's registry, as a header."""
-    path = str(settings.config / "config.json") if settings.config is not None else None
-    configured = docker_auth.load_config(config_path=path)
+    if isinstance(settings.config, dict):
+        if not settings.config:
+            return {}  # the SDK would fall back to ~/.docker
+        # The SDK removes keys from the dict that it is given.
+        configured = docker_auth.load_config(config_dict=copy.deepcopy(settings.config))
+    else:
+        path = str(settings.config / "config.json") if settings.config is not None else None
+        configured = docker_auth.load_config(config_path=path)
     registry, _ = docker_auth.resolve_repository_name(repository)
     found = docker_auth.resolve_authconfig(configured, registry)
     if not found:

@@ -282,6 +282,7 @@ class DockerLauncher:
             asked = True
             self._identify(container, await self._starting.create(container, request))
             await self._starting.start(container)
+            await self._starting.size_terminal(container, request)
         except (NotStarted, MesosPyError, EngineError, OSError, ValueError) as error:
             if asked:
                 await self._removed(container)
@@ -315,9 +316,10 @@ class DockerLauncher:
         """From its start, which may be long ago, to its end."""
         docker_id = container.docker_id
         files = OutputFiles(self._work_dir, parts, str(self._notes / container.container_id))
-        copying = container.copying = Copying(self._engine, docker_id, files, self._files)
-        await copying.start(again=again)
         found = await answered(lambda: self._engine.inspect(docker_id))
+        tty = found is not None and found.tty
+        copying = container.copying = Copying(self._engine, docker_id, files, self._files, tty=tty)
+        await copying.start(again=again)
         container.phase = Phase.RUNNING
         if found is not None and found.addresses:
             self._events.container_addressed(container.container_id, found.addresses)

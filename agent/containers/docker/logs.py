@@ -23,6 +23,7 @@ STREAMS: Final = (sandbox.STDOUT, sandbox.STDERR)
 # dockerd writes times in UTC, with all digits, so that they compare as texts.
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.(\d{9})Z")
 _HEADER: Final = 8
+_STAMP: Final = len("2000-01-01T00:00:00.000000000Z ")
 # dockerd splits lines at 16 KB.
 _MAX_FRAME: Final = 1 << 24
 # More than what dockerd has read ahead, in the shortest of entries.
@@ -64,6 +65,44 @@ class Frames:
             at = end
         self._rest = data[at:]
         return entries
+
+    def flush(self) -> list[Entry]:
+        """Return what is buffered at the end of the stream. A partial frame is read again."""
+        return []
+
+
+class TerminalFrames(Frames):
+    """Parses the log of a container with a terminal: timestamped lines without frame headers.
+
+    dockerd splits long lines, and repeats the line's timestamp before each piece.
+    """
+
+    def feed(self, chunk: bytes) -> list[Entry]:
+        data = self._rest + chunk
+        at = 0
+        entries = []
+        while len(data) - at > _STAMP:
+            stamp, start = data[at : at + _STAMP], at + _STAMP
+            line_end = data.find(b"\n", start) + 1
+            next_piece = data.find(stamp, start, line_end or len(data))
+            end = next_piece if next_piece >= 0 else line_end
+            if not end:
+                break
+            entries.append(_terminal_entry(data[at:end]))
+            at = end
+        self._rest = data[at:]
+        return entries
+
+    def flush(self) -> list[Entry]:
+        rest, self._rest = self._rest, b""
+        return [_terminal_entry(rest)] if len(rest) > _STAMP else []
+
+
+def _terminal_entry(data: bytes) -> Entry:
+    time = data[: _STAMP - 1].decode("ascii", "replace")
+    if not _TIME.fullmatch(time):
+        raise ValueError("log entry without a timestamp")
+    return Entry(0, time, data[_STAMP:])
 
 
 @dataclass

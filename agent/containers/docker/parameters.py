@@ -159,7 +159,7 @@ _OURS: Final = {
     "detach": "is what the agent does anyway",
     "log-driver": "is fixed: output goes to the sandbox",
     "log-opt": "is fixed: output goes to the sandbox",
-    "tty": "has no use: output goes to the sandbox",
+    "tty": "is set by container.tty_info",
     "interactive": "has no use: there is no input",
     "attach": "has no use: output goes to the sandbox",
     "stop-signal": "has no use: a task is asked to end by SIGTERM",

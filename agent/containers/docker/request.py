@@ -14,6 +14,9 @@ class MountPoint(NamedTuple):
     source: str
     target: str
     read_only: bool = False
+    # Of a named volume that dockerd has to create; "" is its default driver.
+    driver: str = ""
+    driver_options: tuple[tuple[str, str], ...] = ()
 
     @property
     def is_volume(self) -> bool:
@@ -36,6 +39,8 @@ class CreateRequest:
     host: dict[str, Any] = field(default_factory=dict)
     mounts: list[MountPoint] = field(default_factory=list)
     ulimits: list[Ulimit] = field(default_factory=list)
+    # Rows and columns of its terminal, if a size was requested.
+    window: tuple[int, int] | None = None
 
     def mount(self, where: str, point: MountPoint) -> None:
         """Raises InvalidValue for a place that is taken."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,6 +18,8 @@ LABEL_SANDBOX: Final = "mesos_py.sandbox"
 # Where cgroups are used for other tasks: the group of all agents' docker containers.
 CGROUP_ROOT: Final = "mesos_py_docker"
 PULL_POLICIES: Final = ("missing", "always", "never")
+# The Engine API that the test suite runs against (Docker 20.10).
+API_VERSION: Final = "1.41"
 
 
 @dataclass(frozen=True)
@@ -37,8 +39,9 @@ class DockerSettings:
     log_size: str = "100m"
     # Name of the cgroup below which the agent's own is; "" leaves it to dockerd.
     cgroup_root: str = ""
-    # Directory of a config.json with credentials for registries; None takes docker's own.
-    config: Path | None = None
+    # Registry credentials: a config.json's directory or content; None takes docker's own.
+    config: Path | dict[str, Any] | None = field(default=None, repr=False)
+    switch_user: bool = True
 
 
 def docker_settings(flags: Mapping[str, Any]) -> DockerSettings:
@@ -57,6 +60,7 @@ def docker_settings(flags: Mapping[str, Any]) -> DockerSettings:
         pids_limit=flags["cgroups_pids_limit"],
         cgroup_root=root,
         config=flags["docker_config"],
+        switch_user=flags.get("switch_user", True),
     )
 
 
@@ -65,12 +69,23 @@ class Dockerd:
     """The daemon, as it describes itself."""
 
     version: str = ""
-    # The oldest that has all that we use: of docker 20.10.
-    api_version: str = "1.41"
+    # The negotiated version.
+    api_version: str = API_VERSION
     cgroup_driver: str = "cgroupfs"
     # Whether it can put an init process in front: it passes signals on to the task's whole
     # group, as the agent does for other tasks, and reaps what is left behind.
     has_init: bool = True
+
+
+def negotiate(described: Mapping[str, Any]) -> str:
+    """Clamp API_VERSION to the range in dockerd's answer to `/version`."""
+    oldest = str(described.get("MinAPIVersion") or API_VERSION)
+    newest = str(described.get("ApiVersion") or API_VERSION)
+    return min(max(API_VERSION, oldest, key=_version_key), newest, key=_version_key)
+
+
+def _version_key(version: str) -> list[int]:
+    return [int(part) for part in version.split(".") if part.isdecimal()]
 
 
 def container_name(container_id: str) -> str:

@@ -55,7 +55,7 @@ class Starting:
         self._settings = settings
         self._work_dir = work_dir
         self._endpoint = endpoint
-        self._users = Users()
+        self._users = Users(switch=settings.switch_user)
         self._volumes = VolumeStore(work_dir)
         self._fetcher = fetcher
         self.socket_dir = Path(work_dir, "docker", "socket")
@@ -121,6 +121,16 @@ class Starting:
             if time.monotonic() > until_s:
                 raise NotStarted("dockerd does not answer whether it starts the container")
         container.stuck = False
+
+    async def size_terminal(self, container: Container, request: CreateRequest) -> None:
+        """Set the requested window size. API 1.41 can do so only after the start."""
+        if request.window is None:
+            return
+        try:
+            await self._engine.resize(container.docker_id, *request.window)
+        except (Declined, Silent) as error:
+            # Usually the task has already exited.
+            log.warning("terminal not resized", container=container.container_id, error=error)
 
     def link_socket(self) -> None:
         """In a thread: the agent's socket in a directory of its own, which containers can

@@ -6,6 +6,7 @@ asked for is left out.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import PurePosixPath
@@ -17,6 +18,7 @@ from agent.containers.docker.limits import limits_of
 from agent.containers.docker.request import CreateRequest, MountPoint, Ulimit
 from agent.containers.docker.settings import Dockerd, DockerSettings
 from agent.core.effects import ContainerSpec
+from agent.core.nested import size_of
 from agent.core.volume_uses import PATH_FIELD, VolumeUse
 from agent.volumes.store import path_of
 from mesos_py.enums import name_of
@@ -35,6 +37,8 @@ _PROTOCOLS: Final = ("tcp", "udp", "sctp")
 # What docker knows of RLimitInfo: it has no RLMT_AS.
 _NO_ULIMIT: Final = (pb.RLimitInfo.RLimit.UNKNOWN, pb.RLimitInfo.RLimit.RLMT_AS)
 _LOG_FILES: Final = "3"
+# Drivers have their own rules. A leading slash would make it a bind mount.
+_VOLUME_NAME: Final = re.compile(r"[^/\0][^\0]*")
 
 
 @dataclass(frozen=True)
@@ -67,9 +71,13 @@ def create_request(
         **spec.command_environment,
     }
     request.config.update(_command(spec.command, has_init=dockerd.has_init))
-    if spec.command.user:
+    if spec.command.user and settings.switch_user:
         request.config["user"] = f"{place.uid}:{place.gid}"
         request.host["group_add"] = [str(gid) for gid in place.groups]
+    if info.HasField("tty_info"):
+        request.config["tty"] = True
+        size = size_of("container.tty_info", info.tty_info)
+        request.window = size if any(size) else None
     request.host["init"] = dockerd.has_init
     request.host["log"] = {"max-size": settings.log_size, "max-file": _LOG_FILES}
     request.host["cgroup_parent"] = known.cgroup_parent(
@@ -80,7 +88,7 @@ def create_request(
         request.mount("agent", MountPoint(place.socket_dir, AGENT, read_only=True))
     for number, each in enumerate(info.volumes):
         where = f"container.volumes[{number}]"
-        request.mount(f"{where}.container_path", _volume(where, each, sandbox))
+        request.mount(f"{where}.container_path", _volume(where, each, sandbox, settings))
     for use in spec.volumes:
         request.mount(PATH_FIELD, _persistent(use, place.work_dir))
     resources = spec.resources()
@@ -155,7 +163,7 @@ def _bound_pids(request: CreateRequest, settings: DockerSettings) -> None:
 # ---- Volumes -------------------------------------------------------------------------
 
 
-def _volume(where: str, volume: pb.Volume, sandbox: str) -> MountPoint:
+def _volume(where: str, volume: pb.Volume, sandbox: str, settings: DockerSettings) -> MountPoint:
     if volume.mode not in (pb.Volume.RW, pb.Volume.RO):
         raise InvalidValue(f"{where}.mode", volume.mode, "must be RW or RO")
     target = volume.container_path
@@ -163,12 +171,28 @@ def _volume(where: str, volume: pb.Volume, sandbox: str) -> MountPoint:
         raise InvalidValue(f"{where}.container_path", target, "must be a path in the container")
     if not target.startswith("/"):
         target = f"{SANDBOX}/{target}"
+    if volume.source.type == pb.Volume.Source.DOCKER_VOLUME:
+        return _named_volume(f"{where}.source.docker_volume", volume, _place(target), settings)
     source = volume.host_path
     if not source or "\0" in source:
         raise InvalidValue(f"{where}.host_path", source, "must be a path of the host")
     if not source.startswith("/"):
         source = "/".join((sandbox, *_beneath(f"{where}.host_path", source)))
     return MountPoint(source, _place(target), volume.mode == pb.Volume.RO)
+
+
+def _named_volume(
+    where: str, volume: pb.Volume, target: str, settings: DockerSettings
+) -> MountPoint:
+    named = volume.source.docker_volume
+    if not _VOLUME_NAME.fullmatch(named.name):
+        raise InvalidValue(f"{where}.name", named.name, "is not a valid volume name")
+    options = tuple((each.key, each.value) for each in named.driver_options.parameter)
+    if named.driver in ("", "local") and "device" in dict(options) and not settings.privileged:
+        # The local driver would mount any block device of the host.
+        reason = "needs an agent that allows privileged containers"
+        raise InvalidValue(f"{where}.driver_options.device", dict(options)["device"], reason)
+    return MountPoint(named.name, target, volume.mode == pb.Volume.RO, named.driver, options)
 
 
 def _persistent(use: VolumeUse, work_dir: str) -> MountPoint:

@@ -374,3 +374,36 @@ async def test_a_dockerd_that_is_not_there_is_named(dockerd, tmp_path):
         await made.launcher.start()
     assert caught.value.fields["field"] == "docker-socket"
     await made.launcher.close()
+
+
+# ---- Terminals and named volumes ---------------------------------------------------------
+
+
+async def test_tty_info_gives_a_sized_terminal_and_all_output_arrives(here):
+    container = container_info()
+    container.tty_info.window_size.rows, container.tty_info.window_size.columns = 31, 97
+    script = (
+        'until [ "$(busybox stty size 2>&1)" = "31 97" ]; do sleep 0.05; done; '
+        "seq 1 2000; echo err >&2; printf %040000d 0; echo; printf %020000d 0"
+    )
+    here.launcher.launch(container_spec(script, container=container))
+    assert await ended(here) == OK
+    lines = [*map(str, range(1, 2001)), "err", "0" * 40000, "0" * 20000]
+    assert here.output().splitlines() == lines
+
+
+async def test_nested_docker_volumes_outlive_their_container(here):
+    container = container_info()
+    # As Airflow's Mesos provider sends them: the inner mount comes first.
+    for name, path in (("dags", "/airflow/dags/"), ("logs", "/airflow/")):
+        source = container.volumes.add(container_path=path, mode=pb.Volume.RW).source
+        source.type = source.DOCKER_VOLUME
+        source.docker_volume.driver, source.docker_volume.name = "local", name
+    script = "echo 1 >/airflow/dags/a; echo 2 >/airflow/b"
+    here.launcher.launch(container_spec(script, container=container))
+    assert await ended(here) == OK
+    container.volumes[0].mode = pb.Volume.RO
+    script = "cat /airflow/dags/a /airflow/b; ! touch /airflow/dags/c"
+    here.launcher.launch(container_spec(script, container_id="c2", container=container))
+    assert await ended(here, "c2") == OK
+    assert here.output("c2") == "1\n2\n"

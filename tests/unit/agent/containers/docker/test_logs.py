@@ -4,7 +4,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from agent.containers.docker.logs import Entry, Frames, OutputFiles, Positions
+from agent.containers.docker.logs import Entry, Frames, OutputFiles, Positions, TerminalFrames
 
 
 def frame(kind: int, text: bytes) -> bytes:
@@ -199,3 +199,13 @@ def test_a_note_is_kept_until_it_is_forgotten(tmp_path):
     files.forget()
     files.forget()
     assert files.noted() == ""
+
+
+@pytest.mark.parametrize("size", [1, 7, 31, 1000])
+def test_terminal_output_is_parsed_in_chunks_of_any_size(size):
+    first, second = (f"2026-01-01T00:00:0{n}.000000000Z" for n in (1, 2))
+    stream = f"{first} lo{first} ng {second} \r\n{second} end".encode()
+    frames = TerminalFrames()
+    entries = [e for at in range(0, len(stream), size) for e in frames.feed(stream[at : at + size])]
+    found = [(each.time, each.data.decode()) for each in entries + frames.flush()]
+    assert found == [(first, "lo"), (first, f"ng {second} \r\n"), (second, "end")]

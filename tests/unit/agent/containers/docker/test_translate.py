@@ -335,3 +335,42 @@ def test_privileged_is_for_agents_that_allow_it():
         "container.docker.privileged: this agent runs no privileged containers"
     )
     assert of_container(container, privileged=True).host["privileged"] is True
+
+
+def with_named_volume(name: str, driver: str = "", **options: str) -> pb.ContainerInfo:
+    container = container_info()
+    source = container.volumes.add(container_path="/data/", mode=pb.Volume.RO).source
+    source.type = source.DOCKER_VOLUME
+    source.docker_volume.name, source.docker_volume.driver = name, driver
+    for key, value in options.items():
+        source.docker_volume.driver_options.parameter.add(key=key, value=value)
+    return container
+
+
+def test_a_docker_volume_keeps_its_driver_and_options():
+    mounts = of_container(with_named_volume("v", "rbd", size="5")).mounts
+    assert mounts == [SANDBOX, MountPoint("v", "/data", True, "rbd", (("size", "5"),))]
+
+
+@pytest.mark.parametrize("name", ["", "/etc", "a\0"])
+def test_an_invalid_volume_name_is_rejected(name):
+    assert refusal(with_named_volume(name)).endswith("name: is not a valid volume name")
+
+
+def test_a_local_volume_on_a_device_needs_a_privileged_agent():
+    container = with_named_volume("v", device="/dev/sdb")
+    assert "allows privileged containers" in refusal(container)
+    assert len(of_container(container, privileged=True).mounts) == 2
+
+
+def test_an_empty_tty_info_gives_a_terminal_without_a_size():
+    container = container_info()
+    container.tty_info.SetInParent()
+    made = of_container(container)
+    assert (made.config["tty"], made.window) == (True, None)
+
+
+def test_without_switch_user_the_image_chooses_the_user():
+    spec = container_spec()
+    spec.command.user = "nobody"
+    assert "user" not in request(spec, switch_user=False).config
