@@ -168,6 +168,8 @@ class FakeTree:
             files |= V1[kind]
         else:
             files |= V2_ALWAYS
+            if path != self.root / "unified":
+                files["cgroup.type"] = "domain\n"
             files["cgroup.controllers"] = " ".join(self._available(path)) + "\n"
             for name in self._available(path):
                 files |= V2.get(name, {})
@@ -200,6 +202,8 @@ class FakeTree:
         if name == "cgroup.subtree_control":
             self._hand_down(group, value)
         elif name == "cgroup.procs":
+            if self._is_threaded_domain(Path(group.path).parent):
+                raise CgroupError("write", group.file(name), errno.EOPNOTSUPP, value)
             self.move(int(value), group)
         elif name == "cgroup.kill":
             for each in group.tree():
@@ -211,8 +215,19 @@ class FakeTree:
         else:
             plain(name, f"{value}\n")
 
+    def _is_threaded_domain(self, path: Path) -> bool:
+        """Check for processes beside a threaded controller: children are then invalid."""
+        if not (path / "cgroup.type").exists():
+            return False
+        enabled = (path / "cgroup.subtree_control").read_text().split()
+        return bool(THREADED.intersection(enabled) and (path / "cgroup.procs").read_text())
+
     def _hand_down(self, group: Group, value: str) -> None:
         path = Path(group.path)
+        if value.startswith("-"):
+            file = path / "cgroup.subtree_control"
+            file.write_text(" ".join(x for x in file.read_text().split() if x != value[1:]))
+            return
         if path != self.root / "unified" and group.pids():
             self._vet(group, value)
         if value.removeprefix("+") not in (path / "cgroup.controllers").read_text().split():

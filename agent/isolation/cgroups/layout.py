@@ -12,7 +12,6 @@ leaf finds its way back up.
 
 from __future__ import annotations
 
-import contextlib
 import errno
 from dataclasses import dataclass
 from typing import Final
@@ -43,9 +42,8 @@ LEAF: Final = "mesos_py_agent"
 # v1's cpuset: for all who have no processors of their own.
 SHARED: Final = "shared"
 _MOVES: Final = 100
-# What v2 says of a group that has processes.  The second comes after a controller that needs no
-# domain (cpu, pids) was switched on: the group counts as the root of a threaded subtree then.
-_OCCUPIED: Final = (errno.EBUSY, errno.EOPNOTSUPP)
+# The only controllers that a populated group can have enabled.
+_THREADED: Final = ("cpu", "cpuset", "pids", "perf_event")
 
 
 @dataclass(frozen=True)
@@ -165,21 +163,30 @@ def _make_chain(chain: tuple[Group, ...]) -> None:
 
 
 def _hand_down(place: Place, controllers: list[str]) -> None:
+    restore = _vacate(place.top) if controllers else []
+    for name in restore:
+        place.top.write(SUBTREE, f"+{name}")
     for group in (place.top, *place.chain):
         on = group.read(SUBTREE).split()
         for name in controllers:
             if name not in on:
-                _switch_on(group, name, may_move=group == place.top)
+                group.write(SUBTREE, f"+{name}")
 
 
-def _switch_on(group: Group, controller: str, *, may_move: bool) -> None:
-    try:
-        group.write(SUBTREE, f"+{controller}")
-    except CgroupError as error:
-        if error.number not in _OCCUPIED or not may_move:
-            raise
-        _move_down(group)
-        group.write(SUBTREE, f"+{controller}")
+def _vacate(group: Group) -> list[str]:
+    """Move the group's processes into its leaf; return the controllers disabled to do so.
+
+    Enabling a threaded controller in a populated group makes it a threaded domain, whose
+    children cannot take processes. So processes move before any controller is enabled.
+    """
+    # The true root has no type, and may keep its processes.
+    if group.read_or_none("cgroup.type") is None or not group.pids():
+        return []
+    enabled = [name for name in group.read(SUBTREE).split() if name in _THREADED]
+    for name in enabled:
+        group.write(SUBTREE, f"-{name}")
+    _move_down(group)
+    return enabled
 
 
 def _move_down(group: Group) -> None:
@@ -191,7 +198,9 @@ def _move_down(group: Group) -> None:
         if not pids:
             break
         for pid in pids:
-            # It may have ended; and what must stay shows in what comes next.
-            with contextlib.suppress(CgroupError):
+            try:
                 leaf.write(PROCS, pid)
+            except CgroupError as error:
+                if error.number != errno.ESRCH:
+                    raise
     log.info("moved out of the way of containers", group=leaf.path)

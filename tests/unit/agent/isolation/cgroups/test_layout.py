@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
 
 import pytest
@@ -110,6 +111,21 @@ def test_in_a_delegated_group_its_processes_move_into_a_leaf(tree):
     layout.make()
     assert tree.text("unified", "unit.service", "cgroup.procs") == ""
     assert tree.text("unified", "unit.service", LEAF, "cgroup.procs").split() == ["10", "11"]
+
+
+def test_a_threaded_controller_left_by_a_failed_start_does_not_block_the_move(tree):
+    layout = delegated(tree, 10)
+    layout.kill.top.write("cgroup.subtree_control", "+cpu")
+    layout.make()
+    assert tree.text("unified", "unit.service", LEAF, "cgroup.procs") == "10"
+    assert {"cpu", "memory"} <= set(layout.kill.agent.read("cgroup.subtree_control").split())
+
+
+def test_a_process_that_cannot_be_moved_is_reported(tree):
+    layout = delegated(tree, 10)
+    tree.refuse["cgroup.procs"] = errno.EACCES
+    with pytest.raises(CgroupError, match=f"{LEAF}/cgroup.procs"):
+        layout.make()
 
 
 def test_an_agent_that_starts_in_the_leaf_of_its_predecessor_uses_the_same_groups(tree):
