@@ -6,6 +6,7 @@ import asyncio
 import json
 import logging
 import math
+import shutil
 import threading
 import time
 from collections.abc import AsyncGenerator, Iterator
@@ -496,3 +497,24 @@ async def test_agents_and_commands_find_the_master(zk, path, tmp_path) -> None:
             await leader.wait_for(LEADING)
             await asyncio.to_thread(run)
         await asyncio.to_thread(keeps_its_link)
+
+
+async def test_a_detector_finds_the_leader_after_zookeeper_is_rebuilt(tmp_path) -> None:
+    with Ensemble(tmp_path, 1) as ensemble:
+        url = ensemble.url("/mesos")
+        with operator_of(ensemble.hosts) as client:
+            # Raise the zxid beyond what the rebuilt server will reach.
+            for result in [client.set_async("/", b"") for _ in range(500)]:
+                result.get()
+        detector = ZooKeeperDetector(parse_url(url), 2.0)
+        try:
+            async with contending(url, port=5001), asyncio.timeout(LIMIT_S):
+                first = await detector.leader()
+            ensemble.kill()
+            shutil.rmtree(ensemble.servers[0].directory / "data" / "version-2")
+            ensemble.start()
+            async with contending(url, port=5002), asyncio.timeout(LIMIT_S):
+                await detector.news(first)
+                assert (await detector.leader()).port == 5002
+        finally:
+            await detector.close()

@@ -125,12 +125,25 @@ class ZooKeeperDetector(Detector):
 
     async def _follow(self, session: Session) -> None:
         """For one session.  Raises what ends it."""
+        loop = asyncio.get_running_loop()
+        give_up_s: float | None = None
+        # A rebuilt ensemble reuses node names.
+        self._node = None
         while True:
             self._stale.clear()
             if session.over is not None:
                 raise session.over
             within_s: float | None = None
-            if session.link is Link.CONNECTED:
+            if session.link is Link.SUSPENDED:
+                # A restored server drops clients that have seen a newer zxid, and never
+                # reports their session as expired. Only a new client can connect.
+                if give_up_s is None:
+                    give_up_s = loop.time() + session.timeout_s
+                within_s = give_up_s - loop.time()
+                if within_s <= 0:
+                    raise SessionLost("disconnected for longer than the session timeout")
+            elif session.link is Link.CONNECTED:
+                give_up_s = None
                 try:
                     await self._read(session)
                     self._contact()
