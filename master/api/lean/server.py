@@ -65,6 +65,8 @@ class LeanServer:
             )
         except OSError as error:
             raise rpc.bind_error(ip, port) from error
+        # Accepted sockets inherit this. asyncio skips sockets created with protocol 0.
+        bound.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._sockets.append(bound)
         return int(bound.getsockname()[1])
 

@@ -1,8 +1,10 @@
 """The lean front with gRPC's own clients."""
 
 import asyncio
+import socket
 
 import grpc
+import psutil
 import pytest
 
 from master.app import MasterDaemon
@@ -268,3 +270,15 @@ async def test_a_port_that_is_taken_is_named(master):
     other = MasterDaemon(MasterFlags(front="lean", port=master.port, http_port=0))
     with pytest.raises(PortInUse, match=str(master.port)):
         await other.start()
+
+
+async def test_accepted_connections_have_tcp_nodelay(master, client):
+    call = await register(client.channel)
+    (accepted,) = (
+        each
+        for each in psutil.Process().net_connections("tcp")
+        if each.laddr.port == master.port and each.raddr
+    )
+    with socket.fromfd(accepted.fd, accepted.family, accepted.type) as duplicate:
+        assert duplicate.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+    call.cancel()
