@@ -1,0 +1,114 @@
+"""Start-up check of the address that the agent advertises.
+
+Tasks run over the connection that the agent opens, so a wrong address only shows later, when
+logs, usage or sandboxes are read. The check connects only to addresses of this host: a probe
+through NAT says nothing about what other hosts can reach.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import socket
+from typing import Final, NamedTuple
+
+import grpc.aio
+import psutil
+
+from mesos_py import logs, rpc
+from mesos_py.address import Address
+from mesos_py.election import Detector
+from mesos_py.v1 import agent_operator_pb2, agent_operator_pb2_grpc
+from mesos_py.v1 import types_pb2 as pb
+
+log = logs.get("agent")
+
+PROBE_TIMEOUT_S: Final = 5.0
+
+
+class Listening(NamedTuple):
+    """Where the agent's sockets are bound."""
+
+    ip: str
+    port: int
+    http_port: int
+
+
+async def warn_if_unreachable(
+    info: pb.AgentInfo, listening: Listening, detector: Detector, registered: asyncio.Event
+) -> None:
+    """Log a warning for each problem, once the agent has registered."""
+    await registered.wait()
+    master = await detector.leader()
+    for problem in await problems(info, listening, master.host):
+        log.warning(
+            "advertised address may be unreachable; logs, usage and sandbox access need it",
+            problem=problem,
+            listening=str(Address(listening.ip, listening.port)),
+        )
+
+
+async def problems(info: pb.AgentInfo, listening: Listening, master_host: str) -> list[str]:
+    """Describe what is wrong with the advertised address, and which flag corrects it."""
+    host = info.ip or info.hostname
+    advertised = Address(host, info.port)
+    resolved = await _resolve(host)
+    if not resolved:
+        return [f"{advertised} does not resolve; set --advertise-ip or --hostname"]
+    local = [ip for ip in resolved if _is_local(ip)]
+    if not local:
+        return [f"{advertised} is not on this host; check --advertise-ip unless NAT forwards it"]
+    found = []
+    if all(ipaddress.ip_address(ip).is_loopback for ip in resolved):
+        masters = await _resolve(master_host)
+        if masters and not any(map(_is_local, masters)):
+            found.append(f"{advertised} is loopback, but the master is at {master_host}; set --ip")
+    bound = listening.ip in local or ipaddress.ip_address(listening.ip).is_unspecified
+    if (not bound or info.port != listening.port) and not await _is_this_agent(local[0], info):
+        flag = "--advertise-port" if bound else "--advertise-ip"
+        found.append(f"this agent does not answer at {advertised}; check {flag}")
+    if info.http_port != listening.http_port and not await _accepts(local[0], info.http_port):
+        address = Address(host, info.http_port)
+        found.append(f"nothing listens at {address}; check --advertise-http-port")
+    return found
+
+
+async def _resolve(host: str) -> list[str]:
+    try:
+        return [str(ipaddress.ip_address(host))]
+    except ValueError:
+        pass
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return []
+    return sorted({str(entry[4][0]) for entry in found}, key=lambda ip: (":" in ip, ip))
+
+
+def _is_local(ip: str) -> bool:
+    if ipaddress.ip_address(ip).is_loopback:
+        return True
+    interfaces = psutil.net_if_addrs().values()
+    return any(entry.address == ip for entries in interfaces for entry in entries)
+
+
+async def _is_this_agent(ip: str, info: pb.AgentInfo) -> bool:
+    call = agent_operator_pb2.Call(type=agent_operator_pb2.Call.GET_AGENT)
+    async with rpc.open_channel(Address(ip, info.port)) as channel:
+        stub = agent_operator_pb2_grpc.AgentOperatorServiceStub(channel)
+        try:
+            other = (await stub.Execute(call, timeout=PROBE_TIMEOUT_S)).get_agent.agent_info
+        except grpc.aio.AioRpcError:
+            return False
+    return (other.hostname, other.http_port) == (info.hostname, info.http_port)
+
+
+async def _accepts(ip: str, port: int) -> bool:
+    try:
+        async with asyncio.timeout(PROBE_TIMEOUT_S):
+            _, writer = await asyncio.open_connection(ip, port)
+            writer.close()
+            await writer.wait_closed()
+    except OSError:
+        return False
+    return True
