@@ -451,6 +451,13 @@ class Allocator(ABC):
         id.  Never is anything taken back below it.  Nobody anything by default."""
         return {}
 
+    def may_want(self, framework_id: str, offered: Grant, view: ClusterView, now_s: float) -> bool:
+        """Check whether the framework could want resources on offer to another one.
+
+        The master rescinds an offer before `--offer-timeout` only if some framework could.
+        True by default."""
+        return True
+
     def waiting(self) -> Mapping[str, str]:
         """Frameworks that are not admitted, each with the reason in words.  Nobody by
         default."""

@@ -20,6 +20,7 @@ from master.allocator.contest import Contest, Outcome
 from master.allocator.explain import Explainer
 from master.allocator.failures import Failures
 from master.allocator.filters import Filters
+from master.allocator.interest import at_limit, can_use, showed_no_interest
 from master.allocator.ranking import OnFailure, Order, Shares
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.revoker import Revoker
@@ -99,6 +100,7 @@ class Engine(Allocator):
         # or the cycle in which the framework got a part of the agent.
         self._loose: dict[tuple[str, str, str], None] = {}
         self._next_part_s: float | None = None
+        self._policies_changed = False
         self._cycles = 0
         self._grants = 0
 
@@ -153,8 +155,10 @@ class Engine(Allocator):
                 self._revived(framework_id, roles)
             case PolicyChanged(role, policy):
                 self.roster.rule(role, policy)
-                self._room.follow_policies()
-                self._look_everywhere()
+                if not self._policies_changed:
+                    # Resources that nobody could use may be usable now.
+                    self._dirty.update(self._open)
+                self._policies_changed = True
             case RevocationEnded(revocation, freed):
                 self.revoker.progress.ended(revocation, freed)
 
@@ -231,13 +235,16 @@ class Engine(Allocator):
                 contender.declined = False
                 self._awake[contender] = None
 
-    def _look_everywhere(self) -> None:
-        """What was no use to anybody may be now."""
-        self._dirty.update(self._open)
+    def _follow_policies(self) -> None:
+        """Rebuild the rules once per batch of policy changes: each rebuild visits all roles."""
+        if self._policies_changed:
+            self._policies_changed = False
+            self._room.follow_policies()
 
     # ---- What to do about it --------------------------------------------
 
     def allocate(self, view: ClusterView, now_s: float) -> list[Grant]:
+        self._follow_policies()
         self._next_part_s = None
         for agent_id in self.revoker.look(view, now_s, self._failures.note):
             self._dirty[agent_id] = None
@@ -281,6 +288,7 @@ class Engine(Allocator):
         return list(grants.values())
 
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
+        self._follow_policies()
         return self.revoker.plan(
             view,
             now_s,
@@ -329,10 +337,31 @@ class Engine(Allocator):
             shares=self.shares_now(view),
             view=view,
             ranking=lambda on_failure: self.make_ranking(view, self._grants, on_failure),
-            room=lambda: self._room.rehearsal(view),
+            room=lambda: self._rehearsal(view, now_s),
             piecewise=bool(self.options.max_offer),
             now_s=now_s,
         ).skips(framework_id)
+
+    def _rehearsal(self, view: ClusterView, now_s: float) -> Room:
+        self._follow_policies()
+        room = self._room.rehearsal(view)
+        room.wanted = self.revoker.preview(view, now_s)
+        return room
+
+    def may_want(self, framework_id: str, offered: Grant, view: ClusterView, now_s: float) -> bool:
+        self._follow_policies()
+        agent = self._agents.get(offered.agent_id)
+        if agent is None:
+            return False
+        try:
+            return any(
+                can_use(one, agent, offered, self._room, now_s)
+                and not at_limit(self.roster, one.role, offered, view)
+                and (not showed_no_interest(one, offered) or one in self.revoker.wanted)
+                for one in self.roster.contenders_of(framework_id)
+            )
+        except Exception:  # a broken record gets no offers; the next cycle reports it
+            return False
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:
         order = self.make_ranking(view, self._grants, _passed_over)

@@ -16,7 +16,8 @@ that the role can use, is not looked at, neither here nor in Mesos.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import NamedTuple, Protocol
 
 from master.allocator.sums import SHARED
@@ -111,6 +112,7 @@ class Quota:
         self._needed: dict[str, int] = {}
         self._caps: dict[tuple[str, bool], dict[str, Cap]] = {}
         self._owed: dict[str, dict[str, int]] = {}
+        self._tolerated: Mapping[str, int] = {}
 
     def __bool__(self) -> bool:
         return bool(self._nodes)
@@ -220,6 +222,25 @@ class Quota:
         """What is free for everybody, and what of it is kept."""
         return self._free.get(name, 0), self._needed.get(name, 0)
 
+    def deficit(self) -> dict[str, int]:
+        """Return how much the free resources fall short of the unmet guarantees."""
+        gaps = {name: milli - self._free.get(name, 0) for name, milli in self._needed.items()}
+        return {name: milli for name, milli in gaps.items() if milli > 0}
+
+    @contextmanager
+    def tolerating(self, deficit: Mapping[str, int]) -> Iterator[None]:
+        """Compute caps that keep an existing deficit from growing, without repaying it.
+
+        Moving resources from one framework to another takes nothing from a third role.
+        """
+        self._tolerated = deficit
+        self._caps.clear()
+        try:
+            yield
+        finally:
+            self._tolerated = {}
+            self._caps.clear()
+
     def held(self, role: str, name: str) -> int:
         return self._nodes[role].held.get(name, 0)
 
@@ -258,7 +279,7 @@ class Quota:
             if own or name not in self._guaranteed:
                 continue
             surplus = self._free.get(name, 0) - self._needed.get(name, 0)
-            most = before - after + max(surplus, 0)
+            most = before - after + max(surplus + self._tolerated.get(name, 0), 0)
             if name not in caps or most < caps[name].most:
                 caps[name] = Cap(most, "quota")
         return caps

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from mesos_py.allocation import AgentRow
+from mesos_py.local_hosts import agent_names
 from mesos_py.policy import RolePolicy, ancestors
 from mesos_py.reserved import before_all
 from mesos_py.resources import Resources
@@ -32,9 +33,10 @@ class Reservations:
         """The roles that have it for themselves; empty: it is everybody's."""
         if not self._owners:
             return _NOBODY
-        by_id = self._owners.get(agent.agent_id, _NOBODY)
-        by_host = self._owners.get(agent.host.hostname, _NOBODY)
-        named = by_id | by_host if by_id and by_host else by_id or by_host
+        named = self._owners.get(agent.agent_id, _NOBODY)
+        for name in agent_names(agent.host.hostname):
+            if by_host := self._owners.get(name):
+                named = named | by_host if named else by_host
         return named if len(named) < 2 else _lowest(named)
 
 

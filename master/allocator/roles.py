@@ -220,6 +220,8 @@ class Roster:
         # Those that have a framework or a policy; all nodes of the tree.
         self.roles: dict[str, Role] = {}
         self.tree: dict[str, Role] = {}
+        # Roles with a framework: there may be far more that only have a policy.
+        self._populated: dict[str, Role] = {}
         self.root = Role("")
         # Another one whenever others contend, or weights or priorities are others.
         self.version = 0
@@ -247,7 +249,7 @@ class Roster:
         return found
 
     def everybody(self) -> Iterator[Contender]:
-        for role in self.roles.values():
+        for role in self._populated.values():
             yield from role.members.values()
 
     def change(self, row: FrameworkRow) -> Shift:
@@ -257,7 +259,7 @@ class Roster:
                 self._drop(member, shift)
         self._rows[row.framework_id] = row
         for name in row.roles:
-            role = self._named(name)
+            role = self._populated[name] = self._named(name)
             known = role.members.get(row.framework_id)
             contender = known if known is not None else Contender(row.framework_id, name)
             role.members[row.framework_id] = contender
@@ -319,6 +321,8 @@ class Roster:
     def _drop(self, contender: Contender, shift: Shift) -> None:
         role = self.roles[contender.role]
         del role.members[contender.framework_id]
+        if not role.members:
+            del self._populated[role.name]
         if role.contending.pop(contender.framework_id, None) is not None:
             self._count(role, -1)
         contender.contending = False

@@ -9,7 +9,7 @@ from typing import Final, Literal, TypeAlias
 
 from master.allocator.admission import Admission
 from master.allocator.backlog import Backlog
-from master.allocator.quota import Quota
+from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
 from master.allocator.revocation.holds import HeldBack, Holds
 from master.allocator.revocation.needs import Lacking
@@ -17,7 +17,7 @@ from master.allocator.roles import Contender, Roster
 from master.allocator.sums import SHARED, UNCOUNTED, FreeSums, ReservedSums, reserved_scalars
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
 from mesos_py.policy import RolePolicy
-from mesos_py.reserved import is_for, is_refined, is_reserved, none_made
+from mesos_py.reserved import is_for, is_refined, is_reserved
 from mesos_py.resources import EMPTY, MILLI, WHOLE_ONLY, Resources
 
 # In this order an agent is dealt out: what roles lack of their guarantees, what frameworks
@@ -126,13 +126,18 @@ class Room:
         self._of_length_last = None
         self._hope_again()
         self.held = HeldBack(self._holds)
-        if self.quota.guarantees or (self.quota and not none_made()):
-            for agent_id in self._agents if self._all_unknown else changed:
+        if self.quota:
+            for agent_id in self._counted_agents() if self._all_unknown else changed:
                 self._look(agent_id)
             self._all_unknown = False
-        if self.quota:
             self.quota.begin(view, self._sums.pools(), self._reserved.by_role())
         self._set_aside()
+
+    def _counted_agents(self) -> Iterable[str]:
+        """Return the agents whose free resources affect quota."""
+        if self.quota.guarantees:
+            return self._agents
+        return (one.agent_id for one in self._agents.values() if one.total.has_reserved)
 
     def _set_aside(self) -> None:
         """For guarantees and limits what is kept for somebody is his already: else others
@@ -169,11 +174,19 @@ class Room:
         room.begin(view, ())
         return room
 
-    def assume(self, role: str, agent: AgentRow, amounts: Mapping[str, int], sign: int = 1) -> None:
-        """As if the role held so much more of the agent, for tasks of any length, or
-        less."""
+    def assume(
+        self,
+        role: str,
+        agent: AgentRow,
+        amounts: Mapping[str, int],
+        sign: int = 1,
+        *,
+        short: bool = False,
+    ) -> None:
+        """As if the role held so much more of the agent, or less; for tasks of any length
+        unless `short`."""
         changed = {name: sign * milli for name, milli in amounts.items()}
-        if self.options.short_share:
+        if self.options.short_share and not short:
             self._of_length_last = None
             long = self._long.setdefault(agent.agent_id, {})
             for name, milli in changed.items():
@@ -256,6 +269,9 @@ class Room:
             return False
         if not self.options.short_share or (stage == "long" and free.has_reserved):
             return True
+        if agent.agent_id in self._aside_on:
+            # Held resources count as allocated here, but their beneficiary may take them.
+            return True
         rest = free.unreserved
         return bool(self._of_length(agent, rest, stage, rest))
 
@@ -303,11 +319,17 @@ class Room:
     ) -> Part:
         """What of it the rules leave for the contender."""
         aside = self._aside.get(_key(contender, agent))
-        if not aside:
+        if not aside or not any(aside.values()):
             return self._part(contender, agent, free, stage, taken)
+        transfer = stage != "short" and any(
+            hold.is_for(contender) and hold.bypasses_deficit
+            for hold in self._holds.on(agent.agent_id)
+        )
+        deficit = self.quota.deficit() if transfer else {}
         self.assume(contender.role, agent, aside, -1)
         try:
-            return self._part(contender, agent, free, stage, taken)
+            with self.quota.tolerating(deficit):
+                return self._part(contender, agent, free, stage, taken)
         finally:
             self.assume(contender.role, agent, aside)
 
@@ -342,15 +364,10 @@ class Room:
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         """It was granted; `left` is still free there."""
-        self.held.charge(contender, agent, part.resources)
+        if part.max_task_s is None:
+            self._charge_hold(contender, agent, part)
         if contender in self.wanted and not self.wanted[contender].take(part.resources):
             del self.wanted[contender]
-        aside = self._aside.get(_key(contender, agent))
-        if aside:
-            used = {n: min(m, part.resources.scalars.get(n, 0)) for n, m in aside.items()}
-            self.assume(contender.role, agent, used, -1)
-            for name, milli in used.items():
-                aside[name] -= milli
         if part.max_task_s is None and self.options.short_share:
             long = self._long.setdefault(agent.agent_id, {})
             for name, milli in part.resources.scalars.items():
@@ -371,7 +388,38 @@ class Room:
                     self.quota.charge_reserved(contender.role, owner, amounts)
                 self._reserved.put(agent.agent_id, left)
 
+    def _charge_hold(self, contender: Contender, agent: AgentRow, part: Part) -> None:
+        self.held.charge(contender, agent, part.resources)
+        aside = self._aside.get(_key(contender, agent))
+        if aside:
+            used = {n: min(m, part.resources.scalars.get(n, 0)) for n, m in aside.items()}
+            self.assume(contender.role, agent, used, -1)
+            for name, milli in used.items():
+                aside[name] -= milli
+
     # ---- The rules ------------------------------------------------------
+
+    def withheld(self, role: str, agent: AgentRow, free: Resources) -> dict[str, int]:
+        """Return the free scalars that quota or the short-task share keep from the role."""
+        most = self.long_room(agent) if self.options.short_share else {}
+        for name, cap in self.caps(role, agent).items():
+            most[name] = min(cap.most, most.get(name, cap.most))
+        return {n: m - most[n] for n, m in free.scalars.items() if m > most.get(n, m)}
+
+    def caps(self, role: str, agent: AgentRow) -> Mapping[str, Cap]:
+        """Return the quota caps that apply to the role on the agent."""
+        return self.quota.caps(role, bool(self.reservations.owners(agent))) if self.quota else {}
+
+    def eligible(self, contender: Contender, agent: AgentRow, resources: Resources) -> Resources:
+        """Return the part of `resources` that admission and reservations allow the contender."""
+        owners = self.reservations.owners(agent)
+        if contender.framework_id in self.admission.waiting or (
+            owners and not may_use(contender.role, owners)
+        ):
+            return EMPTY
+        if not resources.has_reserved:
+            return resources
+        return resources.unreserved + resources.only(partial(_is_reserved_for, contender))
 
     def long_room(self, agent: AgentRow) -> dict[str, int]:
         """What tasks of any length may still have there, whether or not it is free."""

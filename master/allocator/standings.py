@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import cache
 from typing import NamedTuple, TypeAlias
 
 from master.allocator.ranking import Positions, Shares
@@ -38,11 +39,14 @@ def standings(
     """Of all roles, also those that nobody named, each before its frameworks and the
     roles below it.  Whoever cannot be told of is left out."""
     found = []
+    competing = cache(_competing_children)
     for name in sorted(roster.tree, key=lambda name: name.split("/")):
         role = roster.tree[name]
         for framework_id in ("", *sorted(role.members)):
             try:
-                found.append(_standing(role, framework_id, positions, shares, view, entitled))
+                beside = len(role.contending) if framework_id else competing(role.parent)
+                place = positions.get((name, framework_id), (0, beside))
+                found.append(_standing(role, framework_id, place, shares, view, entitled))
             except Exception:  # somebody's broken record is not the question here
                 continue
     return found
@@ -51,7 +55,7 @@ def standings(
 def _standing(
     role: Role,
     framework_id: str,
-    positions: Positions,
+    place: tuple[int, int],
     shares: Shares,
     view: ClusterView,
     entitled: Entitled,
@@ -62,8 +66,7 @@ def _standing(
     else:
         held, weight = view.held_under(role.name), role.weight
         priority = role.policy.priority
-    out = 0, _beside(role, framework_id)
-    position, contenders = positions.get((role.name, framework_id), out)
+    position, contenders = place
     amounts = entitled(role.name, framework_id)
     return Standing(
         role=role.name,
@@ -81,11 +84,8 @@ def _standing(
     )
 
 
-def _beside(role: Role, framework_id: str) -> int:
-    """Among how many it would stand, if it did."""
-    if framework_id:
-        return len(role.contending)
-    above = role.parent
+def _competing_children(above: Role | None) -> int:
+    """Count the competitors one level below the role."""
     if above is None:
         return 0
     own = above.parent is not None and bool(above.contending)

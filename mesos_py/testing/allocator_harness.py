@@ -274,11 +274,39 @@ class AllocatorHarness:
             key = (grant.framework_id, grant.role, grant.agent_id, grant.max_task_s)
             assert key not in seen, f"two grants in one cycle for {key}"
             seen.add(key)
-            self.check(grant)
-            self.cluster.hold(grant)
+        self._book(grants)
+        for grant in grants:
             self.held.append(grant)
             self._just_granted.add((grant.framework_id, grant.agent_id, grant.max_task_s))
         return grants
+
+    def _book(self, grants: list[Grant]) -> None:
+        """Book the grants in an order in which each is valid; raise if none is found.
+
+        A cycle's grants take effect together. The list need not be in decision order: an
+        allocator may merge two decisions into one grant, or count a later grant in advance.
+        """
+        failure = self._try_booking(grants)
+        if failure is None:
+            return
+        invalid, error = failure
+        others = [grant for grant in grants if grant is not invalid]
+        for at in range(len(grants)):
+            if self._try_booking([*others[:at], invalid, *others[at:]]) is None:
+                return
+        raise error
+
+    def _try_booking(self, grants: list[Grant]) -> tuple[Grant, AssertionError] | None:
+        """Book all grants in this order, or none; return the first invalid one."""
+        for at, grant in enumerate(grants):
+            try:
+                self.check(grant)
+            except AssertionError as error:
+                for booked in grants[:at]:
+                    self.cluster.release(booked)
+                return grant, error
+            self.cluster.hold(grant)
+        return None
 
     def cycles(self, most: int = 100) -> list[Grant]:
         """Cycles until one grants nothing; all their grants."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
+from mesos_py.local_hosts import agent_names
 from mesos_py.policy import RolePolicy, ancestors
 from mesos_py.reserved import before_all, plain_name, role_of, stack_of
 from mesos_py.resources import EMPTY, MILLI, WHOLE_ONLY, Resources
@@ -115,7 +116,7 @@ class Rules:
         return found
 
     def owners(self, agent: AgentRow) -> list[str]:
-        names = {agent.agent_id, agent.host.hostname}
+        names = {agent.agent_id, *agent_names(agent.host.hostname)}
         named = [role for role, policy in self.policies.items() if policy.agents & names]
         # Of two roles one of which is above the other it is the lower one's.
         return [role for role in named if not any(one.startswith(f"{role}/") for one in named)]

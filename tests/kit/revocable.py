@@ -8,6 +8,7 @@ from itertools import count
 from typing import Any, TypeAlias
 
 from master.allocator.drf import DrfAllocator
+from master.allocator.engine import Engine
 from mesos_py.allocation import (
     Allocator,
     AllocatorOptions,
@@ -46,6 +47,33 @@ class RevocableHarness(AllocatorHarness):
         self.open: list[Revocation] = []
         self.stopped: list[Revocation] = []
         self._numbers = count(1)
+        # Revoked during a quota deficit, by framework, role and agent.
+        self._transfers: dict[tuple[str, str, str], dict[str, int]] = {}
+
+    def cycle(self) -> list[Grant]:
+        holds = self.allocator.revoker.progress.holds if isinstance(self.allocator, Engine) else ()
+        self._transfers = {
+            (hold.framework_id, hold.role, hold.agent_id): dict(hold.left())
+            for hold in holds
+            if hold.in_deficit
+        }
+        return super().cycle()
+
+    def check(self, grant: Grant) -> None:
+        """Also allow a grant to exceed the quota headroom by what was revoked for it."""
+        revoked = self._transfers.get((grant.framework_id, grant.role, grant.agent_id))
+        if revoked is None:
+            super().check(grant)
+            return
+        for name, milli in grant.resources.scalars.items():
+            most = self.rules.most(name, grant.role, self.agents[grant.agent_id])
+            assert milli <= most + revoked.get(name, 0), f"more than was revoked: {grant}"
+        policies = self.policies
+        self.policies = {role: replace(one, guarantee={}) for role, one in policies.items()}
+        try:
+            super().check(grant)
+        finally:
+            self.policies = policies
 
     # ---- Tasks ------------------------------------------------------------------
 
@@ -67,7 +95,8 @@ class RevocableHarness(AllocatorHarness):
         name = f"t{next(self._numbers)}"
         self.tasks[name] = grant
         since_s = self.now_s - ran_s
-        tenant = Tenant(grant.framework_id, grant.role, name, grant.resources, since_s, cost)
+        short = grant.max_task_s is not None
+        tenant = Tenant(grant.framework_id, grant.role, name, grant.resources, since_s, cost, short)
         self.cluster.tasks.setdefault(grant.agent_id, []).append(tenant)
         return name
 
@@ -158,7 +187,14 @@ class RevocableHarness(AllocatorHarness):
         self.cluster.offers.clear()
         for grant in self.held:
             self.cluster.offers.setdefault(grant.agent_id, []).append(
-                Tenant(grant.framework_id, grant.role, "", grant.resources, self.since(grant))
+                Tenant(
+                    grant.framework_id,
+                    grant.role,
+                    "",
+                    grant.resources,
+                    self.since(grant),
+                    short=grant.max_task_s is not None,
+                )
             )
 
     def since(self, grant: Grant) -> float:

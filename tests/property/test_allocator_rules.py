@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from master.allocator.admission import Packing
 from master.allocator.drf import DrfAllocator
+from master.allocator.lottery import LotteryAllocator
 from master.allocator.quota import Quota
 from master.allocator.reservations import Reservations
 from master.allocator.room import Part, Room
@@ -17,6 +18,7 @@ from mesos_py.constraints import Host
 from mesos_py.policy import RolePolicy, ancestors
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import AllocatorHarness
+from mesos_py.testing.allocator_reserved_contract import ConvertedRun
 from mesos_py.testing.allocator_rules_runs import RuledRun, random_options
 from mesos_py.testing.allocator_runs import RandomRun
 
@@ -29,6 +31,22 @@ def test_rules_are_kept_and_nobody_is_left_out(seed, steps, explain):
     dice = random.Random(seed)
     options = random_options(dice)
     RuledRun(AllocatorHarness(DrfAllocator(options), options), dice, explain=explain).go(steps)
+
+
+@pytest.mark.parametrize(
+    ("run", "make", "seed", "steps"),
+    [
+        # Two decisions are merged into one grant, with another grant between them.
+        (ConvertedRun, DrfAllocator, 2415, 150),
+        # A framework with unmet needs is granted resources that it had declined.
+        (RuledRun, LotteryAllocator, 2585, 150),
+        (RuledRun, DrfAllocator, 1104, 500),
+    ],
+)
+def test_regression_seeds(run, make, seed, steps):
+    dice = random.Random(seed)
+    options = random_options(dice)
+    run(AllocatorHarness(make(options), options), dice, explain=run is RuledRun).go(steps)
 
 
 class PlainRoom(Room):

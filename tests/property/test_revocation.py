@@ -4,7 +4,7 @@ import random
 from dataclasses import replace
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from master.allocator.drf import DrfAllocator
@@ -78,7 +78,8 @@ class Campaign:
         self.check_guarantees(found)
         for agent_id in {one.agent_id for one in found}:
             self.check_it_helps(agent_id, [one for one in found if one.agent_id == agent_id])
-            assert not covers(before[agent_id], self.holds.kept(agent_id)), "for nothing"
+            usable = self.beside_headroom(before[agent_id])
+            assert not covers(usable, self.holds.kept(agent_id)), "for nothing"
         wake_s = h.allocator.next_wake_s()
         assert wake_s is None or wake_s > h.now_s
         assert not h.allocator.failures()
@@ -137,9 +138,22 @@ class Campaign:
         for one in found:
             tasks = [self.h.tasks[name].resources for name in one.task_ids]
             for resources in tasks or [one.resources]:
-                less = dict(coming)
+                less = self.beside_headroom(coming)
                 add(less, resources.scalars, -1)
                 assert not covers(less, kept), f"not needed: {resources} of {one}"
+
+    def beside_headroom(self, amounts):
+        """Subtract the CPUs that may have to stay free for role t's guarantee."""
+        if not self.promised:
+            return dict(amounts)
+        going = {name for one in self.h.open for name in one.task_ids}
+        used = sum(
+            task.resources.scalars["cpus"]
+            for name, task in self.h.tasks.items()
+            if task.role == "t" and name not in going
+        )
+        unmet = max(0, POLICIES["t"].guarantee["cpus"] - used)
+        return {**amounts, "cpus": amounts.get("cpus", 0) - unmet}
 
     def coming(self, agent_id):
         """What is free there or will be."""
@@ -302,16 +316,26 @@ def roles_policies(dice):
     make=st.sampled_from([DrfAllocator, PriorityAllocator]),
     min_offer_share=st.sampled_from([0.0, 0.0, 0.3]),
     preempt=st.booleans(),
+    short_share=st.sampled_from([0.0, 0.25]),
 )
-def test_what_is_taken_back_reaches_the_one_it_was_taken_for(seed, make, min_offer_share, preempt):
-    """Where nothing is kept for short tasks: else what others have of the memory there may
-    have to come back first."""
+# Another grant is valid only because of a held one that comes later in the list.
+@example(seed=3663, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.0)
+# The held resources are all that is left for long tasks.
+@example(seed=493, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+@example(seed=877, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+@example(seed=1128, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+@example(seed=1151, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+@example(seed=1398, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+def test_what_is_taken_back_reaches_the_one_it_was_taken_for(
+    seed, make, min_offer_share, preempt, short_share
+):
     dice = random.Random(seed)
     h = RevocableHarness(
         make,
         policies=roles_policies(dice),
         min_offer_share=min_offer_share,
         preempt=preempt,
+        short_share=short_share,
     )
     for number in range(dice.randint(1, 4)):
         h.agent(f"a{number}", f"cpus:{dice.randint(2, 10)};mem:100000")

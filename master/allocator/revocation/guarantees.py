@@ -14,7 +14,7 @@ incentive of dominant resource fairness (Ghodsi et al., NSDI 2011, section 3).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from math import frexp, ldexp
 from typing import TypeAlias
@@ -38,11 +38,22 @@ class _Node:
     members: list[Contender] = field(default_factory=list)
     # All that it and those below get.
     amounts: dict[str, int] = field(default_factory=dict)
+    # The resources of the agents dedicated to it, while it is idle.
+    idle_agents: Amounts = field(default_factory=dict)
 
     def set_aside(self, name: str) -> int:
         """What guarantees of this role, or else of those below, take of the resource."""
         own = self.policy.guarantee.get(name)
         return own if own is not None else sum(child.set_aside(name) for child in self.children)
+
+    def population(self) -> int:
+        """Count the frameworks in this role and below it."""
+        return len(self.members) + sum(child.population() for child in self.children)
+
+    def unshared(self, name: str) -> int:
+        """Return what is unavailable to other roles: guarantees, and idle roles' agents."""
+        below = sum(child.unshared(name) for child in self.children)
+        return max(self.policy.guarantee.get(name, 0), below, self.idle_agents.get(name, 0))
 
     def shares(self, name: str) -> bool:
         """Whether somebody here or below has no guarantee of the resource but this."""
@@ -62,8 +73,10 @@ class Guarantees:
         states_needs: States,
         on_failure: OnFailure,
         reserved: Amounts = _NOTHING,
+        dedicated: Mapping[str, Amounts] | None = None,
     ) -> None:
-        """`reserved`: so much of the cluster is somebody's already, and nobody's fair share."""
+        """`reserved`: so much of the cluster is somebody's already, and nobody's fair share.
+        `dedicated`: by role, the resources of the agents that only it may use."""
         self._view = view
         self._states_needs = states_needs
         self._on_failure = on_failure
@@ -71,13 +84,16 @@ class Guarantees:
         self._by_framework: dict[str, dict[str, int]] = {}
         self._nodes: dict[str, _Node] = {}
         root = self._tree(roster.roles.values())
+        for owner, amounts in (dedicated or {}).items():
+            if not self._nodes[owner].population():
+                self._nodes[owner].idle_agents = amounts
         totals = view.cluster_total()
         named = {name for role in roster.roles.values() for name in role.policy.guarantee}
         for name in sorted({name for name, total in totals.items() if total > 0} | named):
             left = 0
             if options.fair_guarantee and name not in options.unfair:
                 shared = totals.get(name, 0) - reserved.get(name, 0)
-                left = max(0, shared - root.set_aside(name))
+                left = max(0, shared - root.unshared(name))
             self._give(root, name, left, options.fair_guarantee)
 
     def of(self, framework_id: str, role: str) -> Amounts:
@@ -138,6 +154,10 @@ class Guarantees:
 
     def _give(self, node: _Node, name: str, amount: int, said: bool) -> None:
         """Divide the amount among those that have no guarantee of their own below."""
+        if name in node.policy.limit and node.population() > 1:
+            # Larger shares would protect a framework that holds the whole limit.
+            below = sum(child.set_aside(name) for child in node.children)
+            amount = min(amount, max(0, node.policy.limit[name] - below))
         sharing = [
             child
             for child in node.children

@@ -34,6 +34,15 @@ class Hold:
     idle_since_s: float | None = None
     # Of the first bundle, what was granted already (offers of part of an agent).
     granted: dict[str, int] = field(default_factory=dict)
+    # Free on the agent at planning time, but not available to this framework.
+    withheld: Amounts = field(default_factory=dict)
+    # Planned while too little was free to cover the unmet guarantees.
+    in_deficit: bool = False
+
+    @property
+    def bypasses_deficit(self) -> bool:
+        """Whether the revoked resources are back, and go to the framework despite a deficit."""
+        return self.in_deficit and self.freed and not self.in_progress
 
     def left(self) -> Amounts:
         """Scalars still to be granted."""
@@ -81,6 +90,8 @@ class Holds:
             if (known.framework_id, known.role) == (hold.framework_id, hold.role):
                 known.bundles += hold.bundles
                 known.in_progress |= hold.in_progress
+                known.withheld = hold.withheld
+                known.in_deficit |= hold.in_deficit
                 known.until_s = known.idle_since_s = None
                 return known
         self._by_agent[hold.agent_id].append(hold)

@@ -31,6 +31,7 @@ from master.allocator.revocation.spare import Spare
 from master.allocator.roles import Contender
 from master.allocator.room import Room
 from mesos_py.allocation import AgentRow, ClusterView, Tenant
+from mesos_py.policy import is_under
 from mesos_py.resources import EMPTY, Resources
 
 # Sets of tasks looked at in one round: about a tenth of a second.
@@ -64,6 +65,9 @@ class Taking:
     agent: AgentRow
     bundles: list[Bundle] = field(default_factory=list)
     victims: list[tuple[float, Tenant]] = field(default_factory=list)
+    # See Hold.
+    withheld: Mapping[str, int] = field(default_factory=dict)
+    in_deficit: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +145,8 @@ class Round:
             agent = self._by_id.get(hold.agent_id)
             if agent is not None:
                 rules.room.assume(hold.role, agent, hold.left())
+        # The quota deficit before the current claim was served.
+        self._deficit: Mapping[str, int] = {}
         self._spent = 0.0
         self._looks = self._steps = 0
         self.takings: list[Taking] = []
@@ -164,20 +170,26 @@ class Round:
 
     def serve(self, claim: Claim, held: Mapping[str, int]) -> bool:
         """Plan for one claim.  False if it lacks something that nothing is done about."""
-        mine = self._with_own_offers(claim.contender)
+        offers = self._with_own_offers(claim.contender)
+        mine: dict[str, int] = {}
+        for agent, offer in offers:
+            add(mine, offer.resources.scalars)
+            self._assume(agent, [offer], -1)
         self._spare.use(mine, -1)
+        self._deficit = self._rules.room.quota.deficit()
         try:
             return self._serve(claim, less(held, mine))
         finally:
             self._spare.use(mine)
+            for agent, offer in offers:
+                self._assume(agent, [offer], 1)
             for place in self._places.values():
                 if place is not None:
                     place.own = EMPTY
 
-    def _with_own_offers(self, contender: Contender) -> dict[str, int]:
-        """Offers that it has are room for it, wherever something fits in; in all they are
-        so much."""
-        mine: dict[str, int] = {}
+    def _with_own_offers(self, contender: Contender) -> list[tuple[AgentRow, Tenant]]:
+        """Count the contender's outstanding offers as room for it, and return them."""
+        mine = []
         for agent in self._agents:
             place = self._place(agent.agent_id)
             if place is None:
@@ -185,7 +197,7 @@ class Round:
             for offer in self._view.on_offer(agent.agent_id):
                 if (offer.framework_id, offer.role) == (contender.framework_id, contender.role):
                     place.own = place.own + offer.resources
-                    add(mine, offer.resources.scalars)
+                    mine.append((agent, offer))
         return mine
 
     def _serve(self, claim: Claim, has: dict[str, int]) -> bool:
@@ -342,11 +354,14 @@ class Round:
         self._looks += 1
         # What it will use is free for nobody else.
         self._spare.use(bundle.resources.scalars)
+        deficit = self._deficit if entitled else {}
         try:
+            # Only what was revoked here may bypass a deficit: nothing is held elsewhere.
+            withheld = self._withheld(contender, place, deficit if place.taken else {})
             found = self._chooser.choose(
                 bundle.resources,
-                place.in_all(),
-                self._candidates(contender, place),
+                keep_back(place.in_all(), withheld),
+                self._within_limits(contender, agent, bundle, self._candidates(contender, place)),
                 lambda tenant: self._rules.strict(contender, tenant, entitled),
             )
             if found is None:
@@ -358,7 +373,8 @@ class Round:
                 room = room + tenant.resources
             self._assume(agent, found.victims, -1)
             try:
-                usable = self._usable(contender, agent, room)
+                with self._rules.room.quota.tolerating(deficit):
+                    usable = self._usable(contender, agent, room)
             finally:
                 self._assume(agent, found.victims, 1)
             if not usable.contains(bundle.resources):
@@ -373,18 +389,42 @@ class Round:
             return None
         return found
 
+    def _withheld(
+        self, contender: Contender, place: _Place, deficit: Mapping[str, int]
+    ) -> dict[str, int]:
+        with self._rules.room.quota.tolerating(deficit):
+            return self._rules.room.withheld(contender.role, place.agent, place.in_all())
+
+    def _within_limits(
+        self, contender: Contender, agent: AgentRow, bundle: Bundle, tenants: Iterable[Tenant]
+    ) -> Iterable[Tenant]:
+        """Drop tenants outside a limit that blocks the bundle: revoking them cannot help."""
+        limited = [
+            cap.role
+            for name, cap in self._rules.room.caps(contender.role, agent).items()
+            if cap.role and cap.most < bundle.resources.scalars.get(name, 0)
+        ]
+        if not limited:
+            return tenants
+        return (one for one in tenants if all(is_under(one.role, role) for role in limited))
+
     def _candidates(self, contender: Contender, place: _Place) -> Iterable[Tenant]:
         agent_id = place.agent.agent_id
         for tenant in self._view.on_offer(agent_id):
             holder = tenant.framework_id, tenant.role
             if (
                 tenant.framework_id != contender.framework_id
+                and not tenant.short
                 and holder not in place.offers_taken
                 and self._rules.old_enough(tenant)
             ):
                 yield tenant
         for tenant in self._view.tenants(agent_id):
-            if tenant.framework_id != contender.framework_id and tenant.task_id not in place.taken:
+            if (
+                tenant.framework_id != contender.framework_id
+                and not tenant.short
+                and tenant.task_id not in place.taken
+            ):
                 yield tenant
 
     def _may_come_back(self, contender: Contender, agent: AgentRow, bundle: Bundle) -> bool:
@@ -393,11 +433,13 @@ class Round:
         young = [
             one
             for one in self._view.on_offer(agent.agent_id)
-            if one.framework_id != contender.framework_id and not self._rules.old_enough(one)
+            if one.framework_id != contender.framework_id
+            and not one.short
+            and not self._rules.old_enough(one)
         ]
         if place is None or not young:
             return False
-        room = place.in_all()
+        room = keep_back(place.in_all(), self._withheld(contender, place, {}))
         for one in young:
             room = room + one.resources
         return room.contains(bundle.resources)
@@ -414,6 +456,9 @@ class Round:
         assert place is not None, "chosen on an agent that there is not"
         taking = here.setdefault(agent.agent_id, Taking(contender, agent))
         taking.bundles.append(bundle)
+        if not taking.victims:
+            taking.withheld = self._withheld(contender, place, {})
+            taking.in_deficit = bool(self._deficit)
         for tenant in choice.victims:
             self._spare.take(tenant)
             taking.victims.append((self._chooser.cost(tenant) or 0.0, tenant))
@@ -426,7 +471,9 @@ class Round:
 
     def _assume(self, agent: AgentRow, tenants: Iterable[Tenant], sign: int) -> None:
         for tenant in tenants:
-            self._rules.room.assume(tenant.role, agent, tenant.resources.scalars, sign)
+            self._rules.room.assume(
+                tenant.role, agent, tenant.resources.scalars, sign, short=tenant.short
+            )
 
     def _usable(self, contender: Contender, agent: AgentRow, room: Resources) -> Resources:
         """What it could be offered of it."""
@@ -444,13 +491,30 @@ class Round:
             taking.victims, key=lambda one: (-one[0], one[1].since_s, one[1].task_id)
         ):
             tenant = item[1]
-            if place.room.contains(tenant.resources):
+            if place.room.contains(tenant.resources) and self._fits_beside(taking, place, tenant):
                 place.room = place.room - tenant.resources
                 taking.victims.remove(item)
                 self._spare.take(tenant, -1)
                 self._assume(taking.agent, [tenant], 1)
                 place.taken.discard(tenant.task_id)
                 self._spent -= self._chooser.share(tenant) if tenant.task_id else 0.0
+
+    def _fits_beside(self, taking: Taking, place: _Place, tenant: Tenant) -> bool:
+        """Check that the rules still allow the planned bundles if the tenant stays."""
+        rules, role, agent = self._rules.room, taking.contender.role, taking.agent
+        planned: dict[str, int] = {}
+        for bundle in taking.bundles:
+            add(planned, bundle.resources.scalars)
+        room = place.in_all() - tenant.resources + Resources(planned)
+        rules.assume(role, agent, planned, -1)
+        self._assume(agent, [tenant], 1)
+        try:
+            with rules.quota.tolerating(self._deficit):
+                usable = less(room.scalars, rules.withheld(role, agent, room))
+            return rules.is_enough(agent, room) and covers(usable, planned)
+        finally:
+            self._assume(agent, [tenant], -1)
+            rules.assume(role, agent, planned)
 
     def _is_entitled(self, contender: Contender, bundle: Bundle, has: Mapping[str, int]) -> bool:
         """Whether it is guaranteed one more of them."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, M
 from dataclasses import dataclass
 from typing import Final, TypeAlias, TypeVar
 
+from master.allocator.revocation.amounts import keep_back
 from master.allocator.revocation.choice import OnFailure
 from master.allocator.revocation.holds import Hold, Holds
 from master.allocator.revocation.needs import Bundle
@@ -87,7 +88,15 @@ class Progress:
             found[revocation] = None
             self._lost[framework_id, beneficiary] = now_s + self._hold_s
         hold = self.holds.add(
-            Hold(contender.framework_id, contender.role, agent_id, taking.bundles, found)
+            Hold(
+                contender.framework_id,
+                contender.role,
+                agent_id,
+                taking.bundles,
+                found,
+                withheld=taking.withheld,
+                in_deficit=taking.in_deficit,
+            )
         )
         self._entries.update((one, _Entry(hold, now_s)) for one in found)
         return list(found)
@@ -101,6 +110,9 @@ class Progress:
             self.released[revocation.agent_id] = None
 
     def granted(self, grants: Collection[Grant]) -> None:
+        if self.holds or self._fed:
+            # Room for short tasks is not what was revoked.
+            grants = [grant for grant in grants if grant.max_task_s is None]
         for grant in grants if self._fed else ():
             # What is refused from now on is this, not what was freed for it before.
             self._fed.pop((grant.framework_id, grant.role, grant.agent_id), None)
@@ -114,6 +126,8 @@ class Progress:
 
     def refused(self, refusal: Refusal) -> bool:
         """True if it hands back untouched what was freed for it."""
+        if refusal.max_task_s is not None:
+            return False
         key = refusal.framework_id, refusal.role, refusal.agent_id
         fed = self._fed.pop(key, None)
         if fed is None or not refusal.resources.contains(fed):
@@ -193,7 +207,7 @@ class Progress:
             return False
         if hold.until_s is None:
             hold.until_s = now_s + self._hold_s
-        if not hold.freed and not hold.is_ready(view.free(hold.agent_id)):
+        if not hold.freed and not hold.is_ready(_available(view, hold)):
             # It was all called off, or the agent has lost it otherwise.
             hold.until_s = math.inf
             return True
@@ -234,7 +248,7 @@ class Progress:
         if not hold.bundles:
             self._release(hold)
             return
-        room = view.free(hold.agent_id)
+        room = _available(view, hold)
         for one in hold.in_progress:
             room = room + one.resources
         for one in list(hold.in_progress):
@@ -261,6 +275,10 @@ class Progress:
 def drop(known: MutableMapping[K, V], over: Callable[[K], bool]) -> None:
     for key in [key for key in known if over(key)]:
         del known[key]
+
+
+def _available(view: ClusterView, hold: Hold) -> Resources:
+    return keep_back(view.free(hold.agent_id), hold.withheld)
 
 
 def _fits_all(room: Resources, bundles: Iterable[Bundle]) -> bool:

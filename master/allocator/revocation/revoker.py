@@ -7,6 +7,7 @@ is kept for whom, who lost something to whom.  Without needs it costs nothing.
 
 from __future__ import annotations
 
+import copy
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from master.allocator.ranking import OnFailure, Order
+from master.allocator.reservations import Reservations
 from master.allocator.revocation.amounts import Amounts, add, covers, less
 from master.allocator.revocation.choice import Chooser
 from master.allocator.revocation.guarantees import Guarantees
@@ -184,6 +186,15 @@ class Revoker:
         released, progress.released = progress.released, {}
         return [agent_id for agent_id in released if agent_id in self._agents]
 
+    def preview(self, view: ClusterView, now_s: float) -> dict[Contender, Lacking]:
+        """Return what `wanted` would be in a cycle that started now, without changing state."""
+        trial = copy.copy(self)
+        trial._lacks, trial._anew = dict(self._lacks), set(self._anew)
+        trial._refused = set(self._refused)
+        lacking = trial._lacking(view, now_s, lambda *_: None)
+        trial._follow_lacks(lacking)
+        return trial._entitled_to(view, lacking, lambda *_: None) if lacking else {}
+
     def _follow_lacks(self, lacking: Mapping[Contender, Mapping[Bundle, int]]) -> None:
         """Who lacks more than before, and has not refused anything meanwhile, has lost what
         he had.  What he refused when he lacked less says nothing of what he wants now."""
@@ -346,8 +357,25 @@ class Revoker:
                 for amounts in reserved_scalars(agent.total).values():
                     add(reserved, amounts)
         return Guarantees(
-            self._roster, view, self._options, self._states_needs, on_failure, reserved
+            self._roster,
+            view,
+            self._options,
+            self._states_needs,
+            on_failure,
+            reserved,
+            self._dedicated(),
         )
+
+    def _dedicated(self) -> dict[str, dict[str, int]]:
+        """Sum the unreserved resources of dedicated agents, by owning role."""
+        roles = self._roster.roles.values()
+        reservations = Reservations({one.name: one.policy for one in roles if one.policy.agents})
+        found: dict[str, dict[str, int]] = {}
+        for agent in self._agents.values() if reservations else ():
+            owners = reservations.owners(agent)
+            if agent.active and len(owners) == 1:
+                add(found.setdefault(min(owners), {}), agent.total.unreserved.scalars)
+        return found
 
     def total(self, framework_id: str, role: str) -> Amounts:
         """All that the framework needs in the role."""

@@ -1,0 +1,47 @@
+"""Whether a framework could want resources that are on offer to another one."""
+
+from __future__ import annotations
+
+from master.allocator.contest import obstacle
+from master.allocator.roles import Contender, Roster
+from master.allocator.room import ESSENTIAL, Part, Room
+from mesos_py.allocation import AgentRow, ClusterView, Grant
+from mesos_py.policy import ancestors, is_under
+
+
+def can_use(
+    contender: Contender, agent: AgentRow, offered: Grant, room: Room, now_s: float
+) -> bool:
+    """Check suppression, admission, reservations, filters, constraints and minimum sizes."""
+    if not contender.contending:
+        return False
+    resources = room.eligible(contender, agent, offered.resources)
+    part = Part(resources, max_task_s=offered.max_task_s, whole=resources)
+    code = obstacle(contender, agent, resources, part, now_s)
+    if code == "too-small" and resources:
+        # It may be enough together with the agent's other offers and free resources.
+        fits = any(map(agent.total.plain.contains, contender.min_free))
+        return fits and contender.allows(agent.agent_id, agent.host)
+    return not code
+
+
+def at_limit(roster: Roster, role: str, offered: Grant, view: ClusterView) -> bool:
+    """Check whether a limit would block the role even after the offer came back."""
+    if offered.resources.has_reserved:
+        return False
+    return any(
+        view.held_under(above).get(name, 0) >= most
+        for above in ancestors(role)
+        if not is_under(offered.role, above)
+        for name, most in roster.tree[above].policy.limit.items()
+        if name in ESSENTIAL
+    )
+
+
+def showed_no_interest(contender: Contender, offered: Grant) -> bool:
+    """Check whether it has seen these resources, and declined its latest offer untouched.
+
+    Many idle frameworks never suppress offers; they decline with a short filter instead.
+    """
+    seen = contender.granted_for(offered.max_task_s).get(offered.agent_id)
+    return contender.declined and seen is not None and seen.contains(offered.resources)
