@@ -20,6 +20,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 # How long an offer waits whose answer may have come and is not read yet.
 POSTPONED_S: Final = 0.25
+# How often an extended offer is checked for new demand.
+RECHECK_S: Final = 2.0
 
 
 def make_offers(c: Cluster, grants: Iterable[alloc.Grant], now: Now) -> int:
@@ -185,11 +187,17 @@ def postpone(c: Cluster, offer_id: str, now: Now) -> bool:
 
 
 def expire(c: Cluster, offer_id: str, now: Now) -> None:
-    """The offer's time is up: its framework did not answer."""
+    """Rescind an unanswered offer, or extend it while no other framework wants it."""
     offer = c.offers[offer_id]
+    deadline_s = offer.made_s + c.options.offer_timeout_s
+    if now.monotonic_s < deadline_s and not _is_contended(c, offer, now):
+        again_s = now.monotonic_s + min(offer.timeout_s, RECHECK_S)
+        c.timers.set("offer", offer_id, min(again_s, deadline_s))
+        return
+    limit_s = offer.timeout_s if now.monotonic_s < deadline_s else c.options.offer_timeout_s
     c.counters["offers_expired"] += 1
     offer_numbers.ended(c, offer, "expired", now)
-    rescind(c, offer, f"not answered within {offer.timeout_s:g} s", now)
+    rescind(c, offer, f"not answered within {limit_s:g} s", now)
     framework = c.frameworks[offer.framework_id]
     was_silent, until_s = framework.silent, None
     if framework.patience is not None:
@@ -203,6 +211,31 @@ def expire(c: Cluster, offer_id: str, now: Now) -> None:
     c.timers.set("silent", framework.framework_id, until_s)
     if not was_silent:
         c.tell_framework(framework, now)
+
+
+def _is_contended(c: Cluster, offer: Offer, now: Now) -> bool:
+    grant = alloc.Grant(
+        offer.framework_id, offer.role, offer.agent_id, offer.resources, offer.max_task_s
+    )
+    return any(
+        other.framework_id != offer.framework_id
+        and _awaits_offers(other, offer.made_s)
+        and c.allocator.may_want(other.framework_id, grant, c.ledger, now.monotonic_s)
+        for other in c.frameworks.values()
+    )
+
+
+def _awaits_offers(framework: Framework, since_s: float) -> bool:
+    if (
+        not framework.connected
+        or framework.silent
+        or framework.suppressed.issuperset(framework.roles)
+    ):
+        return False
+    if framework.needs.rows or not framework.offers or framework.patience is None:
+        return True
+    # Two slow frameworks must not cost each other their offers.
+    return framework.patience.answered_since(since_s)
 
 
 def heard(c: Cluster, framework: Framework, now: Now) -> None:

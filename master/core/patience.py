@@ -4,7 +4,8 @@ The time begins short, doubles when an offer is left unanswered until it is over
 halved by answers that came in half of it or less: what half the time would have cut off
 does not shorten it, or a framework that always needs three seconds would lose every
 second offer.  Offers are judged by the time that they were given themselves, so that many
-which end together count once.
+which end together count once.  An offer that no other framework wants stays open past
+its time (offers.py).
 
 Whoever lets an offer expire, and has answered none since it was made, is offered nothing
 for a while, in proportion to how long he may sit on the next one: at no time has he kept
@@ -42,11 +43,15 @@ class Patience:
     def silent(self) -> bool:
         return self.silent_until_s is not None
 
+    def answered_since(self, at_s: float) -> bool:
+        """Check whether the framework has accepted or declined an offer since then."""
+        return self._answered_s >= at_s
+
     def expired(self, given_s: float, made_s: float, now_s: float) -> float | None:
         """An offer that was given `given_s` was not answered.  Until when nothing is
         offered now; None: it answered others since `made_s`, so it is there."""
         self.timeout_s = max(self.timeout_s, min(self._most_s, 2 * given_s))
-        if self._answered_s >= made_s:
+        if self.answered_since(made_s):
             return None
         until_s = now_s + self.timeout_s * (1 / DUTY - 1)
         self.silent_until_s = max(until_s, self.silent_until_s or until_s)

@@ -1,5 +1,8 @@
 """Offer time-outs of a real master: they grow with silence, and silence costs a wait."""
 
+import contextlib
+from collections.abc import Iterator
+
 from mesos_py.states import TASK_DROPPED
 from mesos_py.tasks import command_task, launch
 from tests.kit.cluster import Cluster
@@ -9,11 +12,21 @@ from tests.kit.raw import RawScheduler
 SIZE = "cpus:1;mem:512;disk:0;ports:[21600-21601]"
 
 
-def accept_late(silent: RawScheduler, number: int) -> str:
+@contextlib.contextmanager
+def rival(cluster: Cluster) -> Iterator[None]:
+    """Run a second framework: offers expire early only when another one wants them."""
+    with RawScheduler(cluster.address) as other:
+        other.subscribe()
+        yield
+        other.teardown()
+
+
+def accept_late(cluster: Cluster, silent: RawScheduler, number: int) -> str:
     """Let the offer of this number expire, then use it all the same: what is said of the
     task."""
     (offer,) = silent.event(silent.Event.OFFERS, count=number).offers.offers
-    silent.event(silent.Event.RESCIND, lambda event: event.rescind.offer_id == offer.id)
+    with rival(cluster):
+        silent.event(silent.Event.RESCIND, lambda event: event.rescind.offer_id == offer.id)
     task_id = f"t{number}"
     task = command_task(task_id, task_id, offer, "true", cpus=0.1, mem=16)
     accept = silent.Call.Accept(offer_ids=[offer.id], operations=[launch(task)])
@@ -28,9 +41,9 @@ def test_the_time_grows_with_each_offer_that_expires_and_a_late_answer_brings_th
         cluster.start_agent("a", SIZE)
         with RawScheduler(cluster.address) as silent:
             silent.subscribe()
-            assert "not answered within 0.2 s" in accept_late(silent, 1)
-            assert "not answered within 0.4 s" in accept_late(silent, 2)
-            assert "not answered within 0.8 s" in accept_late(silent, 3)
+            assert "not answered within 0.2 s" in accept_late(cluster, silent, 1)
+            assert "not answered within 0.4 s" in accept_late(cluster, silent, 2)
+            assert "not answered within 0.8 s" in accept_late(cluster, silent, 3)
             silent.teardown()
 
 
@@ -39,7 +52,8 @@ def test_explain_says_that_a_silent_framework_is_left_alone(tmp_path):
         cluster.start_agent("a", SIZE)
         with Framework(cluster.address, "silent") as silent:
             offer = silent.offer()
-            silent.wait_for("rescinded", lambda offer_id: offer_id == offer.id.value)
+            with rival(cluster):
+                silent.wait_for("rescinded", lambda offer_id: offer_id == offer.id.value)
             (said,) = cluster.operator.explain(silent.id)
             assert any("left offers unanswered" in line for line in said.findings)
             # A late answer: the driver passes on that somebody is there.

@@ -250,13 +250,14 @@ def test_an_offer_whose_answer_may_be_unread_does_not_expire_but_not_for_ever():
 def test_when_all_is_read_an_offer_without_an_answer_is_over():
     world = World(Options(offer_timeout_s=5.0, first_offer_timeout_s=1.0))
     world.agent()
-    world.framework().offers()
+    (offer,) = world.framework().offers()
+    world.framework("rival")
     world.clock.advance(1)
     world.core.tick(world.clock.now(), behind=True)
-    assert world.cluster.offers
+    assert offer.id.value in world.cluster.offers
     world.clock.advance(0.25)
     world.core.tick(world.clock.now())
-    assert not world.cluster.offers
+    assert offer.id.value not in world.cluster.offers
 
 
 def test_the_time_that_cycles_take_is_counted():

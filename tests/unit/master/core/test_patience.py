@@ -3,8 +3,10 @@
 import pytest
 
 from master.allocator.base import FrameworkChanged
+from master.allocator.drf import DrfAllocator
 from master.core.cluster import Options
 from master.core.patience import DUTY, Patience
+from mesos_py.policy import RolePolicy
 from mesos_py.states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.v1 import scheduler_pb2 as sched
 from tests.kit.core import World
@@ -105,11 +107,24 @@ def advance(world, seconds, *agents):
             agent.pong()
 
 
+class AlwaysWanted(DrfAllocator):
+    def may_want(self, framework_id, offered, view, now_s):
+        return True
+
+
+def contended_world():
+    """Build a world with a rival that wants every offer, but whose limit lets it have none."""
+    world = World(allocator=AlwaysWanted())
+    world.core.set_policy("rival", RolePolicy(limit={"cpus": 0}), world.clock.now())
+    world.framework("rival", role="rival")
+    return world
+
+
 # ---- In the core ----------------------------------------------------------------------
 
 
 def test_a_silent_framework_is_offered_nothing_for_a_while_and_again_after_it():
-    world = World()
+    world = contended_world()
     agent = world.agent()
     framework = world.framework()
     assert len(framework.offers()) == 1
@@ -143,7 +158,7 @@ def accept_late(framework, offer):
     ids=["accept", "decline", "revive", "request", "subscribe"],
 )
 def test_whatever_a_silent_framework_says_ends_its_wait(say):
-    world = World()
+    world = contended_world()
     world.agent()
     framework = world.framework(failover_timeout=100.0)
     (offer,) = framework.offers()
@@ -156,7 +171,7 @@ def test_whatever_a_silent_framework_says_ends_its_wait(say):
 
 
 def test_an_acknowledgement_is_no_answer_to_an_offer():
-    world = World()
+    world = contended_world()
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -169,7 +184,7 @@ def test_an_acknowledgement_is_no_answer_to_an_offer():
 
 def test_a_silent_framework_that_goes_away_leaves_no_timer_behind():
     for end in ("teardown", "disconnect"):
-        world = World()
+        world = contended_world()
         world.agent()
         framework = world.framework(failover_timeout=10.0)
         framework.offers()
@@ -184,7 +199,7 @@ def test_a_silent_framework_that_goes_away_leaves_no_timer_behind():
 
 
 def test_explain_says_that_it_is_left_alone_since_it_was_silent():
-    world = World()
+    world = contended_world()
     world.agent()
     framework = world.framework()
     framework.offers()
@@ -196,7 +211,7 @@ def test_explain_says_that_it_is_left_alone_since_it_was_silent():
 
 
 def test_what_a_silent_framework_has_refused_stays_refused():
-    world = World()
+    world = contended_world()
     first = world.agent("a")
     second = world.agent("b")
     framework = world.framework()
@@ -210,7 +225,7 @@ def test_what_a_silent_framework_has_refused_stays_refused():
 
 @pytest.mark.parametrize("leaves", [True, False])
 def test_what_it_has_refused_is_forgotten_with_its_stream_while_it_is_silent(leaves):
-    world = World()
+    world = contended_world()
     first = world.agent("a")
     world.agent("b")
     framework = world.framework(failover_timeout=100.0)
@@ -259,6 +274,7 @@ def test_frameworks_that_answer_at_once_lose_nothing():
 
 def test_the_allocator_is_told_once_that_a_framework_is_silent():
     world = ScriptedWorld()
+    world.framework("rival")
     framework = world.framework()
     for name in ("a", "b", "c"):
         world.grant(framework, world.agent(name))
@@ -278,7 +294,7 @@ def test_without_a_time_out_nobody_is_ever_silent():
 
 
 def test_of_one_that_answers_others_an_offer_that_it_leaves_counts_as_declined_there():
-    world = World()
+    world = contended_world()
     first, second = world.agent(), world.agent()
     framework = world.framework()
     offers = {offer.agent_id.value: offer for offer in framework.offers()}
@@ -294,3 +310,70 @@ def test_of_one_that_answers_others_an_offer_that_it_leaves_counts_as_declined_t
     world.advance(1.5)
     assert [offer.agent_id.value for offer in framework.offers()] == [second.id]
     world.check()
+
+
+# ---- Offers that no other framework wants -----------------------------------------------
+
+
+@pytest.mark.parametrize("delay_s", [3, 15, 29])
+def test_a_lone_framework_may_accept_its_first_offer_late(delay_s):
+    world = World()
+    agent = world.agent()
+    framework = world.framework()
+    (offer,) = framework.offers()
+    advance(world, delay_s, agent)
+    accept_late(framework, offer)
+    assert "RUN_TASKS" in agent.orders()
+    assert rescinded(framework) == []
+
+
+@pytest.mark.parametrize(
+    "reason", ["suppressed", "disconnected", "filter", "declined", "limit", "dedicated"]
+)
+def test_a_framework_that_does_not_want_the_resources_causes_no_rescind(reason):
+    world = World()
+    agent = world.agent("a")
+    other = world.framework("other", role="other", failover_timeout=100.0)
+    (first,) = other.offers()
+    slow = world.framework(role="slow")
+    match reason:
+        case "suppressed":
+            other.decline(first, refuse_s=0.0)
+            other.call(type=sched.Call.SUPPRESS)
+        case "disconnected":
+            other.disconnect()
+        case "filter" | "declined":
+            other.decline(first, refuse_s=100.0 if reason == "filter" else 1.0)
+        case "limit":
+            world.core.set_policy("other", RolePolicy(limit={"cpus": 0}), world.clock.now())
+        case "dedicated":
+            world.core.set_policy("slow", RolePolicy(agents=frozenset("a")), world.clock.now())
+    assert len(slow.offers()) == 1
+    advance(world, 20, agent)
+    assert rescinded(slow) == []
+
+
+def test_two_slow_frameworks_keep_their_offers():
+    world = World()
+    both = [world.framework(name) for name in "fg"]
+    agents = [world.agent(), world.agent()]
+    assert [len(each.offers()) for each in both] == [1, 1]
+    advance(world, 20, *agents)
+    assert world.cluster.counters["offers_rescinded"] == 0
+
+
+@pytest.mark.parametrize("revives", [False, True])
+def test_an_extended_offer_is_rescinded_when_another_framework_wants_it(revives):
+    world = World()
+    world.agent()
+    other = world.framework("other")
+    other.decline(*other.offers(), refuse_s=100.0)
+    slow = world.framework()
+    world.advance(9)
+    if revives:
+        other.call(type=sched.Call.REVIVE)
+    else:
+        other = world.framework("new")
+    world.advance(2)
+    assert len(rescinded(slow)) == 1
+    assert len(other.offers()) == 1
