@@ -13,7 +13,8 @@ together, `reserved_part` divides them again.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
 from mesos_py import persistent, reserved
@@ -26,6 +27,9 @@ from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
 _ID: Final = "disk.persistence.id"
+# Building an index costs about as much as this many scans.
+_MAX_SCANS: Final = 16
+_Finder = Callable[[str], Iterable[str]]
 
 
 class Conversion(NamedTuple):
@@ -132,21 +136,32 @@ def with_volumes_as(known: Resources, resources: Resources) -> Resources:
     """
     if not resources.has_volumes:
         return resources
+    find = _finder(known, len(resources.scalars))
     scalars: dict[str, int] = {}
     for key, milli in resources.scalars.items():
-        name = _name_there(known, key) if reserved.is_volume(key) else key
+        name = _name_there(known, find, key) if reserved.is_volume(key) else key
         if name in scalars:
             raise InvalidResources(_ID, _identity(key)[1], "is there twice")
         scalars[name] = milli
     return Resources(scalars, resources.ranges, resources.sets)
 
 
-def _name_there(known: Resources, key: str) -> str:
+def _name_there(known: Resources, find: _Finder, key: str) -> str:
     """The name of that volume among those that are known; its own if it is none of them."""
     if key in known.scalars:
         return key
     own = _identity(key)
-    return next((name for name in _of_id(known, own[1]) if _identity(name) == own), key)
+    return next((name for name in find(own[1]) if _identity(name) == own), key)
+
+
+def _finder(known: Resources, lookups: int) -> _Finder:
+    """Return a lookup of volume names by id: a scan for few lookups, an index for many."""
+    if lookups <= _MAX_SCANS:
+        return partial(_of_id, known)
+    index: defaultdict[str, list[str]] = defaultdict(list)
+    for key in filter(reserved.is_volume, known.scalars):
+        index[_role_and_id(key)[1]].append(key)
+    return index.__getitem__
 
 
 def _of_id(known: Resources, volume_id: str) -> Iterator[str]:
@@ -169,11 +184,12 @@ def require_new_volumes(known: Resources, made: Resources, field: str = _ID) -> 
     _require_new(known, made.scalars, field)
 
 
-def _require_new(known: Resources, names: Iterable[str], field: str = _ID) -> None:
+def _require_new(known: Resources, names: Collection[str], field: str = _ID) -> None:
+    find = _finder(known, len(names))
     found: set[tuple[str, str]] = set()
     for key in filter(reserved.is_volume, names):
         role, volume_id = named = _role_and_id(key)
-        there = any(_role_and_id(name) == named for name in _of_id(known, volume_id))
+        there = any(_role_and_id(name) == named for name in find(volume_id))
         if there or named in found:
             reason = f"the role {role} has a volume of that id there already"
             raise InvalidResources(field, volume_id, reason)

@@ -123,8 +123,8 @@ def framework_message(c: Cluster, framework: Framework) -> op.Response.GetFramew
     )
     message.inverse_offers.extend(
         inverse_offers.message(c, each)
-        for each in c.inverse.offers.values()
-        if (each.framework_id, each.link) == (framework.framework_id, framework.link)
+        for each in c.inverse.by_framework.get(framework.framework_id, {}).values()
+        if each.link == framework.link
     )
     if framework.reregistered is not None:
         message.reregistered_time.CopyFrom(time_info(framework.reregistered))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import grpc
@@ -17,6 +18,7 @@ from master.api.files import LogRelay
 from master.api.maintenance import MaintenanceCalls
 from master.api.roles import RoleCalls
 from master.api.shell import Shell
+from master.api.slices import SLICE_S, sliced
 from master.api.snapshots import Answer, Snapshots
 from master.core import explain
 from master.core.cluster import Cluster
@@ -175,7 +177,7 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         answer = await self._usage.usage(self.cluster, call.get_usage)
         return op.Response(type=op.Response.GET_USAGE, get_usage=answer)
 
-    def explain(self, call: op.Call) -> op.Response:
+    async def explain(self, call: op.Call) -> op.Response:
         c, now = self.cluster, self._shell.now()
         answer = op.Response.Explain()
         framework_id, task_id = call.explain.framework_id.value, call.explain.task_id.value
@@ -191,9 +193,9 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
             found = self._framework(framework_id)
             answer.frameworks.append(explaining.framework_answer(c, found, now))
         else:
-            answer.frameworks.extend(
-                explaining.framework_answer(c, each, now) for each in c.frameworks.values()
-            )
+            # Each answer simulates an allocation cycle, so let other work run in between.
+            one = partial(explaining.framework_answer, c, now=now)
+            answer.frameworks.extend(await sliced(one, list(c.frameworks.values()), SLICE_S))
         log.debug("explained", frameworks=len(answer.frameworks), at=now.wall_s)
         return op.Response(type=op.Response.EXPLAIN, explain=answer)
 

@@ -7,6 +7,7 @@ from master.api.changes import Changes
 from master.api.shell import Shell
 from master.core import policies, quotas
 from mesos_py import logs
+from mesos_py.policy import RolePolicy
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
@@ -67,8 +68,11 @@ class RoleCalls:
         answer = await self._changes.done(
             lambda done: core.update_roles(changes, now, done, force=force)
         )
+        named = {change.role: core.cluster.policy(change.role).agents for change in changes}
+        together = RolePolicy(agents=frozenset().union(*named.values()))
+        missing = set(policies.unknown_agents(core.cluster, together))
         for change in changes:
-            unknown = policies.unknown_agents(core.cluster, core.cluster.policy(change.role))
+            unknown = sorted(named[change.role] & missing)
             names = {"agents_not_known": ",".join(unknown)} if unknown else {}
             log.info("role changed", role=change.role, forced=force, **names)
         return answer

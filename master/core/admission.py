@@ -34,6 +34,7 @@ from mesos_py.errors import (
     shortened,
 )
 from mesos_py.ids import check_id
+from mesos_py.local_hosts import agent_name
 from mesos_py.resources import Resources
 from mesos_py.states import is_terminal
 from mesos_py.v1 import agent_pb2
@@ -165,7 +166,7 @@ def _check_id_is_its_own(c: Cluster, info: pb.AgentInfo) -> None:
             "an agent with this id can never come back"
         )
     known: Agent | Expected | None = c.agents.get(agent_id) or c.expected.get(agent_id)
-    if known is not None and known.info.hostname != info.hostname:
+    if known is not None and agent_name(known.info.hostname) != agent_name(info.hostname):
         raise InvalidValue(
             "agent_info.hostname", info.hostname, f"the agent was {known.info.hostname} before"
         )

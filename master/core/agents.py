@@ -269,8 +269,7 @@ def _cut_off(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewo
     c.timers.cancel("ping", agent_id)
     c.timers.cancel("unreachable", agent_id)
     c.timers.cancel("drained", agent_id)
-    for key in [key for key in c.lingering if key[0] == agent_id]:
-        del c.lingering[key]
+    c.forget_lingering(agent_id)
     revoking.agent_lost(c, agent_id, now)
     if c.ledger.has(agent_id):
         c.ledger.remove_agent(agent_id)

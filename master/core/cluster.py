@@ -156,6 +156,7 @@ class Cluster(Said):
         self.standby_of_link: dict[int, str] = {}
         # What frameworks that were removed still occupy, until their processes are gone.
         self.lingering: dict[tuple[str, str, str, str], Holder] = {}
+        self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
         # Planned absences: as the registry has them, and as they were decided last.
         self.machines = self.planned = Machines()
         self.inverse = Inverse()
@@ -318,7 +319,14 @@ class Cluster(Said):
 
     def linger(self, agent_id: str, holder: Holder) -> None:
         """The holder's framework is gone, its processes are not yet."""
-        self.lingering[agent_id, holder.framework_id, holder.kind, holder.name] = holder
+        key = agent_id, holder.framework_id, holder.kind, holder.name
+        self.lingering[key] = holder
+        self._lingering_on.setdefault(agent_id, set()).add(key)
+
+    def forget_lingering(self, agent_id: str) -> None:
+        """Drop the agent's lingering records without releasing their resources."""
+        for key in self._lingering_on.pop(agent_id, ()):
+            del self.lingering[key]
 
     def lingers(self, agent_id: str, framework_id: str, kind: str, name: str) -> bool:
         return (agent_id, framework_id, kind, name) in self.lingering
@@ -327,6 +335,7 @@ class Cluster(Said):
         """Release what lingered under that name; says whether anything did."""
         holder = self.lingering.pop((agent_id, framework_id, kind, name), None)
         if holder is not None:
+            self._lingering_on[agent_id].discard((agent_id, framework_id, kind, name))
             self.release(agent_id, holder, now)
             self.emptier(agent_id, now)
         return holder is not None

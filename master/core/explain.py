@@ -6,6 +6,8 @@ framework's stated needs (REQUEST) say what it waits for.  Nothing is changed.
 
 from __future__ import annotations
 
+from collections import Counter
+
 from master.allocator.base import Skip
 from master.core import explain_shares, needs, recovery, revoking
 from master.core.cluster import Cluster
@@ -30,10 +32,11 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found.extend(_standing_by(c, framework))
     found.extend(revoking.findings(c, framework, now))
     found.extend(needs.findings(c, framework))
-    for need in framework.requests:
+    uncovered = _uncovered(c, framework)
+    for need in uncovered:
         found.extend(_unmet(c, framework, need))
     running = sum(not is_terminal(task.state) for task in framework.tasks.values())
-    if running and not framework.requests:
+    if running and not uncovered:
         tasks = "1 task of it runs" if running == 1 else f"{running} tasks of it run"
         found.append(f"{tasks}; it has not said that anything waits")
     if framework.connected:
@@ -57,6 +60,26 @@ def _standing_by(c: Cluster, framework: Framework) -> list[str]:
     if framework.connected:
         return [f"{who} behind its active instance"]
     return [f"{who}, for {c.options.standby_hold_s:g} s, for the instance that was active"]
+
+
+def _uncovered(c: Cluster, framework: Framework) -> list[pb.Request]:
+    """Return the requests that the framework's tasks and executors do not cover yet."""
+    pools = {role: Counter(c.ledger.held(framework.framework_id, role)) for role in framework.roles}
+    for offer in map(c.offers.__getitem__, framework.offers):
+        pools.get(offer.role, Counter()).subtract(offer.resources.plain.scalars)
+    found = []
+    for need in sorted(framework.requests, key=lambda need: not need.mandatory):
+        pool = pools.get(need.role or next(iter(framework.roles), ""), Counter())
+        wanted = Resources.from_proto("requests.resources", need.resources)
+        bundle = wanted.scalars
+        count = need.count or 1
+        fitting = min((pool[name] // milli for name, milli in bundle.items()), default=0)
+        # The totals say nothing about particular ports or set items.
+        covered = 0 if need.waiting or wanted.ranges or wanted.sets else min(count, fitting)
+        pool.subtract({name: covered * milli for name, milli in bundle.items()})
+        if covered < count:
+            found.append(need)
+    return found
 
 
 def _unmet(c: Cluster, framework: Framework, need: pb.Request) -> list[str]:

@@ -9,6 +9,7 @@ from master.core.cluster import Cluster
 from master.core.records import Framework
 from mesos_py.clock import Now
 from mesos_py.errors import NotFound
+from mesos_py.local_hosts import agent_names
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 
@@ -18,16 +19,12 @@ MAX_FRAMEWORKS = 10
 def of_framework(c: Cluster, framework: Framework) -> list[Standing]:
     """Its own standing in each of its roles, each after those of the role and of the
     roles above that, the highest first."""
-    found = c.allocator.standings(c.ledger)
-    listed: list[Standing] = []
+    found = {(each.role, each.framework_id): each for each in c.allocator.standings(c.ledger)}
+    keys: list[tuple[str, str]] = []
     for role in framework.roles:
-        listed += [each for each in _path(found, role) if each not in listed]
-        listed += [
-            each
-            for each in found
-            if each.role == role and each.framework_id == framework.framework_id
-        ]
-    return listed
+        keys += [(name, "") for name in reversed(ancestors(role))]
+        keys.append((role, framework.framework_id))
+    return [found[key] for key in dict.fromkeys(keys) if key in found]
 
 
 def of_role(c: Cluster, role: str) -> list[Standing]:
@@ -104,7 +101,8 @@ def _policy_findings(c: Cluster, role: str) -> list[str]:
     if policy.need_limit:
         found.append(f"a framework of it may state needs of {_text(policy.need_limit)} at most")
     if policy.agents:
-        known = {agent.info.hostname for agent in c.agents.values()} | set(c.agents)
+        known = {name for one in c.agents.values() for name in agent_names(one.info.hostname)}
+        known.update(c.agents)
         found.append(f"agents kept for it: {', '.join(sorted(policy.agents))}")
         absent = sorted(policy.agents - known)
         if absent:

@@ -60,6 +60,7 @@ def _sweep(c: Cluster) -> None:
             _forget(c, offer)
     for key in [key for key in book.statuses if key[1] not in c.frameworks]:
         del book.statuses[key]
+        book.asked[key[0]].discard(key[1])
         book.filters.pop(key, None)
 
 
@@ -80,6 +81,8 @@ def _make(c: Cluster, link: int, key: tuple[str, str], held: Resources, now: Now
     agent_id, framework_id = key
     offer = InverseOffer(c.ids.offer_id(), framework_id, agent_id, held, link)
     c.inverse.offers[offer.offer_id] = offer
+    c.inverse.by_agent.setdefault(agent_id, {})[offer.offer_id] = offer
+    c.inverse.by_framework.setdefault(framework_id, {})[offer.offer_id] = offer
     if key not in c.inverse.statuses:
         _note(c, key, Status.UNKNOWN, now)
     if c.options.offer_timeout_s > 0:
@@ -140,6 +143,7 @@ def _answer(
 
 
 def _note(c: Cluster, key: tuple[str, str], status: Status.Status.ValueType, now: Now) -> None:
+    c.inverse.asked.setdefault(key[0], set()).add(key[1])
     c.inverse.statuses[key] = Status(
         status=status,
         framework_id=pb.FrameworkID(value=key[1]),
@@ -172,7 +176,12 @@ def revived(c: Cluster, framework: Framework, now: Now) -> None:
 
 
 def _forget(c: Cluster, offer: InverseOffer) -> None:
-    del c.inverse.offers[offer.offer_id]
+    book = c.inverse
+    del book.offers[offer.offer_id]
+    for index, key in ((book.by_agent, offer.agent_id), (book.by_framework, offer.framework_id)):
+        del index[key][offer.offer_id]
+        if not index[key]:
+            del index[key]
     c.timers.cancel("inverse", offer.offer_id)
 
 
@@ -196,9 +205,8 @@ def expire(c: Cluster, offer_id: str, now: Now) -> None:
 
 def rescind_of(c: Cluster, agent_id: str) -> None:
     """The agent is away."""
-    for offer in list(c.inverse.offers.values()):
-        if offer.agent_id == agent_id:
-            _rescind(c, offer)
+    for offer in list(c.inverse.by_agent.get(agent_id, {}).values()):
+        _rescind(c, offer)
 
 
 def forget_agent(c: Cluster, agent_id: str) -> None:
@@ -206,7 +214,8 @@ def forget_agent(c: Cluster, agent_id: str) -> None:
     holds that was asked and said."""
     rescind_of(c, agent_id)
     book = c.inverse
-    for key in [key for key in (*book.filters, *book.statuses) if key[0] == agent_id]:
+    for framework_id in book.asked.pop(agent_id, ()):
+        key = agent_id, framework_id
         book.filters.pop(key, None)
         book.statuses.pop(key, None)
         c.timers.cancel("inverse-again", f"{key[0]}/{key[1]}")

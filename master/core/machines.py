@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
 from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.local_hosts import agent_names
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
@@ -75,7 +76,10 @@ class Machines:
         if not self._by_key:
             return None
         host, address = info.hostname.lower(), _normal(info.ip)
-        keys = [(host, "")] if not address else [(host, address), (host, ""), ("", address)]
+        names = agent_names(host)
+        keys = [(name, ip) for name in names for ip in (address, "")]
+        # A host name may itself be an IP address.
+        keys += [("", address), ("", host)]
         found = [self._by_key[key] for key in keys if key in self._by_key]
         return min(found, key=_urgency, default=None)
 

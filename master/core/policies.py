@@ -8,7 +8,7 @@ stored before anything follows from it; until then the next change builds on it
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -19,18 +19,21 @@ from master.core import needs
 from master.core import offers as offering
 from master.core.cluster import Cluster
 from master.core.feasibility import Problem, Side, problems
-from master.core.records import Agent
+from master.core.records import Offer
 from master.core.registry import ROLE, WEIGHT
 from mesos_py.clock import Now
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue, shown
 from mesos_py.ids import check_role
+from mesos_py.local_hosts import agent_names
 from mesos_py.policy import (
     DEFAULT_POLICY,
     RolePolicy,
+    ancestors,
     is_under,
     policy_from_proto,
     policy_to_proto,
 )
+from mesos_py.resource_names import likely_meant
 from mesos_py.resources import Resources
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
@@ -96,6 +99,8 @@ def update(
         decided[role] = merged
         if merged.is_default:
             del decided[role]
+    if not force:
+        _reject_misspelled(c, changed, names)
     _require_feasible(c, decided, names, force)
     before, c.decided_policies = c.decided_policies, decided
 
@@ -175,6 +180,25 @@ def read_role(role: str, record: reg.Role) -> RolePolicy:
 # ---- What can hold -------------------------------------------------------------------
 
 
+def _reject_misspelled(
+    c: Cluster, changed: Mapping[str, RolePolicy], names: Mapping[str, str]
+) -> None:
+    """Raise InvalidValue for a new resource name that looks like a typo and that no agent has."""
+    suspects = [
+        (f"{names[role]}.{_WIRE[field]}", name, meant)
+        for role, policy in changed.items()
+        for field in ("guarantee", "limit", "need_limit")
+        for name in getattr(policy, field)
+        if name not in getattr(c.decided_policies.get(role, DEFAULT_POLICY), field)
+        and (meant := likely_meant(name)) is not None
+    ]
+    total = _cluster_total(c) if suspects else {}
+    for where, name, meant in suspects:
+        if not total.get(name):
+            reason = f"no agent has this resource; did you mean {meant!r}? (can be forced)"
+            raise InvalidValue(where, name, reason)
+
+
 def _require_feasible(
     c: Cluster, decided: Mapping[str, RolePolicy], names: Mapping[str, str], force: bool
 ) -> None:
@@ -224,7 +248,8 @@ def _hosts(c: Cluster) -> dict[str, list[str]]:
     known = [(agent_id, agent.info) for agent_id, agent in c.agents.items()]
     known.extend((agent_id, expected.info) for agent_id, expected in c.expected.items())
     for agent_id, info in known:
-        hosts.setdefault(info.hostname, []).append(agent_id)
+        for name in agent_names(info.hostname):
+            hosts.setdefault(name, []).append(agent_id)
     return hosts
 
 
@@ -252,28 +277,39 @@ def take_effect(c: Cluster, changed: Mapping[str, RolePolicy], now: Now) -> None
         c.allocator.tell(PolicyChanged(role, policy))
     needs.policy_changed(c, now)
     if c.offers:
+        _rescind_reserved(c, before, now)
+        offers = _offers_by_role(c)
         for role, policy in changed.items():
-            _rescind_reserved(c, role, policy.agents - before[role].agents, now)
-            _rescind_above_limit(c, role, before[role], policy, now)
+            _rescind_above_limit(c, role, before[role], policy, offers.get(role, ()), now)
         _rescind_outranked(c, before, now)
     c.want_allocation(now)
 
 
-def _rescind_reserved(c: Cluster, role: str, agents: frozenset[str], now: Now) -> None:
-    """Agents are kept for a role that were not before."""
-    if not agents:
-        return
-    for offer in list(c.offers.values()):
-        if not is_under(offer.role, role) and _is_one_of(c.agents[offer.agent_id], agents):
-            offering.rescind(c, offer, f"the agent is reserved for {role}", now)
+def _offers_by_role(c: Cluster) -> dict[str, list[Offer]]:
+    """Index the offers, oldest first, under their role and its ancestors."""
+    found: dict[str, list[Offer]] = {}
+    for offer in c.offers.values():
+        for role in ancestors(offer.role):
+            found.setdefault(role, []).append(offer)
+    return found
 
 
-def _is_one_of(agent: Agent, named: frozenset[str]) -> bool:
-    return agent.agent_id in named or agent.info.hostname in named
+def _rescind_reserved(c: Cluster, before: Mapping[str, RolePolicy], now: Now) -> None:
+    """Rescind other roles' offers on newly dedicated agents."""
+    owners: dict[str, list[str]] = {}
+    for role, old in before.items():
+        for name in c.policy(role).agents - old.agents:
+            owners.setdefault(name, []).append(role)
+    for offer in list(c.offers.values()) if owners else ():
+        names = (offer.agent_id, *agent_names(c.agents[offer.agent_id].info.hostname))
+        for role in (role for name in names for role in owners.get(name, ())):
+            if not is_under(offer.role, role):
+                offering.rescind(c, offer, f"the agent is reserved for {role}", now)
+                break
 
 
 def _rescind_above_limit(
-    c: Cluster, role: str, before: RolePolicy, policy: RolePolicy, now: Now
+    c: Cluster, role: str, before: RolePolicy, policy: RolePolicy, offers: Sequence[Offer], now: Now
 ) -> None:
     """The newest offers to the role and those below it, until its new limit is kept."""
     lowered = [
@@ -285,8 +321,8 @@ def _rescind_above_limit(
         return [name for name in lowered if held.get(name, 0) > policy.limit[name]]
 
     over = above()
-    for offer in reversed(list(c.offers.values())) if over else ():
-        if is_under(offer.role, role) and any(name in offer.resources.scalars for name in over):
+    for offer in reversed(offers) if over else ():
+        if offer.offer_id in c.offers and any(name in offer.resources.scalars for name in over):
             offering.rescind(c, offer, f"{role} has a lower limit", now)
             over = above()
             if not over:
@@ -305,47 +341,56 @@ def _rescind_outranked(c: Cluster, before: Mapping[str, RolePolicy], now: Now) -
         ratio = c.policy(role).weight / before[role].weight if role in changed else 1.0
         return shares[role] * ratio
 
-    def passed(loser: str, winner: str) -> bool:
-        return (
-            (winner in changed or loser in changed)
-            # Weights decide among equals only, where priorities decide anything.
-            and c.policy(winner).priority == c.policy(loser).priority
-            and old_share(loser) <= old_share(winner)
-            and shares[loser] > shares[winner]
-        )
-
-    for parent in {_parent(role) for role in changed}:
-        beside = [role for role in shares if _parent(role) == parent]
-        winners = [role for role in beside if _wants(c, role)]
-        found = ((next((w for w in winners if passed(each, w)), None), each) for each in beside)
-        for winner, loser in [(w, each) for w, each in found if w is not None]:
-            _rescind_until_behind(c, loser, winner, now)
+    wanting = _wanting_roles(c)
+    # Weights only order siblings of equal priority.
+    groups: dict[tuple[str, int], list[str]] = {}
+    for role in sorted(shares, key=lambda role: (-old_share(role), shares[role])):
+        groups.setdefault((_parent(role), c.policy(role).priority), []).append(role)
+    pairs = [pair for roles in groups.values() for pair in _overtaken(roles, shares, wanting)]
+    _rescind_until_behind(c, pairs, now)
 
 
-def _rescind_until_behind(c: Cluster, loser: str, winner: str, now: Now) -> None:
-    """The newest offers first, twice as many each time: shares are slow to ask for."""
-    offers = [offer for offer in c.offers.values() if is_under(offer.role, loser)]
-    count, shares = 1, c.allocator.shares(c.ledger)
-    while offers and shares[loser] > shares[winner]:
-        offers, newest = offers[:-count], offers[-count:]
-        for offer in reversed(newest):
-            offering.rescind(c, offer, f"{winner} comes before {loser} by its weight now", now)
-        count, shares = 2 * count, c.allocator.shares(c.ledger)
+def _overtaken(
+    roles: Iterable[str], shares: Mapping[str, float], wanting: set[str]
+) -> Iterator[tuple[str, str]]:
+    """Yield (loser, winner) pairs, given sibling roles by descending previous share."""
+    best: str | None = None
+    for role in roles:
+        if best is not None and shares[role] > shares[best]:
+            yield role, best
+        elif role in wanting:
+            best = role
+
+
+def _rescind_until_behind(c: Cluster, pairs: list[tuple[str, str]], now: Now) -> None:
+    """Rescind each loser's newest offers in doubling batches: shares are slow to compute."""
+    offers, count = _offers_by_role(c), 1
+    while pairs:
+        shares = c.allocator.shares(c.ledger)
+        pairs = [(a, b) for a, b in pairs if offers.get(a) and shares[a] > shares[b]]
+        for loser, winner in pairs:
+            why = f"{winner} comes before {loser} by its weight now"
+            for offer in reversed(offers[loser][-count:]):
+                if offer.offer_id in c.offers:
+                    offering.rescind(c, offer, why, now)
+            del offers[loser][-count:]
+        count *= 2
 
 
 def _parent(role: str) -> str:
     return role.rpartition("/")[0]
 
 
-def _wants(c: Cluster, role: str) -> bool:
-    """Whether somebody in the role, or below it, may be offered something."""
-    return any(
-        framework.connected
-        and any(
-            is_under(each, role) and each not in framework.suppressed for each in framework.roles
-        )
+def _wanting_roles(c: Cluster) -> set[str]:
+    """Return the roles in or below which some framework accepts offers."""
+    return {
+        above
         for framework in c.frameworks.values()
-    )
+        if framework.connected
+        for role in framework.roles
+        if role not in framework.suppressed
+        for above in ancestors(role)
+    }
 
 
 __all__ = [

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 
 from master.core.cluster import Cluster
 from master.core.policies import Change
 from mesos_py.errors import InsufficientResources, InvalidValue
-from mesos_py.policy import is_under, policy_from_proto, policy_to_proto
-from mesos_py.reserved import is_reserved, role_of
+from mesos_py.policy import ancestors, is_under, policy_from_proto, policy_to_proto
+from mesos_py.reserved import is_reserved, plain_name, role_of
 from mesos_py.resources import Resources
 from mesos_py.v1 import quota_pb2 as qt
 from mesos_py.v1 import types_pb2 as pb
@@ -24,6 +25,7 @@ def changes(c: Cluster, configs: Iterable[qt.QuotaConfig], *, force: bool) -> li
     unless `force`.
     """
     made = []
+    corrections = {} if force else _corrections(c)
     for config in {each.role: each for each in configs}.values():
         where = f"quota_configs[{config.role}]"
         if "/" in config.role:
@@ -36,7 +38,7 @@ def changes(c: Cluster, configs: Iterable[qt.QuotaConfig], *, force: bool) -> li
         for name, amount in config.limits.items():
             policy.limits[name].CopyFrom(amount)
         if not force:
-            _require_room(c, config.role, where, policy)
+            _require_room(_consumed(c, config.role, corrections), where, policy)
         made.append(Change(config.role, policy, _FIELDS, where))
     return made
 
@@ -94,35 +96,42 @@ def status(c: Cluster) -> qt.QuotaStatus:
 def consumed(c: Cluster, role: str) -> dict[str, int]:
     """What the role and those below it use, in thousandths: without offers, which can be
     taken back, and with what is reserved for them, used or not."""
-    found = dict(c.ledger.held_under(role))
+    return _consumed(c, role, _corrections(c))
+
+
+def _consumed(c: Cluster, role: str, corrections: Mapping[str, Counter[str]]) -> dict[str, int]:
+    found = Counter(c.ledger.held_under(role))
+    found.update(corrections.get(role, {}))
+    return dict(found)
+
+
+def _corrections(c: Cluster) -> dict[str, Counter[str]]:
+    """Compute consumed minus held resources for all roles, in one pass over the cluster."""
+    found: dict[str, Counter[str]] = defaultdict(Counter)
     for agent in c.agents.values():
         if agent.total.has_reserved and agent.unreachable is None:
-            _add(found, _reserved_under(agent.total, role), 1)
+            for role, name, milli in _reservations(agent.total):
+                found[role][name] += milli
             for holder, resources in c.ledger.allocations(agent.agent_id).items():
-                if is_under(holder.role, role):
-                    # That is counted already.
-                    _add(found, _reserved_under(resources, role), -1)
+                for role, name, milli in _reservations(resources):
+                    if is_under(holder.role, role):
+                        # Already counted as held.
+                        found[role][name] -= milli
     for offer in c.offers.values():
-        if is_under(offer.role, role):
-            _add(found, offer.resources.plain, -1)
+        for role in ancestors(offer.role):
+            found[role].subtract(offer.resources.plain.scalars)
     return found
 
 
-def _reserved_under(bundle: Resources, role: str) -> Resources:
-    own = bundle.only(lambda name: is_reserved(name) and is_under(role_of(name), role))
-    return own.plain
+def _reservations(bundle: Resources) -> Iterator[tuple[str, str, int]]:
+    """Yield (role, name, amount) of each reserved scalar, for its role and the ancestors."""
+    for key in filter(is_reserved, bundle.scalars):
+        for role in ancestors(role_of(key)):
+            yield role, plain_name(key), bundle.scalars[key]
 
 
-def _add(amounts: dict[str, int], bundle: Resources, sign: int) -> None:
-    for name, milli in bundle.scalars.items():
-        amounts[name] = amounts.get(name, 0) + sign * milli
-
-
-def _require_room(c: Cluster, role: str, where: str, policy: pb.RolePolicy) -> None:
+def _require_room(used: Mapping[str, int], where: str, policy: pb.RolePolicy) -> None:
     limit = policy_from_proto(where, policy).limit
-    if not limit:
-        return
-    used = consumed(c, role)
     for name, most in sorted(limit.items()):
         if used.get(name, 0) > most:
             there = used[name] / 1000

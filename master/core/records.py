@@ -201,6 +201,11 @@ class Inverse:
     filters: dict[InverseKey, InverseFilter] = field(default_factory=dict)
     statuses: dict[InverseKey, InverseOfferStatus] = field(default_factory=dict)
     agents: set[str] = field(default_factory=set)
+    # Indexes of `offers`.
+    by_agent: dict[str, dict[str, InverseOffer]] = field(default_factory=dict)
+    by_framework: dict[str, dict[str, InverseOffer]] = field(default_factory=dict)
+    # By agent: the frameworks with an entry in `statuses`, and so perhaps in `filters`.
+    asked: dict[str, set[str]] = field(default_factory=dict)
 
 
 @dataclass(slots=True)

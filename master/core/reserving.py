@@ -9,7 +9,6 @@ reserved, and that is taken over.
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from master.core import offers as offering
@@ -143,7 +142,7 @@ def require_bounds(known: Told, change: Conversion, before: Resources, then: Res
     Looks at nothing but what changes: a call may bring many changes.
     """
     names = {*change.consumed.names(), *change.converted.names()}
-    old, new = told(_named(before, names)), told(_named(then, names))
+    old, new = told(before.select(names)), told(then.select(names))
     after = Told(
         known.names - old.names + new.names, known.size_bytes - old.size_bytes + new.size_bytes
     )
@@ -154,15 +153,6 @@ def require_bounds(known: Told, change: Conversion, before: Resources, then: Res
         text = f"what is reserved there would be {after.size_bytes} bytes"
         raise TooLarge(f"resources: {text}, at most {MAX_BYTES} are kept", field="resources")
     return after
-
-
-def _named(resources: Resources, names: Collection[str]) -> Resources:
-    scalars, ranges, sets = resources.scalars, resources.ranges, resources.sets
-    return Resources(
-        {name: scalars[name] for name in names if name in scalars},
-        {name: ranges[name] for name in names if name in ranges},
-        {name: sets[name] for name in names if name in sets},
-    )
 
 
 def carry_out(c: Cluster, agent_id: str, operation: pb.Offer.Operation, now: Now) -> None:

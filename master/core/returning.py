@@ -149,8 +149,7 @@ def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now
     """
     held = {(h.framework_id, h.kind, h.name): h for h in c.ledger.allocations(agent.agent_id)}
     # What lingered and is not named any more is gone: put_agent has freed it.
-    for key in [key for key in c.lingering if key[0] == agent.agent_id]:
-        del c.lingering[key]
+    c.forget_lingering(agent.agent_id)
     _take_frameworks(c, agent, report, now)
     operations.take_back(c, agent, report.operations, report.not_done, now)
     named = {key[0] for key in (*report.tasks, *report.executors)}.union(report.frameworks)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from functools import partial
 from typing import Any, Final, TypeAlias
 
 from google.protobuf.message import Message
@@ -65,12 +64,10 @@ def reserved_amounts(*bundles: Resources) -> Shape:
 def reserved_by_role(bundle: Resources) -> dict[str, Resources]:
     if not bundle.has_reserved:
         return {}
-    roles = dict.fromkeys(map(role_of, filter(is_reserved, bundle.names())))
-    return {role: bundle.only(partial(_is_of, role)) for role in sorted(roles)}
-
-
-def _is_of(role: str, name: str) -> bool:
-    return is_reserved(name) and role_of(name) == role
+    names: dict[str, list[str]] = {}
+    for name in filter(is_reserved, bundle.names()):
+        names.setdefault(role_of(name), []).append(name)
+    return {role: bundle.select(names[role]) for role in sorted(names)}
 
 
 def in_full(bundle: Resources, as_json: AsJson) -> list[Any]:

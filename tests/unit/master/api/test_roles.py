@@ -130,3 +130,21 @@ async def test_a_weight_by_its_own_call_is_part_of_the_policy(scene):
     weights = Call.UpdateWeights(weight_infos=[pb.WeightInfo(role="web", weight=3)])
     await scene.ask(Call.UPDATE_WEIGHTS, update_weights=weights)
     assert scene.world.cluster.policies == {"web": RolePolicy(weight=3.0, priority=7)}
+
+
+async def test_a_misspelled_resource_is_rejected_unless_forced_or_present(scene):
+    typo = pb.RolePolicy(limits={"cpu": pb.Value.Scalar(value=1)})
+    _, details = await scene.refused(Call.UPDATE_ROLES, **changes(("a", [], typo)))
+    assert "did you mean 'cpus'?" in details
+    await scene.ask(Call.UPDATE_ROLES, **changes(("a", [], typo), force=True))
+    await scene.ask(Call.UPDATE_ROLES, **changes(("a", ["weight"], policy(weight=2.0))))
+    scene.world.agent(resources="cpu:1")
+    await scene.ask(Call.UPDATE_ROLES, **changes(("b", [], typo)))
+
+
+async def test_a_local_agent_can_be_dedicated_by_its_alias(scene):
+    scene.world.agent("127.50.0.1")
+    assert scene.world.framework().offers()
+    await scene.ask(Call.UPDATE_ROLES, **changes(("db", [], policy(agents=["agent-1"]))))
+    scene.world.settle()
+    assert not scene.world.cluster.offers

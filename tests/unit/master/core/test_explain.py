@@ -273,3 +273,11 @@ def test_a_disconnected_agent_is_unreachable_and_so_is_one_that_was_taken_for_lo
     assert f"1 agent ({host}) cannot be reached (unreachable)" in findings(framework)
     agent.register()
     assert not any("(unreachable)" in text for text in findings(framework))
+
+
+def test_a_need_that_running_tasks_cover_is_not_reported(world):
+    world.agent(resources="cpus:1;mem:32")
+    framework = world.framework()
+    framework.start("t1")
+    need(framework, "cpus:1;mem:32")
+    assert findings(framework)[0].startswith("1 task of it runs")
