@@ -112,17 +112,15 @@ def parse_attributes(text: str) -> list[pb.Attribute]:
     """
     if len(text) > MAX_TEXT:
         raise InvalidValue("attributes", text, f"is longer than {MAX_TEXT} characters")
-    found: dict[str, pb.Attribute] = {}
+    found: list[pb.Attribute] = []
     for item in filter(None, (part.strip() for part in re.split("[;\n]", text))):
         name, colon, value = (part.strip() for part in item.partition(":"))
         if not colon or not value:
             raise InvalidValue("attributes", item, "must be NAME:VALUE, such as rack:r1")
         if not _NAME.fullmatch(name):
             raise InvalidValue("attributes", name, "is no name for an attribute")
-        if name in found:
-            raise InvalidValue("attributes", name, "is given twice")
-        found[name] = _attribute(name, value)
-    return list(found.values())
+        found.append(_attribute(name, value))
+    return found
 
 
 def _attribute(name: str, value: str) -> pb.Attribute:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from mesos_py.amounts import MAX_TEXT
 from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.http import jsonpb
 from mesos_py.reserved import key_from, plain_name
@@ -17,14 +18,17 @@ def parse(text: str, default_role: str = "*") -> tuple[set[str], Resources]:
     """Return the names that are given as zero or empty, and the other resources.
 
     `text` is "cpus:4;cpus(ads):2" or a JSON list. Items without a role get `default_role`.
-    Raises InvalidResources.
+    Repeated items are added up, as in Mesos. Raises InvalidResources.
     """
     if text.lstrip().startswith("["):
         return _of_json(text, default_role)
+    if len(text) > MAX_TEXT:
+        raise InvalidResources("resources", text, f"is longer than {MAX_TEXT} characters")
     if default_role != "*":
         text = _WITHOUT_ROLE.sub(lambda item: f"{item[1]}{item[2]}({default_role}):", text)
     absent, given = _without_nothing(text)
-    return absent, Resources.parse_reserved(given, "resources") if given else Resources()
+    items = [Resources.parse_reserved(item, "resources") for item in given]
+    return absent, Resources.from_proto("resources", [r for item in items for r in item.to_proto()])
 
 
 def _of_json(text: str, default_role: str) -> tuple[set[str], Resources]:
@@ -53,11 +57,11 @@ _NOTHING = re.compile(
 )
 
 
-def _without_nothing(text: str) -> tuple[set[str], str]:
-    """The names of what is given as nothing, and the rest of the text."""
+def _without_nothing(text: str) -> tuple[set[str], list[str]]:
+    """The names of what is given as nothing, and the other items."""
     absent: set[str] = set()
     kept: list[str] = []
-    for item in text.split(";"):
+    for item in filter(str.strip, text.split(";")):
         match = _NOTHING.fullmatch(item)
         if match is None:
             kept.append(item)
@@ -66,8 +70,5 @@ def _without_nothing(text: str) -> tuple[set[str], str]:
         key = name
         if role is not None:
             key = key_from(f"resources.{name}", pb.Resource(name=name, role=role))
-        if key in absent:
-            raise InvalidResources("resources", key, "is given twice")
         absent.add(key)
-    rest = ";".join(kept)
-    return {plain_name(key) for key in absent}, rest if rest.strip(" ;") else ""
+    return {plain_name(key) for key in absent}, kept

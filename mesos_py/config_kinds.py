@@ -309,12 +309,7 @@ def _parse_boolean(given: str) -> bool:
 
 
 def _parse_list(given: str) -> tuple[str, ...]:
-    items = tuple(item.strip() for item in _parse_text(given).split(","))
-    if items == ("",):
-        return ()
-    if "" in items:
-        raise ValueError("has an empty item")
-    return items
+    return tuple(filter(None, map(str.strip, _parse_text(given).split(","))))
 
 
 def _parse_path(given: str) -> Path:

@@ -180,8 +180,10 @@ def _compiled(where: str, text: str) -> re2._Regexp:
 
 def host_of(info: types_pb2.AgentInfo) -> Host:
     """What constraints see of an agent."""
-    texts = {a.name: a.text.value for a in info.attributes if a.type == types_pb2.Value.TEXT}
-    others = frozenset(a.name for a in info.attributes if a.type != types_pb2.Value.TEXT)
+    # Of attributes with the same name, the first counts.
+    first = {a.name: a for a in reversed(info.attributes)}.values()
+    texts = {a.name: a.text.value for a in first if a.type == types_pb2.Value.TEXT}
+    others = frozenset(a.name for a in first if a.type != types_pb2.Value.TEXT)
     domain = info.domain.fault_domain
     return Host(
         hostname=info.hostname,

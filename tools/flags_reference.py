@@ -65,7 +65,7 @@ command line and as `MESOS_WORK_DIR` in the environment. A `MESOS_PY_*` variable
 warning. An *ignored* flag is logged as a warning. A *refused* flag stops the daemon with exit code 2, unless its value is
 false or the one in the table. See [migration](migration.md).
 
-Unlike in Mesos, a repeated resource or attribute and an empty item in a comma-separated list are errors.
+Repeated resources are added up. Repeated attributes all appear in offers; offer constraints test the first.
 
 | variable | here |
 |---|---|

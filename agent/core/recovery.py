@@ -461,8 +461,7 @@ def require_compatible(
         name, needed, there = short[0]
         text = f"running tasks hold {needed} of {name}, and {there} would be offered{way_out}"
         raise InvalidValue("resources", str(offered), text)
-    now = {each.name: each for each in new.attributes}
     for attribute in old.attributes:
-        if now.get(attribute.name) != attribute:
+        if attribute not in new.attributes:
             text = f"was another when running tasks were placed here{way_out}"
             raise InvalidValue("attributes", attribute.name, text)

@@ -85,8 +85,7 @@ def test_json_says_the_same(tmp_path):
         "cpus:-1",
         "cpus:nan",
         "cpus:0.0001",
-        "cpus:1;cpus:2",
-        "cpus:0;cpus:0",
+        "a:1;a:{x}",
         "cpus:[1-2]",
         "mem:{a}",
         "ports:5",
@@ -96,8 +95,6 @@ def test_json_says_the_same(tmp_path):
         "cpus:0;mem:0;disk:0;ports:[]",
         "cpus(a b):1",
         "cpus(ads:1",
-        "cpus(ads):1;cpus(ads):1",
-        "cpus(ads):0;cpus(ads):0;mem:1",
         "cpus(/ads):0;mem:1",
         '[{"name":"ports","type":"RANGES"}]',
         "cpus(ads):[1-2]",
@@ -130,7 +127,6 @@ def test_attributes_are_texts_numbers_ranges_and_sets():
         ("rack:", "NAME:VALUE"),
         (":x", "no name"),
         ("a b:1", "no name"),
-        ("a:1;a:2", "twice"),
         ("p:[1", "must end"),
         ("p:[x-2]", "BEGIN-END"),
         ("s:{a", "must end"),
@@ -158,3 +154,9 @@ def test_ports_that_the_kernel_gives_to_anybody_are_found(
     offered_ports, kernels_own, reserved, taken
 ):
     assert taken_ports(offered_ports, kernels_own, reserved) == taken
+
+
+def test_repeated_resources_add_up_and_repeated_attributes_are_kept(tmp_path):
+    merged = offered("cpus:1;cpus:2;ports:[1-2];ports:[5-6]", tmp_path)
+    assert (merged.scalar("cpus"), merged.ranges["ports"]) == (3, ((1, 2), (5, 6)))
+    assert [each.text.value for each in parse_attributes("tag:a;tag:b")] == ["a", "b"]

@@ -187,8 +187,7 @@ def test_booleans(text: str, value: bool) -> None:
 def test_lists() -> None:
     assert kinds.text_list.parse("a, b,c") == ("a", "b", "c")
     assert kinds.text_list.parse("") == ()
-    with pytest.raises(ValueError, match="empty item"):
-        kinds.text_list.parse("a,,b")
+    assert kinds.text_list.parse("a,,b,") == ("a", "b")
 
 
 def test_choices_are_found_in_any_case() -> None:

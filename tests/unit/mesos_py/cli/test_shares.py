@@ -77,8 +77,8 @@ def test_an_amount_of_zero_is_none_of_it():
 @pytest.mark.parametrize(
     "text",
     [
-        *("cpus", "cpus:-1", "cpus:1;cpus:2", "ports:[9-1]", "cpus:x"),
-        *("cpus():1", "cpus(a//b):1", "cpus(web):-1", "cpus(web):1;cpus(web):2", "cpus(web)"),
+        *("cpus", "cpus:-1", "ports:[9-1]", "cpus:x"),
+        *("cpus():1", "cpus(a//b):1", "cpus(web):-1", "cpus(web)"),
     ],
 )
 def test_a_text_that_cannot_be_is_refused_here(text):
