@@ -101,9 +101,10 @@ class MasterDaemon:
             numbers, told = Numbers(leadership), mesos_flags.as_texts(flags)
             front.serve(self._leading, OperatorFront(self._leading, told, numbers.local))
             http.add_operators(told, lambda: self._rendered(numbers))
-            stack.push_async_callback(self._channels.close)
             await self._serve_metrics(stack, numbers)
             stack.push_async_callback(front.server.stop, rpc.LINK_TIMEOUTS.grace_s)
+            # Runs before the server stops, so that relayed calls end within its grace period.
+            stack.push_async_callback(self._channels.close)
             await front.server.start()
             await self._begin(stack, leadership)
             self._clean_up = stack.pop_all()

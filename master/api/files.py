@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import contextlib
+from collections.abc import AsyncIterator, Iterator
 
 import grpc.aio
 
@@ -48,8 +49,9 @@ class LogRelay:
             self._channels.to(agent)
         )
         try:
-            async for chunk in stub.ReadLog(relayed):
-                yield chunk
+            with _unavailable_if_closed():
+                async for chunk in stub.ReadLog(relayed):
+                    yield chunk
         except grpc.aio.AioRpcError as error:
             raise rpc.from_rpc_error(error, f"agent {agent.info.hostname} at {address}") from error
 
@@ -77,14 +79,21 @@ class LogRelay:
             self._channels.to(agent)
         )
         try:
-            return await stub.ReadOutput(request)
-        except asyncio.CancelledError:
-            # Closing the channel raises this too, in a task that was not cancelled.
-            if (task := asyncio.current_task()) is not None and task.cancelling():
-                raise
-            raise Unavailable(f"the connection to {name} was closed") from None
+            with _unavailable_if_closed():
+                return await stub.ReadOutput(request)
         except grpc.aio.AioRpcError as raw:
             error = rpc.from_rpc_error(raw, name)
             if isinstance(error, Unavailable) and agent.connected:
                 raise Refused(error.message) from raw
             raise error from raw
+
+
+@contextlib.contextmanager
+def _unavailable_if_closed() -> Iterator[None]:
+    """Translate the CancelledError that gRPC raises when the call's channel is closed."""
+    try:
+        yield
+    except asyncio.CancelledError:
+        if (task := asyncio.current_task()) is not None and task.cancelling():
+            raise
+        raise Unavailable("the master closed its connection to the agent") from None
