@@ -24,6 +24,7 @@ from mesos_py.address import Address, parse_address
 from mesos_py.election.parse import parse_where
 from mesos_py.election.search import new_search
 from mesos_py.errors import (
+    InvalidValue,
     MasterUnreachable,
     MesosPyError,
     NotFound,
@@ -42,6 +43,8 @@ DEFAULT_MASTER: Final = "127.0.0.1:5060"
 FOLLOW_PATIENCE_S: Final = 30.0
 _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 2.0
+# gRPC treats a deadline that overflows as expired.
+_MAX_TIMEOUT_S: Final = 1e8
 # A stream that lasted longer than gRPC's connect timeout was healthy, even without data.
 _QUIET_STREAM_S: Final = 25.0
 
@@ -134,6 +137,8 @@ class OperatorClient:
 
     def explain_role(self, role: str) -> pb.Response.Explain.Role:
         """Where a role stands, and what its frameworks wait for.  Raises NotFound."""
+        if not role:
+            raise InvalidValue("role", role, "must not be empty")
         call = pb.Call(type=pb.Call.EXPLAIN, explain=pb.Call.Explain(role=role))
         return self.execute(call).explain.roles[0]
 
@@ -165,7 +170,7 @@ class OperatorClient:
         call.kill_task.framework_id.value = framework_id
         call.kill_task.task_id.value = task_id
         if grace_s is not None:
-            nanoseconds = round(grace_s * 1e9)
+            nanoseconds = _nanoseconds("grace_s", grace_s)
             call.kill_task.kill_policy.grace_period.nanoseconds = nanoseconds
         self.execute(call)
 
@@ -278,7 +283,9 @@ class OperatorClient:
         call.drain_agent.agent_id.value = agent_id
         call.drain_agent.mark_gone = mark_gone
         if max_grace_s is not None:
-            call.drain_agent.max_grace_period.FromNanoseconds(round(max_grace_s * 1e9))
+            call.drain_agent.max_grace_period.FromNanoseconds(
+                _nanoseconds("max_grace_s", max_grace_s)
+            )
         self.execute(call)
 
     def deactivate_agent(self, agent_id: str) -> None:
@@ -417,7 +424,7 @@ class OperatorClient:
 
     def _search(self, use: Callable[[OperatorServiceStub, float], T]) -> T:
         self._electing = False
-        deadline = time.monotonic() + self.timeout_s
+        deadline = time.monotonic() + min(self.timeout_s, _MAX_TIMEOUT_S)
         search = new_search(self._where, self._leader, deadline)
         failures: list[str] = []
         while (address := search.next()) is not None:
@@ -477,6 +484,12 @@ def advance(request: agent_pb2.ReadLogRequest, chunk: agent_pb2.LogChunk) -> boo
         request.length -= min(len(chunk.data), request.length)
         return request.length > 0
     return True
+
+
+def _nanoseconds(field: str, seconds: float) -> int:
+    if not abs(seconds * 1e9) < 2**63:
+        raise InvalidValue(field, seconds, "must be a duration of at most 292 years")
+    return round(seconds * 1e9)
 
 
 def _converted(raw: grpc.RpcError, peer: Address) -> MesosPyError:

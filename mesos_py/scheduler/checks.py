@@ -186,8 +186,8 @@ def seconds(field: str, value: float) -> float:
 def kill_policy_of(grace_s: float | None) -> KillPolicy | None:
     if grace_s is None:
         return None
-    if math.isinf(seconds("grace_s", grace_s)):
-        raise InvalidValue("grace_s", grace_s, "must be finite")
+    if seconds("grace_s", grace_s) * 1e9 >= 2**63:
+        raise InvalidValue("grace_s", grace_s, "must be finite and at most 292 years")
     policy = KillPolicy()
     policy.grace_period.nanoseconds = int(grace_s * 1e9)
     return policy

@@ -303,6 +303,14 @@ def test_a_log_with_nothing_in_it_is_empty(master, client):
     assert read(client) == b""
 
 
+@pytest.mark.parametrize("seconds", [float("nan"), float("inf"), 1e30])
+def test_invalid_grace_periods_name_the_field(client, seconds):
+    with pytest.raises(InvalidValue, match=r"^grace_s: "):
+        client.kill_task("f", "t", grace_s=seconds)
+    with pytest.raises(InvalidValue, match=r"^max_grace_s: "):
+        client.drain_agent("a", max_grace_s=seconds)
+
+
 # --- elections ----------------------------------------------------------------
 
 
