@@ -52,6 +52,10 @@ REPORTED: Final = TERMINAL.union(_PROGRESS)
 # newer peer's numbers mean nothing here.
 STORED: Final = REPORTED | {TASK_UNREACHABLE}
 
+# Ends the message of a reconciliation answer if the agent is registered but lacks the task.
+# Frameworks that are not partition-aware get TASK_LOST for this and for a lost agent alike.
+NOT_ON_AGENT: Final = "its agent does not have it"
+
 
 def is_terminal(state: TaskState.ValueType) -> bool:
     """Whether no state can follow `state`."""
@@ -86,6 +90,7 @@ def short_name(state: TaskState.ValueType) -> str:
 
 
 __all__ = [
+    "NOT_ON_AGENT",
     "REPORTED",
     "STORED",
     "TASK_DROPPED",

@@ -11,6 +11,7 @@ from master.core.cluster import Cluster
 from master.core.records import Framework, Task
 from mesos_py.clock import Now
 from mesos_py.states import (
+    NOT_ON_AGENT,
     TASK_GONE,
     TASK_GONE_BY_OPERATOR,
     TASK_UNKNOWN,
@@ -51,7 +52,7 @@ def answer(c: Cluster, framework: Framework, task_id: str, agent_id: str, now: N
         why = "its agent is unreachable"
         _send(c, framework, task_id, agent_id, TASK_UNREACHABLE, why, now)
     else:
-        _send(c, framework, task_id, agent_id, TASK_GONE, "its agent does not have it", now)
+        _send(c, framework, task_id, agent_id, TASK_GONE, NOT_ON_AGENT, now)
 
 
 def may_come(c: Cluster, framework: Framework, agent_id: str, now: Now) -> bool:

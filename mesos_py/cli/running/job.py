@@ -14,6 +14,7 @@ from mesos_py.cli.exits import Exit, of_signal
 from mesos_py.output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.resources import Resources
 from mesos_py.states import (
+    NOT_ON_AGENT,
     TASK_DROPPED,
     TASK_ERROR,
     TASK_FAILED,
@@ -316,7 +317,7 @@ class Job:
     def _start_over(self, instance: Instance, status: TaskStatus) -> bool:
         if self.given_up is not None:
             return False
-        if _offer_was_gone(status, instance) or is_preempted(status):
+        if _never_arrived(status, instance) or is_preempted(status):
             pass  # bad luck with an offer, or room that others needed more, is no attempt
         elif instance.attempt < self.spec.retries and _worth_retrying(status):
             instance.attempt += 1
@@ -395,9 +396,12 @@ class _Room:
         return wanted, ports
 
 
-def _offer_was_gone(status: TaskStatus, instance: Instance) -> bool:
+def _never_arrived(status: TaskStatus, instance: Instance) -> bool:
     if instance.ran or status.state not in (TASK_LOST, TASK_DROPPED):
         return False
+    if status.reason == TaskStatus.REASON_RECONCILIATION:
+        # A restart dropped the launch: an agent checkpoints a task before starting it.
+        return status.source == TaskStatus.SOURCE_AGENT or status.message.endswith(NOT_ON_AGENT)
     return status.source == TaskStatus.SOURCE_MASTER and status.reason in _OFFER_GONE
 
 

@@ -400,3 +400,22 @@ def test_an_out_of_memory_kill_is_named_when_the_shell_survives_it():
     heard = hear(work, status(task_id, TASK_FAILED, exit_status={"exit_code": 137}))
     assert heard.out_of_memory
     assert "out of memory" in heard.text
+
+
+@pytest.mark.parametrize("ran", [False, True])
+@pytest.mark.parametrize(
+    ("source", "message", "dropped"),
+    [
+        (TaskStatus.SOURCE_AGENT, "Task unknown to the agent", True),
+        (TaskStatus.SOURCE_MASTER, "reconciliation: its agent does not have it", True),
+        (TaskStatus.SOURCE_MASTER, "reconciliation: its agent is unreachable", False),
+    ],
+)
+def test_only_a_launch_that_never_arrived_is_repeated_without_retry(source, message, dropped, ran):
+    work = job()
+    (task_id,) = launch(work)
+    if ran:
+        hear(work, status(task_id, TASK_RUNNING))
+    lost = status(task_id, TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION, message=message)
+    lost.source = source
+    assert hear(work, lost).again == (dropped and not ran)
