@@ -276,7 +276,6 @@ class AllocatorHarness:
             seen.add(key)
         self._book(grants)
         for grant in grants:
-            self.held.append(grant)
             self._just_granted.add((grant.framework_id, grant.agent_id, grant.max_task_s))
         return grants
 
@@ -290,6 +289,9 @@ class AllocatorHarness:
         if failure is None:
             return
         invalid, error = failure
+        if not any(policy.guarantee for policy in self.policies.values()):
+            # Only guarantees make validity depend on the order.
+            raise error
         others = [grant for grant in grants if grant is not invalid]
         for at in range(len(grants)):
             if self._try_booking([*others[:at], invalid, *others[at:]]) is None:
@@ -304,8 +306,10 @@ class AllocatorHarness:
             except AssertionError as error:
                 for booked in grants[:at]:
                     self.cluster.release(booked)
+                    self.held.pop()
                 return grant, error
             self.cluster.hold(grant)
+            self.held.append(grant)
         return None
 
     def cycles(self, most: int = 100) -> list[Grant]:
