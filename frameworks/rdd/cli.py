@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib.util
+import math
 import os
 import sys
 from collections.abc import Callable, Sequence
@@ -13,6 +15,7 @@ import click
 
 from mesos_py.cli.options import MASTER_VARIABLE
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.config_kinds import parse_megabytes
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.version import VERSION
 
@@ -225,6 +228,10 @@ def _option_properties(options: dict[str, Any]) -> dict[str, str]:
         "spark.driver.supervise": "true" if options["supervise"] else None,
         "spark.log.level": "INFO" if options["verbose"] else None,
     }
+    if "." in (memory := options["executor_memory"] or ""):
+        # Other commands take 1.5GB; Spark's syntax has no fractions.  Errors are reported later.
+        with contextlib.suppress(ValueError):
+            conf["spark.executor.memory"] = f"{math.ceil(parse_megabytes(memory))}m"
     return {name: str(value) for name, value in conf.items() if value is not None}
 
 

@@ -20,6 +20,7 @@ from mesos_py.errors import InvalidValue, MesosPyError
 
 # Imported before the user's directory is on sys.path, where a file could shadow a dependency.
 _PRELOAD: Final = (
+    "encodings.idna",
     "frameworks.rdd.compat.session",
     "frameworks.rdd.backends.mesos",
     "frameworks.rdd.bars",

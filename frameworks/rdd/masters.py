@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from frameworks.rdd.bars import Bars
 
 _FOREIGN = ("spark://", "k8s://", "sc://")
-_LOCAL = re.compile(r"local(?:\[\s*(\*|[0-9]+)\s*(?:,\s*([0-9]+)\s*)?\])?")
+_LOCAL = re.compile(r"local(?:\[\s*(\*|[0-9]{1,9})\s*(?:,\s*([0-9]{1,9})\s*)?\])?")
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from frameworks.rdd.capture import capture
 from frameworks.rdd.errors import Unstable
 from frameworks.rdd.hashing import one_nan, portable_hash
 from frameworks.rdd.nodes import Aggregator, Ordering, Shuffled, ShuffleDependency
+from frameworks.rdd.parallelism import inherited_partitions
 from frameworks.rdd.partitioners import Partitioner
 from frameworks.rdd.places import place
 
@@ -49,7 +50,7 @@ class Pairs(Actions[T]):
         """Of a shuffle for which the user has named none."""
         if self.ctx.conf.contains("spark.default.parallelism"):
             return self.ctx.defaultParallelism
-        return max(1, self.getNumPartitions())
+        return inherited_partitions(self.node)
 
     def _shuffled(
         self,

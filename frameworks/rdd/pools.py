@@ -34,7 +34,7 @@ def read(path: str) -> dict[str, Pool]:
         raise InvalidValue(properties.ALLOCATION_FILE.name, path, f"has over {_MAX_BYTES} bytes")
     try:
         root = ElementTree.fromstring(text)
-    except (ElementTree.ParseError, ValueError) as error:
+    except (ElementTree.ParseError, LookupError, ValueError) as error:
         raise InvalidValue(properties.ALLOCATION_FILE.name, path, f"is no XML: {error}") from error
     made: dict[str, Pool] = {}
     for element in root.iter("pool"):

@@ -63,10 +63,10 @@ class StatCounter:
         return self.n * self.mu
 
     def min(self) -> Any:
-        return self.minValue
+        return _as_float(self.minValue)
 
     def max(self) -> Any:
-        return self.maxValue
+        return _as_float(self.maxValue)
 
     def variance(self) -> Any:
         """Of these numbers; NaN if there are none."""
@@ -106,6 +106,10 @@ def _picked(plain: Any, of_numpy: str, one: Any, other: Any) -> Any:
         import numpy as np
 
         return getattr(np, of_numpy)(one, other)
-    # PySpark uses numpy throughout: NaN propagates, and integers become floats.
-    picked = other if other != other else plain(one, other)  # noqa: PLR0124
-    return float(picked) if isinstance(picked, int) and abs(picked) <= 2**53 else picked
+    # NaN propagates, as in numpy.
+    return other if other != other else plain(one, other)  # noqa: PLR0124
+
+
+def _as_float(value: Any) -> Any:
+    """Convert an integer as PySpark does, unless that loses precision."""
+    return float(value) if isinstance(value, int) and abs(value) <= 2**53 else value

@@ -50,6 +50,7 @@ _REFUSED: Final = (
     ),
 )
 _SECRET: Final = re.compile(r"secret|password|token|key$|remote", re.IGNORECASE)
+_SENT_TO_MASTER: Final = re.compile(r"spark\.(app|driver|executorEnv|mesos|mesos_py|pyspark)\..*")
 _CLUSTER_ONLY: Final = re.compile(
     r"spark\.(mesos\..*|mesos_py\.executor\..*|dynamicAllocation\..*|cores\.max|pyspark\.python"
     r"|executor\.(cores|instances|memoryOverhead)|driver\.(host|port|bindAddress)"
@@ -61,6 +62,9 @@ def check(conf: Mapping[str, str]) -> None:
     """Raise InvalidValue for an invalid value or a refused property."""
     for each in properties.ALL:
         each.of(conf)
+    for name, value in conf.items():
+        if _SENT_TO_MASTER.fullmatch(name) and re.search("[\ud800-\udfff]", name + value):
+            raise InvalidValue("property", name, "is not valid UTF-8")
     for name, value in properties.executor_environment(conf).items():
         if "=" in name or "\0" in name + value:
             raise InvalidValue("spark.executorEnv", name, "is not a valid environment variable")

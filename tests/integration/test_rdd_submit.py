@@ -62,7 +62,7 @@ def test_user_modules_and_pyspark_resolve_in_driver_and_executors(tmp_path, mast
         "master/names.py": "NAME = 'm'",
         "frameworks.py": "def name(_=None): return 'f'",
         "site/pyspark/__init__.py": "NAME = 'real'",
-        **dict.fromkeys(("mesos_py.py", "grpc.py", "cloudpickle.py", "lib/secrets.py"), TRAP),
+        **dict.fromkeys(("mesos_py.py", "grpc.py", "shlex.py", "lib/secrets.py"), TRAP),
     }
     for name, text in files.items():
         (work / name).parent.mkdir(parents=True, exist_ok=True)

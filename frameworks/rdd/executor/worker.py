@@ -27,6 +27,8 @@ from frameworks.rdd.executor.state import WorkerState
 _OOM_SCORE: Final = b"500"
 # The exit code of a worker whose connection was closed by user code.
 UNPLUGGED: Final = 121
+# Imported before the user's directories are on sys.path, where a file could shadow a dependency.
+_PRELOAD: Final = ("encodings.idna", "frameworks.rdd.rdd", "fsspec.implementations.local")
 _THREADS: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
 
 
@@ -40,7 +42,7 @@ def load(settings: Settings) -> None:
     gc.set_threshold(20_000, 20, 20)
     import cloudpickle  # noqa: F401
 
-    for name in settings.preload:
+    for name in (*_PRELOAD, *settings.preload):
         with contextlib.suppress(Exception):
             importlib.import_module(name)
 

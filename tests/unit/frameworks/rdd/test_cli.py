@@ -78,6 +78,8 @@ def test_options_go_before_properties_and_those_before_the_file(become, tmp_path
         (("--master", "local[x]"), "master: 'local[x]'"),
         (("--deploy-mode", "cluster"), "spark.submit.deployMode: 'cluster'"),
         (("--keytab", "file"), "requests a protection"),
+        (("--name", "\udcff"), "is not valid UTF-8"),
+        (("--master", f"local[{'9' * 5000}]"), "is not local"),
         (("--class", "Main"), "only Python programs"),
         (("--files", "."), "is not a file"),
         (("-c", "spark.x=" + "x" * 125_000), "in total"),
@@ -107,6 +109,11 @@ def test_spark_submit_options_become_properties(become):
     words = ["--master", "localhost:5060", "--deploy-mode", "client", "--driver-memory", "2GB"]
     assert run("shell", *words) == (0, "")
     assert json.loads(become[0][1][CONF_VARIABLE])["spark.driver.memory"] == "2GB"
+
+
+def test_executor_memory_takes_a_fraction(become):
+    assert run("shell", "--executor-memory", "1.5GB") == (0, "")
+    assert json.loads(become[0][1][CONF_VARIABLE])["spark.executor.memory"] == "1536m"
 
 
 def test_spark_defaults_are_loaded_or_reported(become, tmp_path, monkeypatch):

@@ -1,0 +1,17 @@
+from frameworks.rdd import SparkContext
+from tests.kit.rdd.plain import PlainRunner
+
+
+def test_only_runaway_partition_growth_is_limited():
+    with SparkContext(runner=PlainRunner()) as sc:
+        paths = edges = sc.parallelize([(1, 2)], 2)
+        counts = []
+        for _ in range(14):
+            paths = paths.union(paths.join(edges).values()).distinct()
+            counts.append(paths.getNumPartitions())
+        assert counts == [6, 14, 30, 62] + [64] * 10
+        assert paths.distinct(1000).getNumPartitions() == 1000
+        wide = edges.repartition(1000)
+        assert wide.join(wide).getNumPartitions() == 2000
+        many = sc.union([sc.parallelize([each], 1) for each in range(300)])
+        assert many.distinct().getNumPartitions() == 300
