@@ -21,6 +21,8 @@ T = TypeVar("T")
 
 # No more digits than any limit has: int() of thousands is an error of its own.
 _WHOLE: Final = re.compile(r"-?[0-9]{1,25}")
+# Hadoop users give Java's largest long for "unlimited".
+_LONG_MAX: Final = 2**63 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,7 +207,7 @@ REDUCE_SPECULATIVE = _declare(
 )
 TIMEOUT_MS = _declare(
     "mapreduce.task.timeout",
-    _whole(0),
+    _whole(0, _LONG_MAX),
     600_000,
     "An attempt that reads, writes and reports nothing for so long (ms) is ended; 0: never.",
     "mapred.task.timeout",
@@ -248,14 +250,14 @@ REDUCE_ENV = _declare(
 
 SPLIT_MIN = _declare(
     "mapreduce.input.fileinputformat.split.minsize",
-    _whole(0),
+    _whole(0, _LONG_MAX),
     1,
     "Splits are no smaller than so many bytes, if a file has them.",
     "mapred.min.split.size",
 )
 SPLIT_MAX = _declare(
     "mapreduce.input.fileinputformat.split.maxsize",
-    _whole(1),
+    _whole(1, _LONG_MAX),
     64 * 1024 * 1024,
     "Splits are no larger than so many bytes.",
     "mapred.max.split.size",

@@ -264,8 +264,8 @@ def test_jobs_of_a_tracker_that_is_served(cluster, served, tmp_path):
     assert status.code == 0, status.err
     text = status.out.decode()
     assert "succeeded" in text
-    assert re.search(r"map 0 +done +agent-\d", text)
-    assert re.search(r"reduce 0 +done +agent-\d", text)
+    assert re.search(r"map 0 +done +127\.50\.0\.\d", text)
+    assert re.search(r"reduce 0 +done +127\.50\.0\.\d", text)
 
     (row,) = json.loads(cluster.cli("mapreduce", "status", job_id, "--json", env=env).out)
     assert row["state"] == "succeeded"

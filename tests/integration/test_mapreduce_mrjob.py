@@ -58,7 +58,9 @@ def here(tmp_path):
 )
 def test_the_output_is_that_of_the_inline_runner(home, here, program, args):
     found = run(program, "hadoop", *args, directory=here, home=home)
-    assert lines(found) == lines(run(program, "inline", *args, directory=here))
+    inline = lines(run(program, "inline", *args, directory=here))
+    # Unlike the inline runner, Hadoop appends a tab to a line that has none.
+    assert lines(found) == [line if "\t" in line else f"{line}\t" for line in inline]
     # mrjob has removed what it had put there, and so have we.
     assert [path for path in (home / "fs").rglob("*") if path.is_file()] == []
 

@@ -15,6 +15,7 @@ from frameworks.mapreduce.client import (
     from_environment,
 )
 from mesos_py.errors import InvalidValue
+from mesos_py.ids import check_role
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -61,8 +62,9 @@ def where_options(function: F) -> F:
 
 def target_of(options: dict[str, Any]) -> Target:
     """Takes what `where_options` has added.  Raises InvalidValue naming the option."""
+    state, role = options["state"], check_role("--role", options["role"])
     try:
-        return from_environment(
+        target = from_environment(
             Target(
                 local=options.pop("local"),
                 master=options.pop("master"),
@@ -73,6 +75,10 @@ def target_of(options: dict[str, Any]) -> Target:
         )
     except InvalidValue as error:
         raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
+    for name, given in (("--state", bool(state)), ("--role", role != "*")):
+        if given and target.master is None:
+            click.echo(f"mesos-py: warning: {name} has no effect without --master", err=True)
+    return target
 
 
 def tracker_of(given: str | None) -> Target:

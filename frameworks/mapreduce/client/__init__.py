@@ -52,7 +52,7 @@ def from_environment(target: Target) -> Target:
         return target
     local = os.environ.get(LOCAL_VARIABLE, "")
     if local:
-        if not local.isdigit():
+        if not local.isdecimal():
             raise InvalidValue(LOCAL_VARIABLE, local, "must be a whole number from 1")
         return Target(local=int(local))
     tracker = os.environ.get(TRACKER_VARIABLE, "")

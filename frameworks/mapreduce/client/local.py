@@ -9,6 +9,9 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+# The zygote needs it.  Importing it here reports a missing extra before the job starts.
+import cloudpickle  # noqa: F401
+
 from frameworks.mapreduce import submission
 from frameworks.mapreduce.client.base import Client
 from frameworks.mapreduce.client.book import Book

@@ -88,12 +88,12 @@ class ServedClient(Client):
 
 def _host_of(url: str) -> str:
     text = url.strip()
-    parts = urlsplit(text if "//" in text else f"//{text}")
     try:
-        port = parts.port
+        parts = urlsplit(text if "//" in text else f"//{text}")
+        valid = parts.scheme in ("", "http") and parts.hostname and parts.port is not None
     except ValueError:
-        port = None
-    if parts.scheme not in ("", "http") or not parts.hostname or port is None:
+        valid = False
+    if not valid:
         raise InvalidValue("tracker", url, "must be a URL, as http://host:port")
     return parts.netloc
 

@@ -82,12 +82,12 @@ class WebHdfs(Locator):
 
     def __init__(self, text: str, conf: Mapping[str, str], *, budget_s: float = BUDGET_S) -> None:
         super().__init__(text, conf)
-        parts = urlsplit(text)
         try:
+            parts = urlsplit(text)
             port = parts.port
         except ValueError:
             port = None
-        if not parts.hostname or not port or parts.path.strip("/"):
+        if not port or not parts.hostname or parts.path.strip("/"):
             raise InvalidValue(properties.LOCATIONS.name, text, "must be webhdfs://HOST:PORT")
         web = "https" if parts.scheme == "swebhdfs" else "http"
         host = f"[{parts.hostname}]" if ":" in parts.hostname else parts.hostname

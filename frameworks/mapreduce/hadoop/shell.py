@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from frameworks.mapreduce.conf import DEFAULT_FS
+from frameworks.mapreduce.data import files
 from frameworks.mapreduce.hadoop import content, listing, tree
 from frameworks.mapreduce.hadoop.words import (
     FAILED,
@@ -102,6 +103,10 @@ def _call(
         return FAILED
     except OSError as error:
         streams.complain(f"{short}: {error.filename or ''}: {error.strerror or error}")
+        return FAILED
+    except Exception as error:
+        # Each fsspec backend has its own exception types.
+        streams.complain(f"{short}: {files.why(error)}")
         return FAILED
     return call.code
 

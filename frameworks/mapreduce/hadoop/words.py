@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import BinaryIO, Final, TextIO
+from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
-from frameworks.mapreduce.hadoop.places import Place, expanded
+if TYPE_CHECKING:
+    from frameworks.mapreduce.hadoop.places import Place
 
 FAILED: Final = 1
 WRONG_USAGE: Final = 255
@@ -74,6 +75,9 @@ class Call:
             self.guarded(lambda where=where: action(where), where.shown)  # type: ignore[misc]
 
     def places(self, args: Sequence[str] | None = None) -> Iterator[Place]:
+        # Imported late so that `main` can load and report a missing extra.
+        from frameworks.mapreduce.hadoop.places import expanded
+
         for text in self.args if args is None else args:
             found = expanded(text, self.conf)
             if not found:

@@ -11,6 +11,8 @@ from frameworks.torque.options import TorqueOptions
 from mesos_py import config, logs
 from mesos_py.config import at_least, flag
 from mesos_py.errors import InvalidValue
+from mesos_py.ids import check_role
+from mesos_py.scheduler import lines
 
 ENV_PREFIX: Final = "MESOS_PY_TORQUE_"
 
@@ -100,12 +102,14 @@ class UpFlags:
 def options_of(flags: UpFlags) -> TorqueOptions:
     """Raises InvalidValue naming the flag."""
     try:
+        # Checked before the batch server starts, because it would be left running.
+        lines.parse(flags.master)
         return TorqueOptions(
             master=flags.master,
             state_dir=flags.state_dir.absolute(),
             backend=flags.backend,  # type: ignore[arg-type]
             name=flags.name,
-            role=flags.role,
+            role=check_role("role", flags.role),
             user=flags.user,
             min_nodes=flags.min_nodes,
             max_nodes=flags.max_nodes,

@@ -20,6 +20,7 @@ from frameworks.webfarm.state import StateDirectory
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unavailable
 from mesos_py.files import DirectoryLock
+from mesos_py.ids import check_role
 from mesos_py.operator import DEFAULT_MASTER, OperatorClient
 from mesos_py.scheduler.aio import default_user
 
@@ -35,7 +36,7 @@ def run_farm(master: str | None, flags: FarmFlags) -> None:
         settings = Settings(
             master=master or DEFAULT_MASTER,
             name=flags.name,
-            role=flags.role,
+            role=check_role("--role", flags.role),
             user=flags.user or _server_user(),
             site=flags.site,
             period_s=flags.period_s,

@@ -2,6 +2,7 @@ import pytest
 from click.testing import CliRunner
 
 from frameworks.torque.cli import command
+from mesos_py import InvalidValue
 
 
 @pytest.fixture
@@ -36,3 +37,10 @@ def test_the_master_is_found_where_all_commands_look(served, tmp_path, words, en
 def test_job_memory_takes_units(served, tmp_path):
     CliRunner().invoke(command, ["up", "--state-dir", str(tmp_path), "--job-mem-mb", "2GB"])
     assert str(served[0].job_mem_mb) == "2048"
+
+
+@pytest.mark.parametrize("words", [("--role", "a b"), ("--master", "zk://")])
+def test_invalid_options_start_no_server(served, tmp_path, words):
+    result = CliRunner().invoke(command, ["up", "--state-dir", str(tmp_path), *words])
+    assert isinstance(result.exception, InvalidValue)
+    assert (result.exception.field, served) == (words[0], [])

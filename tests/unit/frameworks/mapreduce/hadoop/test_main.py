@@ -4,6 +4,7 @@ import io
 import os
 import shlex
 import subprocess
+import sys
 
 import pytest
 
@@ -117,3 +118,9 @@ def test_the_script_is_one_that_a_shell_understands(directory):
     text = (directory / "bin" / "hadoop").read_text()
     assert shlex.split(text.splitlines()[-1])[-1] == "$@"
     assert environment(directory / "bin" / "hadoop")["MESOS_PY_MASTER"] == "zk://a/b"
+
+
+def test_a_missing_extra_is_reported_without_a_traceback():
+    code = f"import sys; sys.modules['msgspec'] = None; from {main.__name__} import main; main()"
+    done = subprocess.run([sys.executable, "-c", code, "fs", "-ls"], capture_output=True, text=True)
+    assert done.stderr == "hadoop: msgspec is not installed: pip install 'mesos-py[mapreduce]'\n"

@@ -13,7 +13,7 @@ from frameworks.mapreduce.work import Work
 from mesos_py import Resources
 from mesos_py.errors import InvalidValue
 
-OWN = WorkerStart(("python3", "-P", "-m", "w"), {"A": "new"}, 0.1, 64.0)
+OWN = WorkerStart(("python3", "-m", "w"), {"A": "new"}, 0.1, 64.0)
 OLD = WorkerStart(("python2", "-m", "w"), {"A": "old"}, 0.2, 32.0, "somebody")
 
 
@@ -69,5 +69,5 @@ def test_options_that_cannot_be_are_named(field, value):
 
 def test_workers_find_this_package_where_the_tracker_has_it():
     start = start_of(TrackerOptions(master="m:1", state="/s", worker_python="python3"))
-    assert start.command == ("python3", "-m", "frameworks.mapreduce.worker")
+    assert start.command == ("python3", "-P", "-m", "frameworks.mapreduce.worker")
     assert "PYTHONPATH" in start.env
