@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Final
 
 FILES: Final = ("stdout", "stderr")
@@ -19,3 +20,12 @@ def describe_gap(expected: int, found: int) -> str:
     if found < expected:
         return f"the file was truncated after byte {expected}"
     return f"log rotation discarded {found - expected} bytes after byte {expected}"
+
+
+@cache
+def reuse_response_buffers() -> None:
+    """Keep malloc from returning each response buffer to the kernel, which halves throughput.
+
+    glibc raises its mmap and trim thresholds when a larger block is freed (see mallopt(3)).
+    """
+    bytes(8 * MAX_RESPONSE_BYTES)

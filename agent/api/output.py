@@ -17,7 +17,13 @@ from agent.core.records import Place
 from agent.sandboxes.logfile import LogFile, part_name
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 from mesos_py.ids import check_id
-from mesos_py.output import FILES, MAX_CURSORS, MAX_RESPONSE_BYTES, MAX_WAIT_S
+from mesos_py.output import (
+    FILES,
+    MAX_CURSORS,
+    MAX_RESPONSE_BYTES,
+    MAX_WAIT_S,
+    reuse_response_buffers,
+)
 from mesos_py.v1.agent_pb2 import OutputRequest, OutputResponse
 
 _FIRST_POLL_S: Final = 0.005
@@ -62,6 +68,7 @@ class OutputReader:
     async def read(self, request: OutputRequest) -> OutputResponse:
         """Answer one call.  Raises InvalidValue, or OSError if the client should retry."""
         _validate(request)
+        reuse_response_buffers()
         if not request.wait_seconds:
             return await asyncio.to_thread(self._read_all, self._cursors(request))
         self._waiting += len(request.cursors)

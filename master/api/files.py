@@ -14,6 +14,7 @@ from master.core.records import Task
 from mesos_py import rpc
 from mesos_py.errors import NotFound, Refused, Unavailable
 from mesos_py.ids import check_id
+from mesos_py.output import reuse_response_buffers
 from mesos_py.states import short_name
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
@@ -63,6 +64,7 @@ class LogRelay:
         Raises Unavailable while the agent may reconnect, NotFound if it is lost, and Refused
         if it is connected but does not respond at its advertised address.
         """
+        reuse_response_buffers()
         agent_id = check_id("agent_id", request.agent_id.value)
         agent = c.agents.get(agent_id)
         if agent is None:

@@ -17,7 +17,7 @@ from typing import Final, Protocol
 from mesos_py.cli.running.copies import Gap, Logs
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import MesosPyError, NotLeader, Unavailable, UnsupportedProtocol
-from mesos_py.output import MAX_CURSORS, describe_gap
+from mesos_py.output import MAX_CURSORS, describe_gap, reuse_response_buffers
 from mesos_py.v1.agent_pb2 import OutputRequest, OutputResponse
 
 # Responses that are in flight or not yet written.  This bounds the client's memory.
@@ -79,6 +79,7 @@ class Multiplexer:
     """The logs of one framework.  Use it from one event loop and `close` it."""
 
     def __init__(self, source: Source, tasks: Tasks, warn: Callable[[str], None]) -> None:
+        reuse_response_buffers()
         self._source = source
         self._tasks = tasks
         self._warn = warn
@@ -166,7 +167,11 @@ class Multiplexer:
             self._spawn(self._poll(agent, list(idle.values())))
         if response.chunks:
             await asyncio.wait([reads[chunk.cursor].consumed for chunk in response.chunks])
-        busy = len(agent.queue) >= MAX_CURSORS or response.ByteSize() > _SMALL_BYTES
+        busy = (
+            len(agent.queue) >= MAX_CURSORS
+            or response.ready
+            or any(len(chunk.data) > _SMALL_BYTES for chunk in response.chunks)
+        )
         return 0.0 if busy else BATCH_S
 
     async def _poll(self, agent: _Agent, reads: list[_Read]) -> None:
