@@ -76,6 +76,7 @@ def _endless(sources: list[Path]) -> Iterator[bytes]:
     """The text of each, which ends with a newline; over and over."""
     while True:
         for path in sources:
-            text = path.read_bytes()
+            # MapReduce drops byte order marks and ends lines at CR; the peers do not.
+            text = path.read_bytes().replace(b"\xef\xbb\xbf", b"").replace(b"\r", b"")
             if text:
                 yield text if text.endswith(b"\n") else text + b"\n"
