@@ -236,7 +236,12 @@ def rotate(
         start, whole = span
         copying = _COPYING + name
         out = _new(directory, copying, found)
-        with sandbox.closing(out):
+        with sandbox.closing(out), contextlib.ExitStack() as held:
+            # Freeing the oldest part is slow.  Defer it, because a crash between the renames
+            # and the cut leaves the log's positions wrong.
+            with contextlib.suppress(OSError):
+                oldest = part_name(name, limits.max_parts)
+                held.callback(os.close, sandbox.open_file(directory, [oldest]))
             try:
                 _copy(fd, out, start, whole)
                 with contextlib.suppress(OSError):  # not every file system has these
