@@ -75,7 +75,7 @@ class Guarantees:
         reserved: Amounts = _NOTHING,
         dedicated: Mapping[str, Amounts] | None = None,
     ) -> None:
-        """`reserved`: so much of the cluster is somebody's already, and nobody's fair share.
+        """`reserved`: resources that are already assigned and excluded from fair shares.
         `dedicated`: by role, the resources of the agents that only it may use."""
         self._view = view
         self._states_needs = states_needs
