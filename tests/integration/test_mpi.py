@@ -1,12 +1,14 @@
 """`mesos-py mpi run` with real MPICH and Open MPI on real daemons."""
 
 import os
+import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.kit.cluster import Cluster
@@ -186,8 +188,13 @@ def test_the_death_of_the_launcher_ends_all(parts):
 
 @pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
 def test_the_death_of_the_wrapper_ends_all(parts):
+    sockets = [
+        Path(str(each.laddr)) for each in psutil.Process(parts.wrapper.pid).net_connections("unix")
+    ]
+    (directory,) = {each.parent for each in sockets if each.name == "ask"}
     parts.wrapper.kill()
     assert parts.end()[0] == -signal.SIGKILL
+    shutil.rmtree(directory)  # a killed wrapper cannot remove it
 
 
 @pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)

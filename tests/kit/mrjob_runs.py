@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import uuid
 from pathlib import Path
 from typing import Any, Final
 
@@ -29,7 +30,8 @@ def run(
     (directory / "tmp").mkdir(exist_ok=True)
     # Who runs the tests may have a configuration of mrjob's.
     full["MRJOB_CONF"] = os.devnull
-    return subprocess.run(
+    owner = uuid.uuid4().hex
+    done = subprocess.run(
         [
             *END_WITH_THE_TESTS,
             sys.executable,
@@ -37,6 +39,7 @@ def run(
             "-r",
             runner,
             "--no-conf",
+            f"--owner={owner}",
             *map(str, args),
         ],
         cwd=directory,
@@ -46,6 +49,10 @@ def run(
         text=True,
         timeout=LIMIT_S,
     )
+    # mrjob ignores TMPDIR for its lock file and never removes it.
+    for lock in Path("/tmp").glob(f"wrapper.lock.*.{owner}.*"):
+        lock.unlink()
+    return done
 
 
 def lines(done: subprocess.CompletedProcess[str]) -> list[str]:
