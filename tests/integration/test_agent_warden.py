@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit.descriptors import no_descriptor_leak
 from tests.kit.waiting import gone, until
 from tests.kit.warden import ROOT, Warden, make, sh
 
@@ -321,13 +322,12 @@ def test_other_containers_are_left_alone_by_the_end_of_one(warden):
 
 def test_many_short_tasks_leave_no_process_descriptor_or_zombie(warden):
     warden.run("first")
-    before = len(os.listdir(f"/proc/{warden.process.pid}/fd"))  # noqa: PTH208
-    scripts = {f"t{n}": "(sleep 1000 &); exit 0" if n % 2 else "exit 0" for n in range(200)}
-    warden.send(*(["start", make(name, *sh(script))] for name, script in scripts.items()))
-    for name in scripts:
-        assert warden.hear("ended", name) == 0
-    assert children(warden.process.pid) == []
-    assert len(os.listdir(f"/proc/{warden.process.pid}/fd")) == before  # noqa: PTH208
+    with no_descriptor_leak(warden.process.pid):
+        scripts = {f"t{n}": "(sleep 1000 &); exit 0" if n % 2 else "exit 0" for n in range(200)}
+        warden.send(*(["start", make(name, *sh(script))] for name, script in scripts.items()))
+        for name in scripts:
+            assert warden.hear("ended", name) == 0
+        assert children(warden.process.pid) == []
 
 
 def children(pid: int) -> list[str]:

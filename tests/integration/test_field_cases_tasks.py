@@ -19,6 +19,7 @@ from mesos_py.states import (
     TASK_STARTING,
 )
 from tests.kit.cluster import Cluster
+from tests.kit.descriptors import no_descriptor_leak
 from tests.kit.framework import Framework, pid_of
 from tests.kit.jobs import Jobs
 from tests.kit.proxy import Proxy
@@ -186,10 +187,6 @@ def processes_below(pid: int) -> dict[int, str]:
     return found
 
 
-def open_files(pids: list[int]) -> int:
-    return sum(len(list(Path(f"/proc/{pid}/fd").iterdir())) for pid in pids)
-
-
 def test_two_thousand_short_tasks_leave_nothing_though_half_of_them_fork_away(tmp_path):
     """Neither processes nor zombies nor open files, at the agent and its warden."""
     with Cluster(tmp_path) as cluster:
@@ -199,16 +196,16 @@ def test_two_thousand_short_tasks_leave_nothing_though_half_of_them_fork_away(tm
             warm_up.wait_for_all()
         cluster.wait_until(lambda: not cluster.used())
         daemons = [agent.process.pid, *processes_below(agent.process.pid)]
-        files = open_files(daemons)
-        with Jobs(cluster.address, ["true", fork_away] * 1000) as jobs:
-            jobs.wait_for_all(limit_s=5 * PATIENCE_S)
-            assert jobs.states_at_end == {"FINISHED": 2000}
-            assert set(jobs.ends.values()) == {1}
-        cluster.wait_until(lambda: not cluster.used())
-        left = processes_below(agent.process.pid)
-        assert sorted(left) == sorted(daemons[1:])
-        assert "Z" not in left.values()
-        assert abs(open_files(daemons) - files) <= 2
+        # SQLite keeps a descriptor for reuse after its first WAL checkpoint.
+        with no_descriptor_leak(*daemons, allowed=2):
+            with Jobs(cluster.address, ["true", fork_away] * 1000) as jobs:
+                jobs.wait_for_all(limit_s=5 * PATIENCE_S)
+                assert jobs.states_at_end == {"FINISHED": 2000}
+                assert set(jobs.ends.values()) == {1}
+            cluster.wait_until(lambda: not cluster.used())
+            left = processes_below(agent.process.pid)
+            assert sorted(left) == sorted(daemons[1:])
+            assert "Z" not in left.values()
         pids = [int(line) for line in (tmp_path / "pids").read_text().split()]
         assert all(gone(pid) for pid in pids)
         assert cluster.strays() == []

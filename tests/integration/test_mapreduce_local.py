@@ -96,11 +96,11 @@ def test_an_interrupted_job_leaves_nothing(jobs):
 
     jobs.run("a\n", "cat")
     spec = msgspec.structs.replace(jobs.spec, output=str(jobs.directory / "again"))
-    threads = threading.active_count()
+    threads = set(threading.enumerate())
     with pytest.raises(KeyboardInterrupt):
         run_local(spec, 1, interrupt, directory=jobs.directory / "between")
     assert not (jobs.directory / "again").exists()
-    assert threading.active_count() == threads
+    assert set(threading.enumerate()) <= threads
     assert list((jobs.directory / "between").iterdir()) == []
 
 

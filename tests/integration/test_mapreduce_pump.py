@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import os
 import time
-from pathlib import Path
 
 import pytest
 
@@ -17,6 +16,7 @@ from frameworks.mapreduce.worker.functions import Form
 from frameworks.mapreduce.worker.programs import Launcher, Running
 from frameworks.mapreduce.worker.pump import Pump, checked
 from frameworks.mapreduce.worker.reports import Reports, Tally
+from tests.kit.descriptors import no_descriptor_leak
 
 
 class Watch:
@@ -184,7 +184,6 @@ def test_the_exit_code_counts_unless_it_is_not_to(programs):
 
 @pytest.mark.parametrize("command", ["", " ", "'", "no-such-program", "./no-such-script"])
 def test_what_cannot_be_started_leaves_nothing_open(programs, command, tmp_path):
-    before = len(list(Path("/proc/self/fd").iterdir()))
-    with pytest.raises(AttemptFailed):
-        programs.launcher.start(Program(command=command), "mapper", Form(False))
-    assert len(list(Path("/proc/self/fd").iterdir())) == before
+    with no_descriptor_leak(os.getpid(), limit_s=0):
+        with pytest.raises(AttemptFailed):
+            programs.launcher.start(Program(command=command), "mapper", Form(False))

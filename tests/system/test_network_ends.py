@@ -19,6 +19,7 @@ from agent.isolation.network.nat import Nat
 from mesos_py.errors import InvalidValue, MesosPyError, Refused
 from mesos_py.resources import Resources
 from mesos_py.testing.isolator_contract import IsolatorContract
+from tests.kit.descriptors import no_descriptor_leak
 from tests.kit.network_containers import (
     AGENT,
     BRIDGE,
@@ -46,18 +47,17 @@ pytestmark = pytest.mark.needs("root")
 
 def test_nothing_is_left_and_the_end_may_come_twice(here):
     network = isolator()
-    before = len(os.listdir("/proc/self/fd"))  # noqa: PTH208
-    asked = info(labels=labels(egress="1mbit"))
-    with running(network, container("c1", 31000, asked=asked), container("c2", 31001)):
-        pass
-    network.cleanup("c1")
-    network.cleanup("never there")
-    assert device_names() == {*PLAIN, BRIDGE}
-    assert Nat(names.table(AGENT)).ports() == []
-    network.close()
-    assert device_names() == PLAIN
-    assert not Nat(names.table(AGENT)).exists()
-    assert len(os.listdir("/proc/self/fd")) == before  # noqa: PTH208
+    with no_descriptor_leak(os.getpid(), limit_s=0):
+        asked = info(labels=labels(egress="1mbit"))
+        with running(network, container("c1", 31000, asked=asked), container("c2", 31001)):
+            pass
+        network.cleanup("c1")
+        network.cleanup("never there")
+        assert device_names() == {*PLAIN, BRIDGE}
+        assert Nat(names.table(AGENT)).ports() == []
+        network.close()
+        assert device_names() == PLAIN
+        assert not Nat(names.table(AGENT)).exists()
 
 
 def test_the_bridge_stays_while_a_container_runs_on_without_its_agent(here):
