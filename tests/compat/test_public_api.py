@@ -1,0 +1,129 @@
+"""Everything that was public in the release still exists (docs/reference/stability.md)."""
+
+import importlib.util
+import pkgutil
+import tomllib
+from functools import cache
+from types import ModuleType
+
+import pytest
+
+from tests.compat import interfaces, python_api, snapshot
+
+API = snapshot.read("python_api")
+
+
+@pytest.mark.parametrize("module", API)
+def test_python_api(module):
+    broken = python_api.check(module, API[module])
+    assert not broken, "\n".join(broken)
+
+
+@pytest.mark.parametrize("name", interfaces.DESCRIPTIONS)
+def test_interface(name):
+    lost = snapshot.missing(snapshot.read(name), interfaces.DESCRIPTIONS[name]())
+    assert not lost, "\n".join(lost)
+
+
+def test_no_command_has_a_new_required_parameter():
+    current = interfaces.commands()
+    for command, entries in snapshot.read("commands").items():
+        assert {e for e in current[command] if e.endswith(" required")} <= set(entries), command
+
+
+@cache
+def _literals(package: str) -> set[str]:
+    return interfaces.string_literals("".join(python_api.sources(package).values()))
+
+
+def test_variables_labels_metrics_routes_and_json_keys():
+    recorded = snapshot.read("literals")
+    lost = snapshot.missing(recorded, {name: _literals(name.split()[0]) for name in recorded})
+    assert not lost, "\n".join(lost)
+
+
+def test_entry_points_load():
+    project = tomllib.loads((python_api.SOURCE / "pyproject.toml").read_text())["project"]
+    for table in (project["scripts"], *project["entry-points"].values()):
+        for target in table.values():
+            assert callable(pkgutil.resolve_name(target)), target
+
+
+@pytest.mark.parametrize(
+    "module",
+    [
+        "agent.containers.warden",
+        "agent.default_executor",
+        "agent.fetcher",
+        "frameworks.mapreduce.hadoop",
+        "frameworks.mapreduce.worker",
+        "frameworks.mapreduce.worker.zygote",
+        "frameworks.mpi.agent",
+        "frameworks.mpi.tether",
+        "frameworks.rdd.executor",
+        "mesos_py.cli",
+    ],
+)
+def test_modules_that_other_processes_start_are_runnable(module):
+    spec = importlib.util.find_spec(module)
+    assert spec is not None
+    if spec.submodule_search_locations is not None:
+        assert importlib.util.find_spec(f"{module}.__main__") is not None
+    else:
+        assert '__name__ == "__main__"' in python_api.sources(module.split(".")[0])[module]
+
+
+_SAMPLE = """
+import abc
+class Base(abc.ABC):
+    @abc.abstractmethod
+    def start(self): ...
+class Sample(Base):
+    limit: int
+    def __init__(self): self.count = 0
+    def __len__(self): ...
+    @property
+    def size(self): ...
+    def run(self, a, b=1, *, c=2, **rest): ...
+"""
+
+
+def _load(source: str) -> ModuleType:
+    module = ModuleType("mesos_py.sample")
+    exec(source, vars(module))
+    return module
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "compatible"),
+    [
+        ("b=1", "b=1, d=3", True),
+        ("a,", "a=0,", True),
+        ("*, c", "c", True),
+        ("Sample", "Renamed", False),
+        ("(Base)", "", False),
+        ("limit", "maximum", False),
+        ("count", "total", False),
+        ("__len__", "length", False),
+        ("start", "begin", False),
+        ("@property", "", False),
+        ("def run", "def execute", False),
+        ("def run", "async def run", False),
+        ("a,", "x,", False),
+        ("a,", "a, /,", False),
+        ("b=1", "b", False),
+        ("b=1", "d=3, b=1", False),
+        ("b=1, *", "*, b=1", False),
+        ("c=2", "d=2", False),
+        ("c=2", "c=2, d", False),
+        (", **rest", "", False),
+    ],
+)
+def test_the_checker_detects_breaking_changes(old, new, compatible):
+    entries = python_api.describe("Sample", _load(_SAMPLE).Sample)
+    changed = _load(_SAMPLE.replace(old, new))
+    assert all(python_api.satisfies(changed, entry) for entry in entries) == compatible
+
+
+def test_the_comparison_reports_removals_and_allows_additions():
+    assert snapshot.missing({"a": ["x", "y"], "b": []}, {"a": ["x", "z"]}) == ["[a] y", "[b]"]
