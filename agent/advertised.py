@@ -15,9 +15,10 @@ from typing import Final, NamedTuple
 import grpc.aio
 import psutil
 
-from mesos_py import logs, rpc
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election import Detector
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_operator_pb2, agent_operator_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 

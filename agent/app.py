@@ -49,15 +49,17 @@ from agent.volumes.eraser import Eraser
 from agent.volumes.keeper import VolumeKeeper
 from agent.volumes.links import VolumeLinks
 from agent.volumes.store import VolumeStore
-from mesos_py import logs, mesos_flags, rpc
-from mesos_py.address import Address
-from mesos_py.clock import SystemClock
+from mesos_py.base.address import Address
+from mesos_py.base.atomic_files import DirectoryLock, write_atomically
+from mesos_py.base.clock import SystemClock
+from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
+from mesos_py.config import mesos_compat
 from mesos_py.election import Backoff, Detector, parse_master
 from mesos_py.errors import InternalError, InvalidValue, MesosPyError, Refused
-from mesos_py.files import DirectoryLock, write_atomically
-from mesos_py.local_hosts import LOOPBACK, is_local_agent
-from mesos_py.metrics import Metrics
 from mesos_py.resources import Resources
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import VERSION
@@ -239,7 +241,7 @@ class AgentDaemon:
     def _told(self) -> Told:
         flags = self.flags
         return Told(
-            mesos_flags.as_texts(flags),
+            mesos_compat.as_texts(flags),
             self._created,
             self._recovery,
             flags.fetcher_cache_size_bytes,

@@ -14,9 +14,12 @@ from agent.app import serve
 from agent.flags import ENV_PREFIX, AgentFlags
 from agent.isolation import names
 from agent.mesos_flags import TABLE
-from mesos_py import agent_resources, config, logs, mesos_flags
-from mesos_py.reserved import plain_name
-from mesos_py.resource_names import spelling_warnings
+from mesos_py.config import flags as config
+from mesos_py.config import mesos_compat
+from mesos_py.resources import agent_flag
+from mesos_py.resources.names import spelling_warnings
+from mesos_py.resources.reservation_keys import plain_name
+from mesos_py.telemetry import logs
 
 # The isolators or containerizers that read a flag, by the first matching prefix of its name.
 _NEEDS: Final = {
@@ -30,7 +33,7 @@ _NEEDS: Final = {
 }
 
 
-@click.command("agent", cls=mesos_flags.MesosCommand, short_help="Run an agent.")
+@click.command("agent", cls=mesos_compat.MesosCommand, short_help="Run an agent.")
 @config.click_options(AgentFlags, ENV_PREFIX)
 def command(**options: Any) -> None:
     """Run an agent: it offers what this machine has and runs tasks here.
@@ -40,13 +43,13 @@ def command(**options: Any) -> None:
     never take this agent; 2 a flag is wrong; 70 a bug.
     """
     warnings: list[str] = []
-    flags, useless = mesos_flags.from_command(
+    flags, useless = mesos_compat.from_command(
         TABLE, AgentFlags, ENV_PREFIX, options, os.environ, warnings.append
     )
     flags = review(flags, warnings.append)
     # --log-level error must not hide that a setting is ignored.
     logs.setup("warning", flags.log_format)
-    mesos_flags.tell(useless, warnings)
+    mesos_compat.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
     asyncio.run(serve(flags))
 
@@ -70,8 +73,8 @@ def review(flags: AgentFlags, warn: config.Warn) -> AgentFlags:
         flags.docker_config / "config.json", os.R_OK
     ):
         warn(f"--docker-config: {flags.docker_config} has no readable config.json")
-    absent, given = agent_resources.parse(flags.resources, flags.default_role)
+    absent, given = agent_flag.parse(flags.resources, flags.default_role)
     for warning in spelling_warnings("--resources", [*absent, *map(plain_name, given.names())]):
         warn(warning)
-    port = mesos_flags.grpc_port(flags, warn)
+    port = mesos_compat.grpc_port(flags, warn)
     return replace(flags, isolation=isolation, containerizers=containerizers, port=port)

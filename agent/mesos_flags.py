@@ -6,8 +6,8 @@ from typing import Final
 
 from agent.flags import ENV_PREFIX, AgentFlags
 from agent.isolation.names import translate
-from mesos_py.mesos_common_flags import COMMON, NO_MODULES
-from mesos_py.mesos_flags import NOT_ENFORCED, MesosFlag, Table, ignored, path_of, refused
+from mesos_py.config.mesos_common_flags import COMMON, NO_MODULES
+from mesos_py.config.mesos_compat import NOT_ENFORCED, MesosFlag, Table, ignored, path_of, refused
 
 
 def _containerizers(names: str) -> str:

@@ -9,12 +9,13 @@ from typing import Final
 
 import psutil
 
-from mesos_py import agent_resources, logs, ranges
 from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.http import jsonpb
-from mesos_py.ranges import Ranges
-from mesos_py.reserved import key_from, plain_name, role_of, stack_of
-from mesos_py.resources import MILLI, Resources, checked_ranges
+from mesos_py.resources import Resources, agent_flag, ranges
+from mesos_py.resources.ranges import Ranges
+from mesos_py.resources.reservation_keys import key_from, plain_name, role_of, stack_of
+from mesos_py.resources.vector import MILLI, checked_ranges
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent")
@@ -54,7 +55,7 @@ def offered(text: str, work_dir: Path, default_role: str = "*") -> Resources:
     found = detect(work_dir).renamed(
         lambda name: key_from("default-role", pb.Resource(name=name, role=default_role))
     )
-    absent, named = agent_resources.parse(text, default_role)
+    absent, named = agent_flag.parse(text, default_role)
     names = {*map(plain_name, named.names()), *absent}
     merged = found.only(lambda key: plain_name(key) not in names) + named
     _check(merged)

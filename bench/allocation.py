@@ -19,7 +19,6 @@ from bench.stats import Spread, percentile
 from master.core.ledger import Holder
 from master.core.tenants import TenantLedger
 from master.term import ALLOCATORS
-from mesos_py import plugins
 from mesos_py.allocation import (
     AgentChanged,
     AgentRow,
@@ -32,6 +31,7 @@ from mesos_py.allocation import (
     Grant,
     Need,
 )
+from mesos_py.base import plugins
 from mesos_py.constraints import Host
 from mesos_py.resources import Resources
 

@@ -13,10 +13,10 @@ from typing import Final
 from bench.processes import BenchFailed, processes
 from bench.report import Result, Row
 from bench.stats import Spread, percentile
+from mesos_py.builders.tasks import command_task
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING
 from mesos_py.resources import Resources
 from mesos_py.scheduler.aio import SchedulerClient
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING
-from mesos_py.tasks import command_task
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import ContainerInfo, FrameworkInfo, Offer, TaskStatus
 

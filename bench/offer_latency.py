@@ -19,11 +19,11 @@ import grpc.aio
 from bench.processes import processes
 from bench.report import Result, Row
 from bench.stats import Spread, percentile
-from mesos_py import rpc
+from mesos_py.builders.tasks import command_task
+from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.resources import Resources
 from mesos_py.scheduler.aio import SchedulerClient
-from mesos_py.states import TASK_FINISHED
-from mesos_py.tasks import command_task
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc, operator_pb2, operator_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Event

@@ -19,9 +19,9 @@ from bench.offer_latency import AMOUNT, Agent
 from bench.processes import processes
 from bench.report import Result, Row
 from bench.stats import Spread
-from mesos_py import rpc
+from mesos_py.builders.tasks import command_task
 from mesos_py.scheduler.aio import SchedulerClient
-from mesos_py.tasks import command_task
+from mesos_py.transport import rpc
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer
 

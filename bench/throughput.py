@@ -18,10 +18,10 @@ from bench import run_command
 from bench.processes import BenchFailed, cpu_seconds, processes
 from bench.report import Result, Row
 from bench.stats import Spread
+from mesos_py.builders.tasks import command_task
+from mesos_py.model.task_states import TASK_FINISHED, is_terminal
 from mesos_py.resources import Resources
 from mesos_py.scheduler.aio import SchedulerClient
-from mesos_py.states import TASK_FINISHED, is_terminal
-from mesos_py.tasks import command_task
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 

@@ -7,12 +7,14 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from master.allocator.base import AllocatorOptions
-from mesos_py import config, plugins
-from mesos_py.config import at_least, flag
-from mesos_py.config_kinds import Kind
+from mesos_py.base import plugins
+from mesos_py.config import flags as config
+from mesos_py.config.flags import at_least, flag
+from mesos_py.config.types import Kind
 from mesos_py.errors import InvalidValue
 from mesos_py.policy import RolePolicy
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.victims import OFF, POLICIES, VictimPolicy
 
 FIRST_OFFER_TIMEOUT_S: Final = 2.0

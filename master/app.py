@@ -22,17 +22,20 @@ from master.registry.base import Storage
 from master.registry.memory import MemoryStorage
 from master.registry.sqlite import SqliteStorage
 from master.term import Mandate, Term, make_allocator
-from mesos_py import garbage, logs, mesos_flags, rpc
-from mesos_py.address import Address
-from mesos_py.clock import SystemClock
+from mesos_py.base import gc_tuning
+from mesos_py.base.address import Address
+from mesos_py.base.atomic_files import DirectoryLock, write_atomically
+from mesos_py.base.clock import SystemClock
+from mesos_py.config import mesos_compat
 from mesos_py.election import Contender, Detector, StandaloneContender
 from mesos_py.election.zookeeper.layout import CAPABILITIES
 from mesos_py.election.zookeeper.url import ZooKeeperUrl, parse_url
 from mesos_py.errors import InvalidValue
-from mesos_py.files import DirectoryLock, write_atomically
 from mesos_py.http.auth import Credentials, read_credentials
 from mesos_py.http.server import Limits
-from mesos_py.metrics import rendered
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import rendered
+from mesos_py.transport import rpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION, VERSION
 
@@ -98,7 +101,7 @@ class MasterDaemon:
                 self._open_storage,
                 self._make_term,
             )
-            numbers, told = Numbers(leadership), mesos_flags.as_texts(flags)
+            numbers, told = Numbers(leadership), mesos_compat.as_texts(flags)
             front.serve(self._leading, OperatorFront(self._leading, told, numbers.local))
             http.add_operators(told, lambda: self._rendered(numbers))
             await self._serve_metrics(stack, numbers)
@@ -238,7 +241,7 @@ class MasterDaemon:
         """For Prometheus, if a port was given.  Raises PortInUse."""
         if self.flags.metrics_port is None:
             return
-        from mesos_py.exposition import MetricsServer
+        from mesos_py.telemetry.prometheus import MetricsServer
 
         async def render() -> bytes:
             return self._rendered(numbers)
@@ -275,7 +278,7 @@ async def serve(flags: MasterFlags) -> None:
         loop.add_signal_handler(number, ended.set)
     try:
         if await _started(daemon, ended):
-            garbage.settle()
+            gc_tuning.settle()
             await daemon.run_until(ended)
         log.info("master stopping", pid=os.getpid())
     finally:

@@ -12,11 +12,13 @@ import click
 from master.app import serve
 from master.flags import ENV_PREFIX, MasterFlags
 from master.mesos_flags import TABLE
-from mesos_py import config, logs, mesos_flags
-from mesos_py.resource_names import spelling_warnings
+from mesos_py.config import flags as config
+from mesos_py.config import mesos_compat
+from mesos_py.resources.names import spelling_warnings
+from mesos_py.telemetry import logs
 
 
-@click.command("master", cls=mesos_flags.MesosCommand, short_help="Run a master.")
+@click.command("master", cls=mesos_compat.MesosCommand, short_help="Run a master.")
 @config.click_options(MasterFlags, ENV_PREFIX)
 def command(**options: Any) -> None:
     """Run a master: it offers the resources of its agents to frameworks.
@@ -24,13 +26,13 @@ def command(**options: Any) -> None:
     Ends on SIGTERM or SIGINT; agents and schedulers go on and come back to the next one.
     """
     warnings: list[str] = []
-    flags, useless = mesos_flags.from_command(
+    flags, useless = mesos_compat.from_command(
         TABLE, MasterFlags, ENV_PREFIX, options, os.environ, warnings.append
     )
     flags = review(flags, warnings.append)
     # --log-level error must not hide that a setting is ignored.
     logs.setup("warning", flags.log_format)
-    mesos_flags.tell(useless, warnings)
+    mesos_compat.tell(useless, warnings)
     logs.setup(flags.log_level, flags.log_format)
     asyncio.run(serve(flags))
 
@@ -53,4 +55,4 @@ def review(flags: MasterFlags, warn: config.Warn) -> MasterFlags:
         *spelling_warnings("--scarce-resources", flags.scarce_resources),
     ):
         warn(warning)
-    return replace(flags, port=mesos_flags.grpc_port(flags, warn))
+    return replace(flags, port=mesos_compat.grpc_port(flags, warn))

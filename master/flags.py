@@ -8,10 +8,11 @@ from typing import Final
 
 from master.allocation_flags import AllocationFlags, first_offer_timeout_s
 from master.core.cluster import Options
-from mesos_py import config, rpc
-from mesos_py.config import at_least, between, flag
+from mesos_py.base.ids import check_role
+from mesos_py.config import flags as config
+from mesos_py.config.flags import at_least, between, flag
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import check_role
+from mesos_py.transport import rpc
 
 ENV_PREFIX: Final = "MESOS_PY_MASTER_"
 

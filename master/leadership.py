@@ -20,10 +20,10 @@ from master.api.shell import Shell
 from master.registry.base import Storage
 from master.registry.registrar import Registrar
 from master.term import Mandate, Term
-from mesos_py import logs
-from mesos_py.clock import SystemClock
+from mesos_py.base.clock import SystemClock
 from mesos_py.election.base import Contender, Standing
 from mesos_py.errors import MesosPyError, NotLeader, Superseded, Unavailable
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("master.leadership")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from master.flags import ENV_PREFIX, MasterFlags
-from mesos_py.mesos_common_flags import COMMON, NO_MODULES
-from mesos_py.mesos_flags import NOT_ENFORCED, MesosFlag, Table, ignored, path_of, refused
+from mesos_py.config.mesos_common_flags import COMMON, NO_MODULES
+from mesos_py.config.mesos_compat import NOT_ENFORCED, MesosFlag, Table, ignored, path_of, refused
 
 
 def _allocator(name: str) -> str:

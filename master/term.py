@@ -26,10 +26,11 @@ from master.api.turns import Turns
 from master.core.master import Master
 from master.flags import MasterFlags, options_of, parse_weights
 from master.registry.base import Claimed
-from mesos_py import mesos_flags, plugins
-from mesos_py.clock import SystemClock
+from mesos_py.base import plugins
+from mesos_py.base.clock import SystemClock
+from mesos_py.base.ids import MasterIds
+from mesos_py.config import mesos_compat
 from mesos_py.errors import MesosPyError
-from mesos_py.ids import MasterIds
 from mesos_py.policy import RolePolicy
 from mesos_py.v1 import types_pb2 as pb
 
@@ -101,7 +102,7 @@ class Term:
             self.shell,
             LogRelay(channels),
             UsageRelay(channels),
-            mesos_flags.as_texts(flags),
+            mesos_compat.as_texts(flags),
             Tenure(started_wall_s, now.wall_s, self.epoch),
         )
         self.shell.rearm()

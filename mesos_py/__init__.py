@@ -22,7 +22,34 @@ from typing import TYPE_CHECKING, Any
 from mesos_py import version
 
 if TYPE_CHECKING:
-    from mesos_py.containers import docker_container
+    from mesos_py.builders.containers import docker_container
+    from mesos_py.builders.offer_matching import Room, match_offers, resources_of
+    from mesos_py.builders.plain_containers import plain_container
+    from mesos_py.builders.reservations import reserve, reserved_for, reserved_in, unreserve
+    from mesos_py.builders.tasks import (
+        command_info,
+        command_task,
+        custom_executor,
+        default_executor,
+        executor_task,
+        health_command,
+        health_http,
+        health_tcp,
+        launch,
+        task_status,
+        uri,
+    )
+    from mesos_py.builders.volumes import (
+        create_volume,
+        destroy_volume,
+        disk_of_volume,
+        grow_volume,
+        resized_volume,
+        shrink_volume,
+        volume_at,
+        volume_on,
+        volumes_in,
+    )
     from mesos_py.errors import (
         AlreadyExists,
         Conflict,
@@ -44,15 +71,7 @@ if TYPE_CHECKING:
     from mesos_py.executor.api import Executor
     from mesos_py.executor.driver import ExecutorDriver
     from mesos_py.executor.environment import ExecutorEnvironment
-    from mesos_py.matching import Room, match_offers, resources_of
-    from mesos_py.plain_containers import plain_container
-    from mesos_py.reservations import reserve, reserved_for, reserved_in, unreserve
-    from mesos_py.resources import Resources
-    from mesos_py.scheduler.aio import SchedulerClient
-    from mesos_py.scheduler.api import Scheduler
-    from mesos_py.scheduler.driver import SchedulerDriver
-    from mesos_py.scheduler.needs import AskedBack, Need, asked_back
-    from mesos_py.states import (
+    from mesos_py.model.task_states import (
         TASK_DROPPED,
         TASK_ERROR,
         TASK_FAILED,
@@ -72,19 +91,11 @@ if TYPE_CHECKING:
         is_terminal,
         short_name,
     )
-    from mesos_py.tasks import (
-        command_info,
-        command_task,
-        custom_executor,
-        default_executor,
-        executor_task,
-        health_command,
-        health_http,
-        health_tcp,
-        launch,
-        task_status,
-        uri,
-    )
+    from mesos_py.resources import Resources
+    from mesos_py.scheduler.aio import SchedulerClient
+    from mesos_py.scheduler.api import Scheduler
+    from mesos_py.scheduler.driver import SchedulerDriver
+    from mesos_py.scheduler.needs import AskedBack, Need, asked_back
     from mesos_py.v1.types_pb2 import (
         AgentID,
         AgentInfo,
@@ -111,17 +122,6 @@ if TYPE_CHECKING:
         TaskID,
         TaskInfo,
         TaskStatus,
-    )
-    from mesos_py.volumes import (
-        create_volume,
-        destroy_volume,
-        disk_of_volume,
-        grow_volume,
-        resized_volume,
-        shrink_volume,
-        volume_at,
-        volume_on,
-        volumes_in,
     )
 
 __version__ = version.VERSION

@@ -35,7 +35,8 @@ from typing import Final, Protocol, TypeAlias
 
 from mesos_py.constraints import Constraint, Host
 from mesos_py.policy import RolePolicy
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 # ---- What the allocator is told ----------------------------------------------
 

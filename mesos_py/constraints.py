@@ -13,8 +13,8 @@ from typing import Final
 
 import re2
 
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidValue
-from mesos_py.local_hosts import agent_name
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
 

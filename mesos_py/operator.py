@@ -19,8 +19,8 @@ from typing import Final, NamedTuple, TypeVar, cast
 
 import grpc
 
-from mesos_py import rpc, volumes
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
+from mesos_py.builders import volumes
 from mesos_py.election.parse import parse_where
 from mesos_py.election.search import new_search
 from mesos_py.errors import (
@@ -31,7 +31,9 @@ from mesos_py.errors import (
     NotLeader,
     Unavailable,
 )
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, maintenance_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub

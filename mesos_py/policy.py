@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesos_py.errors import InvalidResources, InvalidValue
-from mesos_py.resources import MAX_SCALAR, MILLI, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MAX_SCALAR, MILLI
 from mesos_py.v1 import types_pb2 as pb
 
 _MAX_HOST_CHARS: Final = 255

@@ -15,7 +15,7 @@ from typing import NoReturn
 import pytest
 from hypothesis import HealthCheck, settings
 
-from mesos_py import logs
+from mesos_py.telemetry import logs
 from tests.kit import faces
 
 CI = os.environ.get("CI") == "true"

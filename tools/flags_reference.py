@@ -11,7 +11,7 @@ from frameworks.mapreduce.cli import flags as tracker_flags
 from frameworks.rdd import properties
 from master import flags as master_flags
 from master import mesos_flags as master_mesos_flags
-from mesos_py.config import reference_table
+from mesos_py.config.flags import reference_table
 
 HEAD = """\
 # Configuration of the daemons

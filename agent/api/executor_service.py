@@ -17,9 +17,10 @@ import grpc.aio
 
 from agent.api.executor_streams import Call, Event, ExecutorStreams, Stream, new_stream
 from agent.core.effects import ExecutorKey
-from mesos_py import logs, rpc
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.outbox import Outbox
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1.executor_pb2_grpc import (
     ExecutorServiceServicer,

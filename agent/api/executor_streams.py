@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from agent.core.effects import ExecutorKey
 from agent.core.executors import Standing
-from mesos_py.outbox import Outbox
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -27,9 +27,10 @@ from agent.core.effects import TaskKey
 from agent.core.records import Place
 from agent.sandboxes.logfile import Cuts, LogFile
 from agent.sandboxes.removals import Removals
-from mesos_py import logs, rpc
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
-from mesos_py.ids import check_id
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1.agent_pb2_grpc import AgentFilesServicer
 

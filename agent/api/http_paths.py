@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 from urllib.parse import unquote_to_bytes
 
 from agent.containers import sandbox
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import check_id
 
 PREFIX: Final = "/files/"
 LATEST: Final = sandbox.LATEST

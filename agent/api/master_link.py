@@ -8,13 +8,14 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from mesos_py import logs, rpc
-from mesos_py.address import Address, parse_address
-from mesos_py.conversation import Conversation
+from mesos_py.base.address import Address, parse_address
 from mesos_py.election import Backoff, Detector, Patience, rest
 from mesos_py.errors import InvalidValue, MesosPyError, NotLeader, Refused, Unavailable
-from mesos_py.rpc import LINK_TIMEOUTS, LinkTimeouts
-from mesos_py.stream import RpcConversation
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
+from mesos_py.transport.exchange import Conversation
+from mesos_py.transport.grpc_stream import RpcConversation
+from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1.agent_pb2_grpc import AgentServiceStub
 

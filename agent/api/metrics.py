@@ -20,9 +20,9 @@ from agent.containers.nested import Nested
 from agent.core.agent import AgentCore
 from agent.usage.collector import UsageCollector, UsageOf
 from agent.usage.exporter import families
-from mesos_py.clock import Now, SystemClock
+from mesos_py.base.clock import Now, SystemClock
 from mesos_py.http.jsonpb import as_object
-from mesos_py.metrics import Metrics, rendered
+from mesos_py.telemetry.metrics import Metrics, rendered
 from mesos_py.v1 import agent_operator_pb2_grpc
 from mesos_py.version import MESOS_VERSION
 

@@ -17,14 +17,15 @@ from agent.core.effects import Signal
 from agent.core.nested import Wanted, wanted
 from agent.core.state import AgentState
 from agent.usage.collector import UsageCollector
-from mesos_py import logs, rpc
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.operations import with_statuses
+from mesos_py.model.operation_listing import with_statuses
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.log_level import Verbosity
+from mesos_py.transport import rpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call, Response
 from mesos_py.v1.agent_operator_pb2_grpc import AgentOperatorServiceServicer
-from mesos_py.verbosity import Verbosity
 from mesos_py.version import VERSION
 
 log = logs.get("agent.operator")

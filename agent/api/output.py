@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 from agent.core.effects import TaskKey
 from agent.core.records import Place
 from agent.sandboxes.logfile import LogFile, part_name
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
-from mesos_py.ids import check_id
-from mesos_py.output import (
+from mesos_py.model.task_output import (
     FILES,
     MAX_CURSORS,
     MAX_RESPONSE_BYTES,

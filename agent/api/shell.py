@@ -42,11 +42,11 @@ from agent.core.journal import LASTING, Change
 from agent.core.records import Exit
 from agent.isolation.base import Limitation
 from agent.volumes.keeper import VolumeKeeper
-from mesos_py import logs
-from mesos_py.clock import Clock, Now
+from mesos_py.base.clock import Clock, Now
 from mesos_py.errors import MesosPyError, Unavailable
-from mesos_py.metrics import Metrics
-from mesos_py.rpc import PROTOCOL_VERSION
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
+from mesos_py.transport.rpc import PROTOCOL_VERSION
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import VERSION

@@ -10,8 +10,8 @@ from typing import Final
 
 from agent.api.http_paths import LATEST, Location
 from agent.containers import sandbox
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, NotFound
-from mesos_py.ids import check_id
 
 MAX_CHARS: Final = 8192
 

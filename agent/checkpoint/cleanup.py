@@ -22,11 +22,11 @@ from agent.core.journal import Kind
 from agent.core.recovery import agent_record
 from agent.core.state import Settings
 from agent.isolation import base as isolation
-from mesos_py import logs
-from mesos_py.clock import SystemClock
+from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.clock import SystemClock
 from mesos_py.errors import InvalidValue
-from mesos_py.files import DirectoryLock
 from mesos_py.resources import Resources
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.cleanup")

@@ -18,8 +18,8 @@ from typing import Final
 
 from agent.core.journal import LASTING, Change, Kind
 from agent.core.recovery import Record
-from mesos_py import logs
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.checkpoint")
 

@@ -20,8 +20,8 @@ from agent.core.health import Outcome
 from agent.core.records import Executor, Task
 from agent.core.state import AgentState
 from agent.default_executor import description
-from mesos_py import logs
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.checks")

@@ -13,7 +13,7 @@ from agent.checks.dial import open_socket
 from agent.checks.tcp import why
 from agent.core.health import Outcome
 from mesos_py.errors import shortened
-from mesos_py.health import HttpProbe
+from mesos_py.model.check_specs import HttpProbe
 from mesos_py.version import VERSION
 
 _MAX_REDIRECTS: Final = 10

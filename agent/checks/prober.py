@@ -11,8 +11,8 @@ from agent.checks import tcp
 from agent.checks.dial import CannotLook, network_of
 from agent.core.effects import StartProbe, StopProbe
 from agent.core.health import Outcome
-from mesos_py import logs
-from mesos_py.health import CommandProbe, TcpProbe
+from mesos_py.model.check_specs import CommandProbe, TcpProbe
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.checks")

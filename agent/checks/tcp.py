@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from agent.checks.dial import open_socket
 from agent.core.health import Outcome
-from mesos_py.health import TcpProbe
+from mesos_py.model.check_specs import TcpProbe
 
 
 async def tried(probe: TcpProbe, namespaces: Sequence[str]) -> Outcome:

@@ -10,7 +10,7 @@ from agent.containers.docker.settings import docker_settings
 from agent.core.recovery import SavedContainer
 from agent.core.state import Settings
 from mesos_py.errors import InvalidValue
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:

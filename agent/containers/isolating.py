@@ -10,9 +10,9 @@ from typing import TypeVar
 from agent.core.effects import ContainerSpec
 from agent.isolation.base import NOTHING, Container, Isolator, Limitation, Preparation, Recovered
 from agent.isolation.posix import PosixIsolator
-from mesos_py import logs
 from mesos_py.errors import Unavailable
 from mesos_py.resources import Resources
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 T = TypeVar("T")

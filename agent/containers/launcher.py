@@ -46,10 +46,10 @@ from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import NOTHING, Limitation, Preparation
 from agent.volumes.links import VolumeLinks
 from agent.volumes.named import link_named_volumes
-from mesos_py import logs
 from mesos_py.errors import MesosPyError, Refused
-from mesos_py.output import PIPED_LABEL
+from mesos_py.model.task_output import PIPED_LABEL
 from mesos_py.resources import Resources
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.containers")

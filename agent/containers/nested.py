@@ -24,8 +24,8 @@ from agent.core.effects import Signal
 from agent.core.nested import Allowed, Names, Outer, Wanted
 from agent.core.records import Executor, Exit
 from agent.core.state import AgentState
-from mesos_py import logs
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused, Unavailable
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Response
 

@@ -15,7 +15,7 @@ from agent.containers.warden_client import Attached, left_word
 from agent.core.recovery import SavedContainer
 from agent.core.volume_uses import without_volumes
 from agent.isolation.base import Recovered
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.containers")
 

@@ -19,7 +19,7 @@ from typing import Any, Final, Protocol
 
 from agent.containers import sandbox, wire
 from agent.containers.warden import OnAgentLoss
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.warden")
 

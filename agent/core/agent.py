@@ -27,7 +27,7 @@ from agent.core.state import AgentState, Ids, Settings
 from agent.core.updates import Ack
 from agent.core.volume_uses import VolumeKey, keys_of
 from agent.core.volumes import NOWHERE, Directories
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 

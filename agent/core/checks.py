@@ -14,7 +14,7 @@ from agent.core.health import CHECK, HEALTH, Check, Health, Outcome
 from agent.core.probing import DUE
 from agent.core.records import Executor, Reason, Task
 from agent.core.state import AgentState
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import types_pb2 as pb
 
 # While so many updates of a task wait for the framework, its checks add no more: what is

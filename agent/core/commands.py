@@ -9,8 +9,8 @@ from __future__ import annotations
 from agent.core import overtime
 from agent.core.records import Executor, Exit, Task
 from agent.core.state import AgentState
-from mesos_py.clock import Now
-from mesos_py.states import may_follow
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import may_follow
 from mesos_py.v1 import types_pb2 as pb
 
 AGENT = pb.TaskStatus.SOURCE_AGENT

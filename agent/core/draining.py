@@ -11,7 +11,7 @@ from agent.core.effects import ExecutorKey
 from agent.core.environment import shutdown_grace_s
 from agent.core.records import Executor, Task
 from agent.core.state import AgentState
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from agent.core.volume_uses import VolumeUse, without_volumes
-from mesos_py.health import Probe
+from mesos_py.model.check_specs import Probe
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb

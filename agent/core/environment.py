@@ -8,10 +8,9 @@ from urllib.parse import quote
 
 from agent.core.records import Executor, role_of
 from agent.core.state import AgentState, Settings
-from mesos_py import ranges
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import BACKOFF_MAX_S, ENDPOINT
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, ranges
 from mesos_py.v1 import types_pb2 as pb
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

@@ -11,8 +11,8 @@ from agent.core.environment import shutdown_grace_s
 from agent.core.records import Cause, Executor, Exit, Task
 from agent.core.state import AgentState
 from agent.core.volume_uses import uses_in, without_volumes
-from mesos_py.clock import Now
-from mesos_py.states import TERMINAL, is_terminal
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import TERMINAL, is_terminal
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from mesos_py.health import CommandProbe, HttpProbe, Plan, Probe
-from mesos_py.states import TASK_RUNNING
+from mesos_py.model.check_specs import CommandProbe, HttpProbe, Plan, Probe
+from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.v1 import types_pb2 as pb
 
 # The two kinds of checks; a task may have one of each.

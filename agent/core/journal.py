@@ -13,8 +13,8 @@ from typing import NamedTuple, TypeAlias
 
 from agent.core.effects import TaskKey
 from agent.core.records import Cause, Executor, Task
-from mesos_py.conversions import reserved_part
 from mesos_py.resources import Resources
+from mesos_py.resources.conversions import reserved_part
 from mesos_py.v1 import checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -10,10 +10,10 @@ from agent.core.records import Executor, Exit, Framework, Reason, State, Task
 from agent.core.state import AgentState
 from agent.core.supported import missing_for
 from agent.core.volume_uses import uses_in
-from mesos_py.clock import Now
-from mesos_py.descriptions import same_executor
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.ids import check_id
+from mesos_py.model.executor_equality import same_executor
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb

@@ -18,11 +18,11 @@ from agent.core.journal import Journal
 from agent.core.timers import Timers
 from agent.core.updates import FIRST_RETRY_S, MAX_RETRY_S
 from agent.core.volumes import carry_out, doubt
-from mesos_py.clock import Now
-from mesos_py.conversions import conversion_of
+from mesos_py.base.clock import Now
 from mesos_py.errors import MesosPyError, TooLarge, shortened
-from mesos_py.reserved import is_reserved
 from mesos_py.resources import Resources
+from mesos_py.resources.conversions import conversion_of
+from mesos_py.resources.reservation_keys import is_reserved
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 

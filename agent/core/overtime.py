@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.core.records import Cause, Task
 from agent.core.state import AgentState
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import types_pb2 as pb
 
 

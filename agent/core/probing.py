@@ -15,8 +15,8 @@ from agent.core.effects import StartProbe
 from agent.core.health import CHECK, HEALTH, Check, Health
 from agent.core.records import Executor, Task
 from agent.core.state import AgentState
-from mesos_py.clock import Now
-from mesos_py.health import check_plan, health_plan
+from mesos_py.base.clock import Now
+from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.v1 import types_pb2 as pb
 
 # The kinds of timers: a probe is due; a probe has had its time.

@@ -10,10 +10,11 @@ from typing import Final, NamedTuple, TypeAlias
 
 from agent.core.effects import ExecutorKey, TaskKey
 from agent.core.health import Check, fill
-from mesos_py.clock import Now
-from mesos_py.output import FOLLOWED_LABEL
-from mesos_py.resources import EMPTY, Resources
-from mesos_py.states import is_terminal
+from mesos_py.base.clock import Now
+from mesos_py.model.task_output import FOLLOWED_LABEL
+from mesos_py.model.task_states import is_terminal
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 
 # Beneath it each task of the agent's own executor has a directory, in the sandbox of that.

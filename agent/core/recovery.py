@@ -22,12 +22,13 @@ from agent.core.journal import Kind, RecordKey
 from agent.core.past import note_end, note_status
 from agent.core.records import Cause, Executor, Exit, Framework, KillCause, Task
 from agent.core.state import AgentState
-from mesos_py.clock import Now
-from mesos_py.conversions import with_reserved, with_volumes_as
+from mesos_py.base.clock import Now
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.local_hosts import agent_name
-from mesos_py.resources import EMPTY, Resources
-from mesos_py.states import is_terminal
+from mesos_py.model.task_states import is_terminal
+from mesos_py.resources import Resources
+from mesos_py.resources.conversions import with_reserved, with_volumes_as
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -7,7 +7,7 @@ from typing import Final
 from agent.core.effects import Stop
 from agent.core.records import task_message
 from agent.core.state import AgentState
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.core.records import CONTAINERS, TASKS
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 

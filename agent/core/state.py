@@ -40,10 +40,10 @@ from agent.core.timers import Timers
 from agent.core.updates import UpdateStreams
 from agent.core.volume_uses import VolumeKey, uses_in
 from agent.core.volumes import NOWHERE, Directories
-from mesos_py.clock import Now
-from mesos_py.conversions import reserved_part
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import is_terminal, may_follow
 from mesos_py.resources import Resources
-from mesos_py.states import is_terminal, may_follow
+from mesos_py.resources.conversions import reserved_part
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 

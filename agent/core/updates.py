@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from agent.core.effects import TaskKey
 from agent.core.journal import Journal
 from agent.core.timers import Timers
-from mesos_py.clock import Now
-from mesos_py.states import is_terminal
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import is_terminal
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from mesos_py import reserved
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources, reservation_keys
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 
 PATH_FIELD: Final = "resources.disk.volume.container_path"
@@ -35,9 +35,9 @@ def uses_of(resources: Resources) -> list[VolumeUse]:
     """The volumes among them."""
     found = []
     for name in resources.scalars:
-        volume = reserved.volume_of(name) if reserved.is_volume(name) else None
+        volume = reservation_keys.volume_of(name) if reservation_keys.is_volume(name) else None
         if volume is not None:
-            key = VolumeKey(reserved.role_of(name), volume.volume_id)
+            key = VolumeKey(reservation_keys.role_of(name), volume.volume_id)
             found.append(VolumeUse(key, volume.container_path, volume.read_only))
     return found
 
@@ -61,7 +61,7 @@ def without_volumes(resources: Resources) -> Resources:
     """By plain names, what a container has of the machine: what is in a volume is not its."""
     if not resources.has_reserved:
         return resources
-    return resources.only(lambda name: not reserved.is_volume(name)).plain
+    return resources.only(lambda name: not reservation_keys.is_volume(name)).plain
 
 
 __all__ = [

@@ -20,9 +20,9 @@ from agent.core.volume_uses import (
     uses_in,
     volumes_in,
 )
-from mesos_py.conversions import Conversion, with_volumes_as
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unavailable
 from mesos_py.resources import Resources
+from mesos_py.resources.conversions import Conversion, with_volumes_as
 from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:

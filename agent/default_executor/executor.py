@@ -18,10 +18,10 @@ from agent.default_executor.processes import TaskProcesses
 from agent.default_executor.program import NO_SWITCH_USER, limits_of
 from agent.fetcher.fetcher import Limits
 from agent.volumes.links import VolumeLinks
-from mesos_py import logs
+from mesos_py.builders.tasks import task_status
 from mesos_py.errors import MesosPyError
 from mesos_py.executor import ExecutorClient, ExecutorEnvironment
-from mesos_py.tasks import task_status
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.executor_pb2 import Event
 

@@ -7,7 +7,7 @@ from agent.containers.users import Users
 from agent.core.effects import ContainerSpec
 from agent.default_executor import description
 from agent.fetcher.fetcher import Fetcher, Limits
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 
 

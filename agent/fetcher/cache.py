@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, Protocol, TypeAlias
 
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 

@@ -26,10 +26,10 @@ from agent.fetcher.cache import Cache, Growing, Key, Lease, NoRoom
 from agent.fetcher.job import Item, Job
 from agent.fetcher.uris import item_of
 from agent.fetcher.watch import Failed, Watch, size_text
-from mesos_py import logs
-from mesos_py.config_kinds import duration_text
+from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, Refused
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.fetcher")
 

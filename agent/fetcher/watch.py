@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 from agent.fetcher.cache import Growing
 from agent.fetcher.job import Item, Job, Word
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 

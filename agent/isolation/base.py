@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
-from mesos_py import plugins
+from mesos_py.base import plugins
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from mesos_py.config.mesos_compat import NOT_ENFORCED
 from mesos_py.errors import InvalidValue
-from mesos_py.mesos_flags import NOT_ENFORCED
 
 EQUIVALENT: Final = {
     **dict.fromkeys(("posix/cpu", "posix/mem", "filesystem/posix", "process"), "posix"),

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.isolation.base import NOTHING, RLIMITS, Container, Isolator, Preparation
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 

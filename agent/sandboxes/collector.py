@@ -20,8 +20,8 @@ from typing import Final, NamedTuple
 from agent.containers import sandbox
 from agent.sandboxes.erasing import Trash, mounted_beneath
 from agent.sandboxes.removals import Removal, Removals
-from mesos_py import logs
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.sandboxes")
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from agent.fetcher import fetcher
 from agent.sandboxes import collector, keeper, rotation
 from agent.sandboxes.logfile import MAX_PARTS
-from mesos_py import config
-from mesos_py.config import at_least, between, flag
+from mesos_py.config import flags
+from mesos_py.config.flags import at_least, between, flag
 
 
 @dataclass(frozen=True)
@@ -17,64 +17,64 @@ class SandboxFlags:
 
     fetcher_cache_size_bytes: int = flag(
         2 << 30,
-        kind=config.size_bytes,
+        kind=flags.size_bytes,
         help="Room for fetched files that tasks share; 0: they share none",
     )
     fetcher_stall_timeout_s: float = flag(
         60.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0.01),
         help="A fetch of which nothing comes for so long fails",
     )
     fetcher_timeout_s: float = flag(
         1800.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0.01),
         help="The URIs of a task that are not all fetched and unpacked by then fail it",
     )
     fetcher_max_size_bytes: int = flag(
         10 << 30,
-        kind=config.size_bytes,
+        kind=flags.size_bytes,
         check=at_least(1),
         help="The most that may be fetched and unpacked for one task",
     )
     frameworks_home: str | None = flag(
         None,
-        kind=config.text,
+        kind=flags.text,
         help="Directory in which URIs that are relative paths are looked for",
     )
     gc_delay_s: float = flag(
         604_800.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0),
         help="Sandboxes of ended tasks are kept so long, less if the disk fills",
     )
     gc_disk_headroom: float = flag(
         0.1,
-        kind=config.number,
+        kind=flags.number,
         check=between(0, 1),
         help="Share of the disk that is to stay free: the age of sandboxes goes to 0 there",
     )
     disk_watch_interval_s: float = flag(
         60.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0.01),
         help="How often to look at the disk and for sandboxes to remove",
     )
     max_log_size_bytes: int = flag(
         100 << 20,
-        kind=config.size_bytes,
+        kind=flags.size_bytes,
         help="stdout and stderr of a running task that are larger are rotated; 0: never",
     )
     max_log_files: int = flag(
         3,
-        kind=config.integer,
+        kind=flags.integer,
         check=between(1, MAX_PARTS),
         help="How many rotated parts of a log are kept beside it",
     )
     max_log_backlog_bytes: int = flag(
         2 << 30,
-        kind=config.size_bytes,
+        kind=flags.size_bytes,
         help="Output that `mesos-py run` has not read yet is exempt from rotation "
         "up to this size per log",
     )

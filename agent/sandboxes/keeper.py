@@ -12,7 +12,7 @@ from agent.sandboxes import collector, rotation
 from agent.sandboxes.logfile import Cuts
 from agent.sandboxes.removals import Removals
 from agent.sandboxes.rotation import Placed
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 
 
 @dataclass(frozen=True)

@@ -7,8 +7,8 @@ from collections import OrderedDict
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from mesos_py import logs
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.sandboxes")
 

@@ -26,8 +26,8 @@ from typing import Final, Protocol
 
 from agent.containers import sandbox
 from agent.sandboxes.logfile import START, Cuts, Extent, cuts_on_disk, part_name
-from mesos_py import logs
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.sandboxes")
 

@@ -11,8 +11,8 @@ from agent.core.listing import Container
 from agent.core.state import AgentState
 from agent.usage import processes
 from agent.usage.statistics import note_asked, statistics
-from mesos_py import logs
-from mesos_py.clock import Clock
+from mesos_py.base.clock import Clock
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.usage")
 

@@ -6,8 +6,8 @@ import threading
 from typing import Final
 
 from agent.volumes.store import VolumeStore
-from mesos_py import logs
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.volumes")
 

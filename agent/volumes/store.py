@@ -26,8 +26,8 @@ from typing import Final, NamedTuple
 from agent.containers.sandbox import check_part, closing, new_directory, open_directory, opened
 from agent.core.volume_uses import VolumeKey
 from agent.sandboxes.erasing import Trash, mounted_beneath, soften
-from mesos_py import logs
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.volumes")
 

@@ -14,8 +14,8 @@ import click
 import grpc.aio
 
 from bench.processes import LOOPBACK
-from mesos_py import rpc
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc, scheduler_pb2, scheduler_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 

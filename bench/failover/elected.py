@@ -11,7 +11,7 @@ from typing import Final
 
 from bench.failover.rounds import Servers
 from bench.processes import LOOPBACK, BenchFailed, Processes, cpu_seconds
-from mesos_py.address import parse_address
+from mesos_py.base.address import parse_address
 from tests.kit.zookeeper import NEEDS, Ensemble
 
 SESSION_S: Final = 2.0

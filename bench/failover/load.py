@@ -21,9 +21,9 @@ from bench.failover.peers import Agent, Count, Framework, Load, Peer, World, fol
 from bench.failover.told import ToldDetector
 from bench.processes import BenchFailed
 from bench.stats import percentile
+from mesos_py.base.atomic_files import write_atomically
 from mesos_py.election import parse_master
 from mesos_py.election.zookeeper.url import is_zookeeper
-from mesos_py.files import write_atomically
 from mesos_py.v1 import types_pb2 as pb
 
 LOOK_S = 0.02

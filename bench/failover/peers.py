@@ -19,11 +19,11 @@ from typing import Any, Final
 
 from agent.flags import AgentFlags
 from bench.failover.wire import Wire, preface
-from mesos_py import rpc
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election import Backoff, Detector, Patience, rest
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TaskState
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TaskState
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 from mesos_py.v1 import types_pb2 as pb
 

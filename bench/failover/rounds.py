@@ -15,7 +15,7 @@ import psutil
 
 from bench.failover.peers import Load
 from bench.processes import LOOPBACK, Processes, cpu_seconds
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
 
 MODULES: Final = "bench.failover"
 

@@ -18,7 +18,7 @@ from bench.http.load import Rates
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread, percentile
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
 
 # The 99th percentile of an offer's delay may grow by so much beside dashboards.
 AIM: Final = 0.2

@@ -25,7 +25,7 @@ from bench.http.load import until
 from bench.http.peers import Host, Scheduler, register
 from bench.processes import BenchFailed, cpu_seconds, end_with_parent
 from bench.scale import peers as scale
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
 from mesos_py.http.media import Media
 
 _SEED: Final = 7

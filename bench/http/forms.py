@@ -16,7 +16,7 @@ from bench.http.wire import PATH, Callers, EventStream, head
 from bench.processes import BenchFailed
 from bench.scale.connection import Connection
 from bench.scale.peers import SCHEDULERS
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.http import jsonpb
 from mesos_py.http.media import Media
 from mesos_py.v1 import scheduler_pb2 as sched

@@ -16,10 +16,10 @@ from typing import Final
 
 from bench.processes import LOOPBACK
 from bench.scale.peers import World
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.http import binary
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TaskState
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING, TaskState
 from mesos_py.v1 import types_pb2 as pb
 
 _END: Final = b"\r\n\r\n"

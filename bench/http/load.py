@@ -24,7 +24,7 @@ from bench.http.libprocess import MesosAgents
 from bench.http.peers import Scheduler, Teller, ready_made, register
 from bench.processes import BenchFailed, cpu_seconds
 from bench.scale import peers as scale
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
 from mesos_py.http.media import Media
 
 LOOK_S: Final = 0.02

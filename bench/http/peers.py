@@ -10,9 +10,9 @@ from typing import Any, Final
 from bench.http.forms import GrpcLine, HttpLine, Line, Shape, call_of
 from bench.scale.connection import Connection
 from bench.scale.peers import Agent, Wheel, World
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.http.media import Media
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -19,7 +19,7 @@ import click
 
 from bench.http.wire import head
 from bench.stats import percentile
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
 
 PAGE: Final = "/state"
 _END: Final = b"\r\n\r\n"

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Final
 
 from bench.processes import BenchFailed
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.http.recordio import Reader
 
 PATH: Final = "/api/v1/scheduler"

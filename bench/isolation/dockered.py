@@ -13,7 +13,7 @@ from typing import Final
 from bench.isolation.networked import Parts
 from bench.launch import ARGV
 from bench.processes import BenchFailed
-from mesos_py.containers import docker_container
+from mesos_py.builders.containers import docker_container
 
 FLOOR: Final = "docker run"
 _TOOLS: Final = ("docker", "dockerd", "busybox", "ip", "nsenter", "unshare")

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable
 
 from bench.processes import BenchFailed
+from mesos_py.builders.tasks import command_task
+from mesos_py.model.task_states import TASK_RUNNING, is_terminal
 from mesos_py.resources import Resources
 from mesos_py.scheduler.aio import SchedulerClient
-from mesos_py.states import TASK_RUNNING, is_terminal
-from mesos_py.tasks import command_task
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskState, TaskStatus
 

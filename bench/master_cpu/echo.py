@@ -17,8 +17,8 @@ import grpc.aio
 
 from bench.master_cpu.recording import Script, load
 from bench.processes import LOOPBACK
-from mesos_py import rpc
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2_grpc, scheduler_pb2_grpc
 
 # The metadata key that tells which stream of the recording a call is.

@@ -12,9 +12,9 @@ from typing import Any, Final
 import grpc.aio
 
 from bench.master_cpu.recording import AGENT, FRAMEWORK, Script
-from mesos_py import rpc
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TaskState
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TaskState
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc, scheduler_pb2, scheduler_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 

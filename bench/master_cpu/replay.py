@@ -15,7 +15,7 @@ import click
 from bench.master_cpu.echo import STREAM
 from bench.master_cpu.recording import AGENT, Script, load
 from bench.processes import cpu_seconds
-from mesos_py import rpc
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2_grpc, scheduler_pb2_grpc
 
 

@@ -15,11 +15,11 @@ from typing import Final
 
 from bench.processes import BenchFailed, Processes
 from bench.revocation.scenario import GREEDY_S, REACTIVE_S, SLOTS, Ran, Reading, Story
+from mesos_py.builders.tasks import command_task
+from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, is_terminal
 from mesos_py.resources import Resources
 from mesos_py.scheduler.aio import SchedulerClient
 from mesos_py.scheduler.needs import Need
-from mesos_py.states import TASK_FINISHED, TASK_KILLED, is_terminal
-from mesos_py.tasks import command_task
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Event
 

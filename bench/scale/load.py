@@ -17,8 +17,8 @@ import psutil
 from bench.processes import BenchFailed, cpu_seconds
 from bench.scale.connection import Connection
 from bench.scale.peers import PROBE_ROLE, Agent, Framework, Load, Probe, Wheel, World
-from mesos_py import rpc
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
+from mesos_py.transport import rpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import operator_pb2_grpc
 

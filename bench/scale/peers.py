@@ -18,9 +18,9 @@ from typing import Any, Final
 
 from bench.failover.peers import TASK
 from bench.scale.connection import Connection
-from mesos_py import rpc
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TaskState
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING, TaskState
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 from mesos_py.v1 import types_pb2 as pb
 

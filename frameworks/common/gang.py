@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from mesos_py.errors import InvalidValue
-from mesos_py.resources import EMPTY, Resources, milli_text
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY, milli_text
 
 
 class Placement(Enum):

@@ -47,8 +47,8 @@ from frameworks.mapreduce.data import files
 from frameworks.mapreduce.job import JobSpec, Program
 from frameworks.mapreduce.streaming import Options
 from frameworks.mapreduce.work import Counters, Failure
-from mesos_py import logs
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce")
 

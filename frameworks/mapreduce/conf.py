@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
-from mesos_py.config_kinds import parse_megabytes
+from mesos_py.config.types import parse_megabytes
 from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from xml.etree import ElementTree as ET
 
+from mesos_py.config.textfiles import read_text
 from mesos_py.errors import InvalidValue
-from mesos_py.textfiles import read_text
 
 
 def read_properties(option: str, path: str) -> dict[str, str]:

@@ -22,7 +22,7 @@ from frameworks.mpi.requests import Requests
 from frameworks.mpi.settings import Settings
 from frameworks.runtime.addresses import own_address
 from mesos_py import CommandInfo, MesosPyError, TaskInfo, TaskStatus, command_task
-from mesos_py.local_hosts import agent_name
+from mesos_py.base.local_hosts import agent_name
 
 # For the launcher to say what it wants: much, as machines may be starved.  Offers that do not
 # last so long are not missed here, but when they are to be used.

@@ -147,8 +147,8 @@ def run(master: str | None, **options: Any) -> None:
     import asyncio
 
     from frameworks.mpi.runner import Runner
-    from mesos_py import logs
     from mesos_py.operator import DEFAULT_MASTER
+    from mesos_py.telemetry import logs
 
     settings = settings_of(master or DEFAULT_MASTER, options)
 
@@ -170,8 +170,8 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
     from frameworks.mpi.files import checked
     from frameworks.mpi.settings import Settings
     from mesos_py import Resources, docker_container
+    from mesos_py.base.ids import check_role
     from mesos_py.cli.run import uri_of
-    from mesos_py.ids import check_role
 
     program = options["program"]
     if not program[0]:

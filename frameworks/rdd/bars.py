@@ -11,8 +11,8 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedColumn
 
 from frameworks.rdd.core.views import StageView
-from mesos_py import logs
 from mesos_py.errors import MesosPyError
+from mesos_py.telemetry import logs
 
 log = logs.get("rdd.bars")
 

@@ -10,8 +10,8 @@ from typing import Final
 
 import grpc.aio
 
-from mesos_py import rpc
 from mesos_py.errors import Unavailable
+from mesos_py.transport import rpc
 
 # A program that runs for days sees executors by the thousand.
 MOST_IDLE: Final = 64

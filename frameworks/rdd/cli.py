@@ -15,7 +15,7 @@ import click
 
 from mesos_py.cli.options import MASTER_VARIABLE
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.config_kinds import parse_megabytes
+from mesos_py.config.types import parse_megabytes
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.version import VERSION
 

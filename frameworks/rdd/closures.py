@@ -27,8 +27,8 @@ from frameworks.rdd.places import caller
 from frameworks.rdd.runner import Runner
 from frameworks.rdd.snapshots import Snapshot
 from frameworks.runtime import sources
-from mesos_py import logs
 from mesos_py.errors import shortened
+from mesos_py.telemetry import logs
 
 log = logs.get("rdd.closures")
 

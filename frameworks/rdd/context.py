@@ -28,8 +28,8 @@ from frameworks.rdd.runner import Runner
 from frameworks.rdd.sources import Sources
 from frameworks.rdd.sparkfiles import PACKED, SparkFiles, is_archive
 from frameworks.rdd.status import StatusTracker
-from mesos_py import logs
 from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.telemetry import logs
 
 T = TypeVar("T")
 

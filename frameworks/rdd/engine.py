@@ -38,8 +38,8 @@ from frameworks.rdd.page import Page
 from frameworks.rdd.runner import Job
 from frameworks.rdd.running import End, Event, Partition, Run, Sums
 from frameworks.runtime.rounds import Rounds
-from mesos_py import logs
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
+from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
     from frameworks.rdd.bars import Bars

@@ -20,8 +20,9 @@ from frameworks.rdd import wire
 from frameworks.rdd.channels import Channels
 from frameworks.rdd.files import Content
 from frameworks.rdd.messages import BlockId, FromDriver, FromExecutor, Hello
-from mesos_py import logs, rpc
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
 
 T = TypeVar("T")
 

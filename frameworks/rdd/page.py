@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 
 from frameworks.rdd.core.views import View
 from frameworks.rdd.pages import html
-from mesos_py import logs
 from mesos_py.errors import MesosPyError
+from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
     from aiohttp import web

@@ -11,7 +11,7 @@ import functools
 from typing import Final
 
 from frameworks.rdd.nodes import Node, Product
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("rdd.parallelism")
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from typing import IO, Any, Final
 
 from frameworks.rdd import compression
-from mesos_py import logs
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
 log = logs.get("rdd.paths")
 

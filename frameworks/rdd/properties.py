@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, Generic, TypeVar
 
-from mesos_py import config_kinds as kinds
-from mesos_py.config_kinds import Kind
+from mesos_py.config import types as kinds
+from mesos_py.config.types import Kind
 from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")

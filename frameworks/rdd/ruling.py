@@ -7,7 +7,7 @@ from typing import Final
 
 from frameworks.rdd import pools, properties
 from frameworks.rdd.core.rules import Rules
-from mesos_py.config_kinds import MAX_DURATION_S
+from mesos_py.config.types import MAX_DURATION_S
 
 # So many failures within a minute, of any tasks, and an executor gets none for a minute.
 EXCLUDE_FAILURES: Final = 5

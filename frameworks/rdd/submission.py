@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.rdd import properties, validation
-from mesos_py import textfiles
+from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 
 # A JSON object of texts: the defaults of every SparkConf in a program.

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import frameworks
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("rdd.modules")
 

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from frameworks.rdd import properties
-from mesos_py import logs
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
 log = logs.get("rdd.conf")
 

@@ -17,8 +17,8 @@ import grpc
 import grpc.aio
 
 from frameworks.rdd.messages import BlockId
-from mesos_py import rpc
 from mesos_py.errors import InvalidValue, NotFound, Unavailable
+from mesos_py.transport import rpc
 
 SECRET_VARIABLE: Final = "MESOS_PY_RDD_SECRET"
 SERVICE: Final = "mesos_py.rdd.Executors"

@@ -11,8 +11,8 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
-from mesos_py import logs
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("rounds")
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from frameworks.torque.core.records import Size
 from mesos_py import MesosPyError
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from frameworks.torque.pbs.server import Torque
 from frameworks.torque.slurm.config import Settings
 from frameworks.torque.slurm.server import Slurm
 from mesos_py import InvalidValue, MesosPyError
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
 
 CHOSEN: Final = "chosen.json"
 

@@ -18,8 +18,8 @@ from mesos_py import (
     command_task,
     resources_of,
 )
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidResources
-from mesos_py.local_hosts import agent_name
 from mesos_py.v1.types_pb2 import Role
 
 _KILL_GRACE_S: Final = 5.0

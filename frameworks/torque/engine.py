@@ -29,7 +29,8 @@ from frameworks.torque.core.records import Job, Node, Size, size_of
 from frameworks.torque.core.verdicts import Bounds, never
 from frameworks.torque.options import TorqueOptions
 from frameworks.torque.views import NodeView, View
-from mesos_py import Need, Offer, Resources, TaskStatus, logs
+from mesos_py import Need, Offer, Resources, TaskStatus
+from mesos_py.telemetry import logs
 
 log = logs.get("torque")
 

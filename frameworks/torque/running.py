@@ -25,9 +25,9 @@ from mesos_py import (
     Scheduler,
     SchedulerDriver,
     TaskStatus,
-    logs,
 )
 from mesos_py.operator import OperatorClient
+from mesos_py.telemetry import logs
 
 log = logs.get("torque")
 

@@ -26,11 +26,11 @@ from mesos_py import (
     MesosPyError,
     NotFound,
     is_terminal,
-    logs,
 )
+from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.election import ELECTION_TIMEOUT_S
-from mesos_py.files import DirectoryLock, write_atomically
 from mesos_py.operator import OperatorClient
+from mesos_py.telemetry import logs
 
 log = logs.get("torque")
 

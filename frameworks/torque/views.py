@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 
 from mesos_py import MesosPyError
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from typing import Final
 
 from frameworks.webfarm.core.balancer import Balancer
 from frameworks.webfarm.core.report import Report
-from mesos_py import logs
 from mesos_py.errors import MesosPyError
+from mesos_py.telemetry import logs
 
 log = logs.get("webfarm.guard")
 

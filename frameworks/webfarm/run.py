@@ -34,12 +34,11 @@ from mesos_py import (
     command_task,
     is_preempted,
     is_terminal,
-    logs,
     short_name,
 )
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InvalidValue, MesosPyError, Refused, Unavailable
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_ERROR,
     TASK_FAILED,
     TASK_FINISHED,
@@ -47,6 +46,7 @@ from mesos_py.states import (
     TASK_KILLING,
     TASK_RUNNING,
 )
+from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkID, FrameworkInfo
 

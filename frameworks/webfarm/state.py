@@ -17,8 +17,8 @@ from typing import Any, Final
 from frameworks.runtime.liveness import is_alive
 from frameworks.webfarm.core.farm import Instance
 from frameworks.webfarm.core.rollout import Rollout
+from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import InvalidValue, NotFound
-from mesos_py.files import write_atomically
 
 FARM: Final = "farm.json"
 WISH: Final = "wish.json"

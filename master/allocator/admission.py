@@ -22,7 +22,8 @@ from master.allocator.sums import reserved_scalars
 from mesos_py.allocation import AgentRow, FrameworkRow, Need
 from mesos_py.constraints import Constraint
 from mesos_py.policy import RolePolicy, ancestors
-from mesos_py.resources import Resources, milli_text
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import milli_text
 
 
 @dataclass(slots=True)

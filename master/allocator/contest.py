@@ -10,7 +10,8 @@ from master.allocator.ranking import OnFailure, Order
 from master.allocator.roles import Contender
 from master.allocator.room import NOTHING, Part, Room, Stage
 from mesos_py.allocation import AgentRow, ClusterView
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 
 class Outcome(NamedTuple):

@@ -14,8 +14,8 @@ from master.allocator.roles import Contender, Roster
 from master.allocator.room import Part, Room
 from master.allocator.room_words import cap_words, short_words, size_words
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
-from mesos_py.reserved import role_of
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import role_of
 
 # From how many agents on that share one reason they get one line together.
 _TOGETHER: Final = 4

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from mesos_py.allocation import AgentRow
-from mesos_py.local_hosts import agent_names
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.policy import RolePolicy, ancestors
-from mesos_py.reserved import before_all
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import before_all
 
 
 class Reservations:

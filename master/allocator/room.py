@@ -17,8 +17,9 @@ from master.allocator.roles import Contender, Roster
 from master.allocator.sums import SHARED, UNCOUNTED, FreeSums, ReservedSums, reserved_scalars
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
 from mesos_py.policy import RolePolicy
-from mesos_py.reserved import is_for, is_refined, is_reserved
-from mesos_py.resources import EMPTY, MILLI, WHOLE_ONLY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
+from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 # In this order an agent is dealt out: what roles lack of their guarantees, what frameworks
 # lack of their needs within theirs, what is free for tasks of any length, what is kept for

@@ -5,7 +5,8 @@ from __future__ import annotations
 from master.allocator.roles import Contender
 from master.allocator.room import ESSENTIAL, Part, Room
 from mesos_py.allocation import AgentRow
-from mesos_py.resources import Resources, milli_text
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import milli_text
 
 _ROLES_NAMED = 3
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from mesos_py.reserved import is_reserved, plain_name, role_of
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import is_reserved, plain_name, role_of
 
 # What is free on such an agent is in no sum.
 UNCOUNTED: Final = None

@@ -11,9 +11,9 @@ import grpc.aio
 
 from master.core.cluster import Cluster
 from master.core.records import Agent
-from mesos_py import rpc
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Unavailable
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_operator_pb2, agent_operator_pb2_grpc
 from mesos_py.v1 import operator_pb2 as op
 

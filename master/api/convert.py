@@ -9,11 +9,12 @@ from master.core import offers as offering
 from master.core.admitted import record_of
 from master.core.cluster import Cluster
 from master.core.records import Agent, Executor, Framework, Task
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import is_terminal
 from mesos_py.policy import ancestors, policy_to_proto
-from mesos_py.reserved import role_of
-from mesos_py.resources import Resources, total
-from mesos_py.states import is_terminal
+from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import role_of
+from mesos_py.resources.vector import total
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 

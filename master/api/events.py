@@ -15,8 +15,8 @@ from typing import Final, TypeAlias
 from master.api import convert
 from master.core.cluster import Cluster
 from master.core.records import Agent, Framework, Task
-from mesos_py import logs
-from mesos_py.outbox import Outbox
+from mesos_py.telemetry import logs
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 

@@ -8,7 +8,7 @@ from master.allocator.base import Standing
 from master.core import explain, explain_shares
 from master.core.cluster import Cluster
 from master.core.records import Framework
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb

@@ -11,7 +11,7 @@ from master.api.shares import share_families
 from master.core.cluster import Cluster
 from master.core.machines import MODE
 from master.registry.registrar import Figures
-from mesos_py.states import is_terminal
+from mesos_py.model.task_states import is_terminal
 
 PREFIX: Final = "mesos_py_master_"
 _NOT_IN_NAMES: Final = re.compile(r"[^a-z0-9_]+")

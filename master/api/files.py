@@ -11,11 +11,11 @@ import grpc.aio
 from master.api.agents import AgentChannels, address_of
 from master.core.cluster import Cluster
 from master.core.records import Task
-from mesos_py import rpc
+from mesos_py.base.ids import check_id
 from mesos_py.errors import NotFound, Refused, Unavailable
-from mesos_py.ids import check_id
-from mesos_py.output import reuse_response_buffers
-from mesos_py.states import short_name
+from mesos_py.model.task_output import reuse_response_buffers
+from mesos_py.model.task_states import short_name
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 

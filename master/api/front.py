@@ -21,9 +21,9 @@ from master.api.operator import (
 )
 from master.api.streams import Streams, add_streams
 from master.api.turns import Turns
-from mesos_py import rpc
-from mesos_py.address import Address, MasterAddress
+from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import NotLeader
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, operator_pb2_grpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb

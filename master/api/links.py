@@ -12,9 +12,9 @@ from typing import TypeAlias, TypeVar
 from google.protobuf.message import Message
 
 from master.api.frames import entry
-from mesos_py import logs
 from mesos_py.errors import MesosPyError
-from mesos_py.outbox import Outbox
+from mesos_py.telemetry import logs
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.links")

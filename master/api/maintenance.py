@@ -9,9 +9,9 @@ from master.api.changes import Changes
 from master.api.shell import Shell
 from master.core import departures, draining, maintenance
 from master.core.machines import text_of
-from mesos_py import logs
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 

@@ -23,14 +23,15 @@ from master.api.snapshots import Answer, Snapshots
 from master.core import explain
 from master.core.cluster import Cluster
 from master.core.records import Framework, Task
-from mesos_py import logs, rpc
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unavailable
-from mesos_py.operations import with_statuses
-from mesos_py.states import is_terminal, short_name
+from mesos_py.model.operation_listing import with_statuses
+from mesos_py.model.task_states import is_terminal, short_name
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.log_level import Verbosity
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, operator_pb2_grpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
-from mesos_py.verbosity import Verbosity
 from mesos_py.version import VERSION
 
 log = logs.get("master.operator")

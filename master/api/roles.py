@@ -6,8 +6,8 @@ from master.api import convert
 from master.api.changes import Changes
 from master.api.shell import Shell
 from master.core import policies, quotas
-from mesos_py import logs
 from mesos_py.policy import RolePolicy
+from mesos_py.telemetry import logs
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 

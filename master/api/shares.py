@@ -10,7 +10,7 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from master.allocator.base import Standing
 from master.core.cluster import Cluster
 from master.core.records import OfferNumbers
-from mesos_py.resources import MILLI
+from mesos_py.resources.vector import MILLI
 
 # Frameworks of which numbers are shown one by one: of each there are about twenty.
 MAX_FRAMEWORKS: Final = 1000

@@ -10,8 +10,8 @@ from typing import Final, ParamSpec
 from master.api.certainty import LOOK_S, Certainty
 from master.api.turns import Turns
 from master.core.master import Master
-from mesos_py import logs
-from mesos_py.clock import Clock, Now
+from mesos_py.base.clock import Clock, Now
+from mesos_py.telemetry import logs
 
 log = logs.get("master")
 

@@ -19,9 +19,10 @@ import grpc.aio
 
 from master.api.links import Link, Links
 from master.api.shell import Shell
-from mesos_py import logs, rpc
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import NotLeader, Unavailable
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.streams")

@@ -23,9 +23,10 @@ from master.core.ledger import Holder, require_fit
 from master.core.machines import MachineDown
 from master.core.records import Admission, Agent, Expected, Turn
 from master.core.registry import MAX_RECORD_BYTES, too_large
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_id
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.constraints import host_of
-from mesos_py.conversions import with_reserved
 from mesos_py.errors import (
     InvalidValue,
     MesosPyError,
@@ -33,10 +34,9 @@ from mesos_py.errors import (
     UnsupportedProtocol,
     shortened,
 )
-from mesos_py.ids import check_id
-from mesos_py.local_hosts import agent_name
+from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
-from mesos_py.states import is_terminal
+from mesos_py.resources.conversions import with_reserved
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from master.core.cluster import Cluster
 from master.core.gone import is_gone
 from master.core.registry import AGENT
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import registry_pb2 as reg
 
 

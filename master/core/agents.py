@@ -16,10 +16,10 @@ from master.core.cluster import Cluster
 from master.core.gone import is_gone
 from master.core.reconcile import answer_ended
 from master.core.records import Agent, Expected, Framework, Task
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.constraints import host_of
+from mesos_py.model.task_states import TASK_LOST, TASK_UNREACHABLE, TaskState, is_terminal
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_LOST, TASK_UNREACHABLE, TaskState, is_terminal
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import scheduler_pb2 as sched

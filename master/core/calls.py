@@ -19,8 +19,8 @@ from master.core import (
 )
 from master.core.cluster import Cluster
 from master.core.records import Framework
-from mesos_py.clock import Now
-from mesos_py.enums import name_of
+from mesos_py.base.clock import Now
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import scheduler_pb2 as sched
 

@@ -33,9 +33,9 @@ from master.core.said import Said
 from master.core.takings import Revoking
 from master.core.tenants import TenantLedger
 from master.core.timers import JUDGED, PULSE_S, Timers
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import IdSource
 from mesos_py.errors import MesosPyError, shortened
-from mesos_py.ids import IdSource
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -10,9 +10,9 @@ from master.core.cluster import Cluster
 from master.core.draining import is_empty
 from master.core.gone import is_gone
 from master.core.records import Agent
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import NotFound
-from mesos_py.states import TASK_GONE_BY_OPERATOR
+from mesos_py.model.task_states import TASK_GONE_BY_OPERATOR
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb

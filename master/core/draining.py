@@ -14,7 +14,7 @@ from master.core.admitted import change, record_of
 from master.core.cluster import Cluster
 from master.core.gone import is_gone
 from master.core.records import Agent
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg

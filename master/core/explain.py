@@ -13,10 +13,11 @@ from master.core import explain_shares, needs, recovery, revoking
 from master.core.cluster import Cluster
 from master.core.records import Agent, Framework, Task
 from master.core.registry import AGENT
-from mesos_py.clock import Now
-from mesos_py.enums import name_of
-from mesos_py.resources import Resources, milli_text
-from mesos_py.states import is_terminal, short_name
+from mesos_py.base.clock import Now
+from mesos_py.base.enums import name_of
+from mesos_py.model.task_states import is_terminal, short_name
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import milli_text
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 

@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from master.allocator.base import Standing
 from master.core.cluster import Cluster
 from master.core.records import Framework
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import NotFound
-from mesos_py.local_hosts import agent_names
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors, is_under
-from mesos_py.resources import milli_text
+from mesos_py.resources.vector import milli_text
 
 Policies = Mapping[str, RolePolicy]
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+from mesos_py.base.ids import check_role
 from mesos_py.errors import InvalidResources, InvalidValue
-from mesos_py.ids import check_role
-from mesos_py.resources import Resources, to_milli
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import to_milli
 from mesos_py.v1 import types_pb2 as pb
 
 Capability = pb.FrameworkInfo.Capability

@@ -28,7 +28,8 @@ from master.core.framework_checks import (
 )
 from master.core.records import Agent, Framework, Turn
 from mesos_py import constraints
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_id
 from mesos_py.constraints import Constraint
 from mesos_py.errors import (
     InvalidValue,
@@ -37,9 +38,8 @@ from mesos_py.errors import (
     UnsupportedProtocol,
     shortened,
 )
-from mesos_py.ids import check_id
+from mesos_py.model.task_states import TASK_KILLED, is_terminal
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_KILLED, is_terminal
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from master.core.records import Framework
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb

@@ -11,7 +11,7 @@ from typing import Final
 
 from master.core.cluster import Cluster
 from master.core.records import Framework
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from master.core.cluster import Cluster
 from mesos_py.errors import InternalError
-from mesos_py.states import is_terminal
+from mesos_py.model.task_states import is_terminal
 
 
 def check(c: Cluster) -> None:

@@ -14,8 +14,9 @@ from master.core import revoking
 from master.core.cluster import Cluster
 from master.core.offers import refuse_seconds
 from master.core.records import Agent, Framework, InverseFilter, InverseOffer
-from mesos_py.clock import Now
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.base.clock import Now
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

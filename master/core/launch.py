@@ -12,9 +12,8 @@ from master.core.cluster import Cluster
 from master.core.ledger import Holder
 from master.core.records import Agent, Executor, Framework, Offer, Task, cost_of, extras_of
 from master.core.validate import executor_resources, require_role, task_resources
-from mesos_py.clock import Now
-from mesos_py.conversions import Conversion
-from mesos_py.enums import name_of
+from mesos_py.base.clock import Now
+from mesos_py.base.enums import name_of
 from mesos_py.errors import (
     InsufficientResources,
     InvalidValue,
@@ -23,8 +22,10 @@ from mesos_py.errors import (
     shortened,
     shown,
 )
-from mesos_py.resources import EMPTY, Resources, total
-from mesos_py.states import TASK_DROPPED, TASK_ERROR
+from mesos_py.model.task_states import TASK_DROPPED, TASK_ERROR
+from mesos_py.resources import Resources
+from mesos_py.resources.conversions import Conversion
+from mesos_py.resources.vector import EMPTY, total
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

@@ -19,10 +19,11 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple, TypeVar
 
-from mesos_py.conversions import Conversion
 from mesos_py.errors import Conflict, InternalError, NotFound
 from mesos_py.policy import ancestors
-from mesos_py.resources import EMPTY, Resources, total
+from mesos_py.resources import Resources
+from mesos_py.resources.conversions import Conversion
+from mesos_py.resources.vector import EMPTY, total
 
 _NOTHING: Mapping[str, int] = {}
 K = TypeVar("K")

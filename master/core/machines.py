@@ -10,8 +10,8 @@ import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import InvalidValue, Unavailable
-from mesos_py.local_hosts import agent_names
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb

@@ -18,7 +18,7 @@ from master.core.cluster import Cluster
 from master.core.gone import is_gone
 from master.core.machines import MODE, Machines
 from master.core.registry import AGENT, MAINTENANCE
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb

@@ -47,9 +47,9 @@ from master.core.cluster import Cluster, Options
 from master.core.outbox import Outbox
 from master.core.records import Task
 from master.core.timers import JUDGED, STALL_S
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import IdSource, check_role
 from mesos_py.errors import NotFound
-from mesos_py.ids import IdSource, check_role
 from mesos_py.policy import check_weight
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from master.core.cluster import Cluster
 from master.core.records import Agent, Framework
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import NotFound
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched

@@ -19,11 +19,12 @@ from typing import Final
 from master.allocator import base as alloc
 from master.core.cluster import Cluster
 from master.core.records import Framework, Needs
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
-from mesos_py.ids import check_id
 from mesos_py.policy import ancestors
-from mesos_py.resources import Resources, milli_text
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import milli_text
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 

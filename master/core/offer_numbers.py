@@ -6,7 +6,7 @@ from typing import Literal, TypeAlias
 
 from master.core.cluster import Cluster
 from master.core.records import Framework, Offer, OfferNumbers
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 
 # Of roles; more are forgotten again when nobody has them any more.
 MAX_ROLES = 1000

@@ -11,10 +11,10 @@ from master.core.cluster import Cluster
 from master.core.patience import Patience
 from master.core.records import Framework, Offer
 from master.core.takings import Place
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.reserved import put_older_form
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import put_older_form
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 

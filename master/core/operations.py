@@ -12,9 +12,9 @@ from typing import Final, NamedTuple, TypeAlias
 
 from master.core.cluster import Cluster
 from master.core.records import Agent, Framework, Operation
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import MAX_ID_BYTES, UUID_BYTES
 from mesos_py.errors import InvalidValue, MesosPyError, TooLarge, shortened, shown
-from mesos_py.ids import MAX_ID_BYTES, UUID_BYTES
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

@@ -21,10 +21,10 @@ from master.core.cluster import Cluster
 from master.core.feasibility import Problem, Side, problems
 from master.core.records import Offer
 from master.core.registry import ROLE, WEIGHT
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_role
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue, shown
-from mesos_py.ids import check_role
-from mesos_py.local_hosts import agent_names
 from mesos_py.policy import (
     DEFAULT_POLICY,
     RolePolicy,
@@ -33,8 +33,8 @@ from mesos_py.policy import (
     policy_from_proto,
     policy_to_proto,
 )
-from mesos_py.resource_names import likely_meant
 from mesos_py.resources import Resources
+from mesos_py.resources.names import likely_meant
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 

@@ -9,8 +9,8 @@ from master.core.cluster import Cluster
 from master.core.policies import Change
 from mesos_py.errors import InsufficientResources, InvalidValue
 from mesos_py.policy import ancestors, is_under, policy_from_proto, policy_to_proto
-from mesos_py.reserved import is_reserved, plain_name, role_of
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import is_reserved, plain_name, role_of
 from mesos_py.v1 import quota_pb2 as qt
 from mesos_py.v1 import types_pb2 as pb
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from master.core import statuses
 from master.core.cluster import Cluster
 from master.core.records import Framework, Task
-from mesos_py.clock import Now
-from mesos_py.states import (
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import (
     NOT_ON_AGENT,
     TASK_GONE,
     TASK_GONE_BY_OPERATOR,

@@ -16,10 +16,10 @@ from master.core.history import Statuses
 from master.core.ledger import Holder
 from master.core.patience import Patience
 from mesos_py.allocation import Need
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
+from mesos_py.model.task_states import TASK_STAGING, TaskState
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_STAGING, TaskState
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

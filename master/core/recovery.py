@@ -20,9 +20,9 @@ from master.core.machines import Machines
 from master.core.policies import read_role
 from master.core.records import Expected, Recovery
 from master.core.registry import AGENT, MAINTENANCE, ROLE, WEIGHT
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_id, check_role
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.ids import check_id, check_role
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, check_weight
 from mesos_py.resources import Resources
 from mesos_py.v1 import registry_pb2 as reg

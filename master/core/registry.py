@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from google.protobuf.message import Message
 
 from master.core.outbox import Outbox
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import TooLarge, shown
 
 AGENT: Final = "agent/"

@@ -15,13 +15,12 @@ from master.core import offers as offering
 from master.core import operations, volume_rules
 from master.core.cluster import Cluster
 from master.core.records import Agent, Framework, Offer
-from mesos_py import reserved
-from mesos_py.clock import Now
-from mesos_py.conversions import Conversion, conversion_of, reserved_part
-from mesos_py.enums import name_of
+from mesos_py.base.clock import Now
+from mesos_py.base.enums import name_of
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Refused, TooLarge
-from mesos_py.ranges import intersection
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, reservation_keys
+from mesos_py.resources.conversions import Conversion, conversion_of, reserved_part
+from mesos_py.resources.ranges import intersection
 from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
@@ -96,11 +95,11 @@ def _conversion(operation: pb.Offer.Operation, there: Resources) -> Conversion:
 
 def _require_own(conversion: Conversion, role: str, own: str) -> None:
     for key in conversion.converted.names():
-        where = f"reserve.resources.{reserved.plain_name(key)}"
-        if reserved.role_of(key) != role:
+        where = f"reserve.resources.{reservation_keys.plain_name(key)}"
+        if reservation_keys.role_of(key) != role:
             reason = f"the offers are of role {role}"
-            raise InvalidValue(f"{where}.role", reserved.role_of(key), reason)
-        last = reserved.stack_of(key)[-1]
+            raise InvalidValue(f"{where}.role", reservation_keys.role_of(key), reason)
+        last = reservation_keys.stack_of(key)[-1]
         if own and last.principal != own:
             reason = f"must be the framework's principal, {own!r}"
             raise InvalidValue(f"{where}.principal", last.principal or "", reason)
@@ -188,7 +187,7 @@ def _require_unused(
     wanted = conversion.consumed
     if not unused.contains(wanted):
         name, asked, there = unused.shortfalls(wanted)[0]
-        text = f"{reserved.in_words(name)}: {asked} wanted, {there} there that nobody uses"
+        text = f"{reservation_keys.in_words(name)}: {asked} wanted, {there} there that nobody uses"
         raise Conflict(text, agent=agent.agent_id, field=name, value=asked)
 
 
@@ -226,6 +225,6 @@ def without_fresh(left: Resources, offered: Resources) -> Resources:
 
 
 def _not_fresh(name: str, left: int, offered: int) -> int:
-    if reserved.is_volume(name) and left != offered:
+    if reservation_keys.is_volume(name) and left != offered:
         return 0
     return min(left, offered)

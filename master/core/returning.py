@@ -17,12 +17,10 @@ from master.core.frameworks import failover_s, order_shutdown
 from master.core.ledger import Holder
 from master.core.reconcile import answer_ended
 from master.core.records import Agent, Executor, Framework, Task, cost_of, extras_of
-from mesos_py.clock import Now
-from mesos_py.conversions import reserved_part, with_volumes_as
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
-from mesos_py.ids import check_id
-from mesos_py.resources import Resources, total
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     REPORTED,
     TASK_DROPPED,
     TASK_GONE,
@@ -31,6 +29,9 @@ from mesos_py.states import (
     is_terminal,
     may_follow,
 )
+from mesos_py.resources import Resources
+from mesos_py.resources.conversions import reserved_part, with_volumes_as
+from mesos_py.resources.vector import total
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

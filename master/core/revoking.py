@@ -26,9 +26,9 @@ from master.core.cluster import Cluster
 from master.core.kills import KillCause, order_kill
 from master.core.records import Framework, Task
 from master.core.takings import Account, Place, Taking
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
-from mesos_py.states import is_terminal
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 

@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from master.core.cluster import Cluster
 from master.core.records import Framework, Standby, Turn
-from mesos_py.clock import Now
-from mesos_py.enums import name_of
+from mesos_py.base.clock import Now
+from mesos_py.base.enums import name_of
 from mesos_py.errors import MesosPyError, Refused, shortened
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

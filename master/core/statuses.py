@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from master.core.cluster import Cluster
 from master.core.records import Agent, Framework, Task
-from mesos_py.clock import Now
-from mesos_py.states import TASK_LOST, TaskState, is_terminal
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import TASK_LOST, TaskState, is_terminal
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 

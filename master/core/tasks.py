@@ -9,10 +9,17 @@ from master.core.cluster import Cluster
 from master.core.frameworks import order_shutdown
 from master.core.kills import copied, order_kill
 from master.core.records import Agent, Framework, Task
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import UUID_BYTES, check_id
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import UUID_BYTES, check_id
-from mesos_py.states import REPORTED, STORED, TERMINAL, TaskState, is_terminal, may_follow
+from mesos_py.model.task_states import (
+    REPORTED,
+    STORED,
+    TERMINAL,
+    TaskState,
+    is_terminal,
+    may_follow,
+)
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

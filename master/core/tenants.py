@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from master.allocator.base import Tenant
 from master.core.ledger import Ledger
 from master.core.records import Framework
-from mesos_py.states import is_terminal
+from mesos_py.model.task_states import is_terminal
 
 
 class TenantLedger(Ledger):

@@ -9,12 +9,13 @@ import math
 from typing import Final, Literal
 
 from master.core.records import Executor, Framework
-from mesos_py.descriptions import same_executor
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, TooLarge
-from mesos_py.health import check_plan, health_plan
-from mesos_py.ids import check_id
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.model.check_specs import check_plan, health_plan
+from mesos_py.model.executor_equality import same_executor
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 
 _LIMITABLE = ("cpus", "mem")

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from mesos_py import reserved
-from mesos_py.conversions import Conversion, require_new_volumes, with_volumes_as
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue, MesosPyError
-from mesos_py.resources import Resources, milli_text
+from mesos_py.resources import Resources, reservation_keys
+from mesos_py.resources.conversions import Conversion, require_new_volumes, with_volumes_as
+from mesos_py.resources.vector import milli_text
 from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
@@ -37,12 +37,12 @@ def require_sound(operation: pb.Offer.Operation, conversion: Conversion, there: 
         require_new_volumes(there, conversion.converted, f"create.volumes.{_ID}")
         return
     for key, milli in conversion.consumed.scalars.items():
-        volume = reserved.volume_of(key)
+        volume = reservation_keys.volume_of(key)
         if volume is None:
             continue
         has = there.scalars.get(key)
         if has is None:
-            reason = f"the agent has no such volume of the role {reserved.role_of(key)}"
+            reason = f"the agent has no such volume of the role {reservation_keys.role_of(key)}"
             raise _missing(operation, _ID, volume.volume_id, reason)
         if has != milli:
             reason = f"the volume {volume.volume_id} has {milli_text(has)} and is taken whole"
@@ -54,7 +54,7 @@ def require_unused(
 ) -> None:
     """Raises what `_missing` makes where a volume of the agent is not among what is `unused`."""
     for key in conversion.consumed.scalars:
-        volume = reserved.volume_of(key)
+        volume = reservation_keys.volume_of(key)
         if volume is None or key in unused.scalars:
             continue
         raise _missing(operation, _ID, volume.volume_id, "is in use, or is offered to others")
@@ -72,7 +72,7 @@ def _missing(operation: pb.Offer.Operation, member: str, value: str, reason: str
 def require_principal(volumes: Resources, own: str) -> None:
     """Raises InvalidValue unless they are made in the name of the framework, if it has one."""
     for key in volumes.names():
-        volume = reserved.volume_of(key)
+        volume = reservation_keys.volume_of(key)
         if own and volume is not None and volume.principal != own:
             reason = f"must be the framework's principal, {own!r}"
             where = "create.volumes.disk.persistence.principal"
@@ -125,7 +125,7 @@ def _require_visible(
 def require_apart(task: Resources, executor: Resources) -> None:
     """Raises InvalidValue for a volume that a task and its executor would both have."""
     for key in task.scalars.keys() & executor.scalars.keys():
-        volume = reserved.volume_of(key)
+        volume = reservation_keys.volume_of(key)
         if volume is not None:
             reason = "the task has the same volume as its executor"
             raise InvalidValue(f"executor.resources.{_ID}", volume.volume_id, reason)
@@ -134,7 +134,7 @@ def require_apart(task: Resources, executor: Resources) -> None:
 def require_offered(name: str, left: Resources) -> None:
     """Raises InsufficientResources, in words, if what is wanted of that name and is not
     left is a volume."""
-    volume = reserved.volume_of(name)
+    volume = reservation_keys.volume_of(name)
     if volume is None:
         return
     has = left.scalars.get(name)
@@ -142,7 +142,7 @@ def require_offered(name: str, left: Resources) -> None:
         reason = "is not in the offers, or is used by an earlier task of the call"
     else:
         reason = f"is had whole or not at all, and has {milli_text(has)}"
-    text = f"resources.{_ID}: {volume.volume_id!r}: the volume of {reserved.role_of(name)}"
+    text = f"resources.{_ID}: {volume.volume_id!r}: the volume of {reservation_keys.role_of(name)}"
     raise InsufficientResources(
         f"{text} {reason}", field=f"resources.{_ID}", value=volume.volume_id
     )

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from master.registry.base import Operation, Storage, size_of
-from mesos_py import logs
-from mesos_py.clock import Clock
+from mesos_py.base.clock import Clock
 from mesos_py.errors import InternalError, MesosPyError
+from mesos_py.telemetry import logs
 
 log = logs.get("master.registrar")
 

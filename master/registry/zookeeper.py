@@ -31,7 +31,6 @@ from master.registry.base import Claimed, Operation, Storage, check, next_epoch
 from master.registry.buckets import Buckets, Plan
 from master.registry.session_tree import SessionTree
 from master.registry.tree import Tree
-from mesos_py import logs
 from mesos_py.election.base import Backoff
 from mesos_py.election.zookeeper.steps import Create, Delete, Put, Step
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
@@ -43,6 +42,7 @@ from mesos_py.errors import (
     Superseded,
     Unavailable,
 )
+from mesos_py.telemetry import logs
 from mesos_py.v1.registry_pb2 import Head
 
 log = logs.get("master.registry")

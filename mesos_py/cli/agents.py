@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import click
 
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.names import short_ids
 from mesos_py.cli.options import json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.local_hosts import agent_name
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient

@@ -41,7 +41,7 @@ def _frameworks(client: OperatorClient) -> Iterable[Word]:
 
 
 def _tasks(client: OperatorClient, *, ended: bool) -> Iterable[Word]:
-    from mesos_py.states import is_terminal, short_name
+    from mesos_py.model.task_states import is_terminal, short_name
 
     for each in client.tasks():
         if ended or not is_terminal(each.state):

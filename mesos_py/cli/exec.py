@@ -22,7 +22,7 @@ from mesos_py.cli.variables import require_text, variables_of
 from mesos_py.errors import Conflict, InvalidValue, Refused, Unavailable
 
 if TYPE_CHECKING:
-    from mesos_py.address import Address
+    from mesos_py.base.address import Address
     from mesos_py.cli.session import Asked, Input
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.operator_pb2 import Response
@@ -174,7 +174,7 @@ def _as_path(directory: str) -> str:
 def container_of(task: Task) -> ContainerID:
     """The container that a task runs in.  Raises Conflict if it does not run, Unavailable if
     nobody knows."""
-    from mesos_py.states import is_terminal, short_name
+    from mesos_py.model.task_states import is_terminal, short_name
     from mesos_py.v1.types_pb2 import TASK_STAGING, TASK_UNREACHABLE
 
     name, state = task.task_id.value, short_name(task.state)
@@ -193,7 +193,7 @@ def container_of(task: Task) -> ContainerID:
 
 def address_of(agents: Sequence[Response.GetAgents.Agent], task: Task) -> Address:
     """Where the HTTP of the task's agent is.  Raises Unavailable, Refused."""
-    from mesos_py.address import Address
+    from mesos_py.base.address import Address
 
     agent_id = task.agent_id.value
     agent = next((each for each in agents if each.agent_info.id.value == agent_id), None)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli.names import Named, resolve
 from mesos_py.errors import NotFound
-from mesos_py.local_hosts import agent_name
-from mesos_py.states import is_terminal, short_name
+from mesos_py.model.task_states import is_terminal, short_name
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient

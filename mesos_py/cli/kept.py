@@ -1,7 +1,7 @@
 """What is reserved on an agent, and the volumes there: found by what an operator says of it.
 
 Pure: an operator names a role and an amount, an agent has amounts whose names say more than
-that (`mesos_py.reserved`).
+that (`mesos_py.resources.reservation_keys`).
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from mesos_py.errors import Conflict, InsufficientResources, InvalidValue, NotFound
-from mesos_py.reserved import (
+from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import (
     Reservation,
     Stack,
     is_reserved,
@@ -21,7 +22,7 @@ from mesos_py.reserved import (
     stack_of,
     volume_of,
 )
-from mesos_py.resources import Resources, total
+from mesos_py.resources.vector import total
 from mesos_py.v1.operator_pb2 import Response
 
 Label = tuple[str, str | None]

@@ -6,11 +6,12 @@ from collections.abc import Iterable
 from typing import Any
 
 from mesos_py.cli import kept
-from mesos_py.conversions import with_volumes_as
 from mesos_py.errors import InvalidResources
-from mesos_py.reserved import Reservation, Stack, role_of, stack_of, volume_of
-from mesos_py.resources import EMPTY, Resources
-from mesos_py.states import is_terminal
+from mesos_py.model.task_states import is_terminal
+from mesos_py.resources import Resources
+from mesos_py.resources.conversions import with_volumes_as
+from mesos_py.resources.reservation_keys import Reservation, Stack, role_of, stack_of, volume_of
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1.operator_pb2 import Response
 from mesos_py.v1.types_pb2 import Task
 

@@ -38,7 +38,7 @@ def command(
     Returns when the master has taken the order; `logs -f TASK` waits for the end.
     """
     from mesos_py.cli import find
-    from mesos_py.states import is_terminal, short_name
+    from mesos_py.model.task_states import is_terminal, short_name
 
     found = find.task(client, task, framework, prefer_live=True)
     name = found.task_id.value

@@ -15,13 +15,13 @@ from typing import Final
 
 import click
 
+from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.local_hosts import LOOPBACK, MAX_AGENTS, local_hostname
 from mesos_py.cli.exits import Exit, of_signal
 from mesos_py.cli.keeper import Child, Keeper, kept
 from mesos_py.cli.options import MASTER_VARIABLE, expand_file_uri
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.files import DirectoryLock
-from mesos_py.local_hosts import LOOPBACK, MAX_AGENTS, local_hostname
 
 # Where a command that is run finds the master's HTTP.
 HTTP_VARIABLE: Final = "MESOS_PY_MASTER_HTTP"

@@ -12,7 +12,7 @@ from mesos_py.cli.exits import Exit
 from mesos_py.cli.options import SIZE, with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
-from mesos_py.output import describe_gap
+from mesos_py.model.task_output import describe_gap
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient

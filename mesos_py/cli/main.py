@@ -21,7 +21,7 @@ from typing import Any, Final, NoReturn
 import click
 from click.shell_completion import CompletionItem
 
-from mesos_py.address import PASSWORD_WARNING, has_password
+from mesos_py.base.address import PASSWORD_WARNING, has_password
 from mesos_py.cli.exits import MEANING, Exit, of_error
 from mesos_py.cli.summaries import SECTIONS, SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -114,7 +114,7 @@ def _collect_again() -> None:
 
 
 def _load(name: str, found: list[EntryPoint]) -> click.Command:
-    from mesos_py import plugins
+    from mesos_py.base import plugins
 
     # Who owns an entry point is a look into its files: only where there are two.
     own = {

@@ -7,11 +7,11 @@ from typing import IO, TYPE_CHECKING
 
 import click
 
-from mesos_py import textfiles
 from mesos_py.cli import output
 from mesos_py.cli.options import DURATION, json_option, with_master
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 import click
 from click.core import ParameterSource
 
-from mesos_py import textfiles
-from mesos_py.config_kinds import Kind, duration_s, megabytes, size_bytes
+from mesos_py.config import textfiles
+from mesos_py.config.types import Kind, duration_s, megabytes, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ label_option: Final = click.option(
 
 
 def environ_with_master(env_prefix: str) -> dict[str, str]:
-    """The environment for commands whose flags are a class of `mesos_py.config`: their own
+    """The environment for commands whose flags are a class of `mesos_py.config.flags`: their own
     variable for the master, or else the one where all commands look."""
     environ = dict(os.environ)
     if MASTER_VARIABLE in environ:

@@ -40,8 +40,8 @@ def command(
     mesos-py reserve node1 "cpus:4;mem:8192;disk:20480" --role db --label for=orders
     mesos-py reserve node1 "cpus(db):2" --role db/backup
     """
+    from mesos_py.builders.reservations import reserved_for
     from mesos_py.cli import find, kept, output
-    from mesos_py.reservations import reserved_for
     from mesos_py.resources import Resources
 
     wanted = Resources.parse_reserved(resources)

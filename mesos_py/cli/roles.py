@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 from click.core import ParameterSource
 
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.cli import completing, output
 from mesos_py.cli.options import (
     json_option,
@@ -20,8 +21,7 @@ from mesos_py.cli.options import (
 from mesos_py.cli.output import Column, Row
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, NotFound
-from mesos_py.local_hosts import agent_names
-from mesos_py.resource_names import STANDARD, likely_meant
+from mesos_py.resources.names import STANDARD, likely_meant
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
@@ -167,7 +167,7 @@ def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
 
     Raises InvalidValue naming the option."""
     from mesos_py.policy import parse_amounts
-    from mesos_py.resources import MILLI
+    from mesos_py.resources.vector import MILLI
     from mesos_py.v1.types_pb2 import RolePolicy
 
     policy, fields = RolePolicy(), []

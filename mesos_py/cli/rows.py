@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from mesos_py import resources as res
-from mesos_py.states import TASK_RUNNING
+from mesos_py.model.task_states import TASK_RUNNING
+from mesos_py.resources import vector as res
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1 import types_pb2
 

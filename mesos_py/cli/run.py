@@ -16,7 +16,7 @@ from mesos_py.cli.options import DURATION, master_option, naming_the_default
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.cli.variables import HELP as VARIABLES_HELP
 from mesos_py.cli.variables import require_text, variables_of
-from mesos_py.config_kinds import megabytes
+from mesos_py.config.types import megabytes
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
@@ -190,11 +190,11 @@ def command(master: str | None, **options: Any) -> int:
     """
     import asyncio
 
-    from mesos_py import logs
     from mesos_py.cli.running.job import Job
     from mesos_py.cli.running.runner import CONNECT_S, Runner
     from mesos_py.election.zookeeper.url import is_zookeeper
     from mesos_py.operator import DEFAULT_MASTER, OperatorClient
+    from mesos_py.telemetry import logs
     from mesos_py.v1.operator_pb2 import Call
 
     job = Job(spec_of(options))
@@ -215,8 +215,8 @@ def command(master: str | None, **options: Any) -> int:
 
 def spec_of(options: dict[str, Any]) -> Spec:
     """What to run, checked.  Raises InvalidValue naming the option."""
+    from mesos_py.builders.containers import fit
     from mesos_py.cli.running.job import Spec
-    from mesos_py.containers import fit
     from mesos_py.resources import Resources
 
     words: Sequence[str] = options["command"]
@@ -262,8 +262,8 @@ def spec_of(options: dict[str, Any]) -> Spec:
 
 def container_of(options: dict[str, Any]) -> ContainerInfo | None:
     """What to run it in; None: nothing special.  Raises InvalidValue naming the option."""
-    from mesos_py.containers import docker_container
-    from mesos_py.plain_containers import parse_rlimit, plain_container, rlimit_info
+    from mesos_py.builders.containers import docker_container
+    from mesos_py.builders.plain_containers import parse_rlimit, plain_container, rlimit_info
 
     image = options["image"]
     if image is None:
@@ -296,7 +296,7 @@ def container_of(options: dict[str, Any]) -> ContainerInfo | None:
 
 def health_of(options: dict[str, Any]) -> HealthCheck | None:
     """The health check that the options describe.  Raises InvalidValue naming the option."""
-    from mesos_py.tasks import health_command
+    from mesos_py.builders.tasks import health_command
 
     times = {
         f"{name}_s": options[f"health_{name}"] for name in ("delay", "interval", "timeout", "grace")
@@ -315,8 +315,8 @@ def health_of(options: dict[str, Any]) -> HealthCheck | None:
 
 def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
     """How to run it, checked.  Raises InvalidValue naming the option."""
+    from mesos_py.base.ids import check_role
     from mesos_py.cli.running.runner import FAILOVER_S, Settings
-    from mesos_py.ids import check_role
     from mesos_py.v1.types_pb2 import FrameworkInfo
 
     framework = FrameworkInfo(
@@ -363,7 +363,7 @@ def command_of(
 
 def uri_of(text: str) -> CommandInfo.URI:
     """A URI and the words that say what to do with it."""
-    from mesos_py.tasks import uri
+    from mesos_py.builders.tasks import uri
 
     value, *words = text.split() or [""]
     output_file = None

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import aiohttp
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.errors import InvalidValue, Refused, TooLarge, Unavailable, shortened
 from mesos_py.http.media import RECORDIO, Media
 from mesos_py.http.recordio import Reader, framed

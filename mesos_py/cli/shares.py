@@ -8,13 +8,12 @@ import shutil
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from mesos_py import agent_resources
-from mesos_py import ranges as rng
 from mesos_py.errors import InvalidValue
 from mesos_py.http import jsonpb
-from mesos_py.ranges import Ranges
-from mesos_py.reserved import plain_name
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, agent_flag
+from mesos_py.resources import ranges as rng
+from mesos_py.resources.ranges import Ranges
+from mesos_py.resources.reservation_keys import plain_name
 
 # Fewer cores than this make toy clusters that run nothing side by side; cores are
 # shared by the kernel anyway, so promising more than there are does no harm here.
@@ -59,7 +58,7 @@ def shares(machine: Machine, agents: int, text: str = "") -> list[str]:
     other cpus then than `text` says.
     Raises InvalidValue, also if there are fewer ports than agents.
     """
-    absent, named = agent_resources.parse(text)
+    absent, named = agent_flag.parse(text)
     said = {*absent, *map(plain_name, named.names())}
     found = _part(machine, agents)
     scalars = {name: amount for name, amount in found.scalars.items() if name not in said}
@@ -72,7 +71,7 @@ def shares(machine: Machine, agents: int, text: str = "") -> list[str]:
     if text.lstrip().startswith("["):
         # The text form cannot express everything that JSON can, such as refined reservations.
         return [_to_json(part, absent) for part in parts]
-    zeros = [item.strip() for item in text.split(";") if agent_resources.parse(item)[0]]
+    zeros = [item.strip() for item in text.split(";") if agent_flag.parse(item)[0]]
     return [";".join([str(part), *zeros]) for part in parts]
 
 

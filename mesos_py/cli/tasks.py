@@ -62,7 +62,7 @@ def command(
     The master keeps a bounded number of ended tasks.
     """
     from mesos_py.cli import find, rows
-    from mesos_py.states import TERMINAL
+    from mesos_py.model.task_states import TERMINAL
 
     wanted = _states(states)
     framework_id = find.framework(client, framework).id.value if framework else None

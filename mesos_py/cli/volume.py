@@ -69,8 +69,8 @@ def create(
     mesos-py reserve node1 disk:20480 --role db
     mesos-py volume create node1 --role db --disk 10240 --id orders --path data
     """
+    from mesos_py.builders.volumes import volume_on
     from mesos_py.cli import find, kept
-    from mesos_py.volumes import volume_on
 
     size = _disk("--disk", mb)
     wanted = kept.Wanted(role, reserved_by, kept.labels_of(labels))
@@ -115,7 +115,7 @@ def grow(
 
     No task may use it.
     """
-    from mesos_py.reserved import disk_of
+    from mesos_py.resources.reservation_keys import disk_of
 
     size = _disk("--by", mb)
     agent_id, where, volume = _find_unused(client, agent, volume_id, role)
@@ -164,7 +164,7 @@ def _find_unused(
     """The agent's id, the agent in words, and the volume as it has it.  Raises Conflict for
     one that is used, and says by whom."""
     from mesos_py.cli import find, kept, kept_rows
-    from mesos_py.reserved import role_of
+    from mesos_py.resources.reservation_keys import role_of
 
     found = find.agent_entry(client, agent)
     info = found.agent_info

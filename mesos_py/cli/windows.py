@@ -9,8 +9,8 @@ from typing import Any
 
 from google.protobuf import json_format
 
-from mesos_py import textfiles
-from mesos_py.config_kinds import MAX_INTEGER, duration_s
+from mesos_py.config import textfiles
+from mesos_py.config.types import MAX_INTEGER, duration_s
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.http import jsonpb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule, Window

@@ -1,6 +1,6 @@
 """Who leads: finding the leading master, and becoming it."""
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election.base import (
     ELECTION_TIMEOUT_S,
     Backoff,

@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.v1 import types_pb2
 
 # All peers of a master hear of its successor at once; they come within this time.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
 from mesos_py.election.base import Contender, Detector
 from mesos_py.election.standalone import StandaloneContender, StandaloneDetector
 from mesos_py.election.zookeeper.url import ZooKeeperUrl, is_zookeeper, parse_url

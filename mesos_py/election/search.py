@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from typing import Final
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election.parse import SESSION_TIMEOUT_S
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import MasterUnreachable

@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Sequence
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election.base import Contender, Detector, Standing
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2

@@ -10,14 +10,14 @@ import uuid
 from collections.abc import AsyncIterator, Iterable
 from types import TracebackType
 
-from mesos_py import logs
-from mesos_py.clock import Clock, SystemClock
+from mesos_py.base.clock import Clock, SystemClock
 from mesos_py.errors import Unavailable
 from mesos_py.executor.environment import ExecutorEnvironment
 from mesos_py.executor.link import ExecutorLink, Stop
 from mesos_py.executor.session import Disconnected, ExecutorSession, Item
-from mesos_py.inbox import Doorbell, Inbox
-from mesos_py.rpc import LINK_TIMEOUTS, LinkTimeouts
+from mesos_py.telemetry import logs
+from mesos_py.transport.inbox import Doorbell, Inbox
+from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
 from mesos_py.v1.executor_pb2 import Event
 from mesos_py.v1.types_pb2 import TaskStatus
 

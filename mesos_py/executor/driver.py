@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from mesos_py.clock import Clock
-from mesos_py.drivers import CallbackDriver
+from mesos_py.base.clock import Clock
 from mesos_py.errors import MesosPyError
 from mesos_py.executor.aio import ExecutorClient
 from mesos_py.executor.api import Executor
 from mesos_py.executor.environment import ExecutorEnvironment
 from mesos_py.executor.session import Disconnected, Item
-from mesos_py.rpc import LINK_TIMEOUTS, LinkTimeouts
+from mesos_py.transport.driver_threads import CallbackDriver
+from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
 from mesos_py.v1.executor_pb2 import Event
 from mesos_py.v1.types_pb2 import TaskStatus
 

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesos_py.address import parse_address
-from mesos_py.config_kinds import parse_duration
+from mesos_py.base.address import parse_address
+from mesos_py.base.ids import check_id
+from mesos_py.config.types import parse_duration
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import check_id
 
 # Ours: where the agent's gRPC service for executors is.  Mesos' own variable names the
 # agent's HTTP API; agents before that was there gave the gRPC service in it.

@@ -8,8 +8,6 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from mesos_py import logs
-from mesos_py.conversation import Conversation
 from mesos_py.errors import (
     InvalidValue,
     MesosPyError,
@@ -18,9 +16,11 @@ from mesos_py.errors import (
     UnsupportedProtocol,
 )
 from mesos_py.executor.environment import ExecutorEnvironment
-from mesos_py.executor.lines import dial
 from mesos_py.executor.session import ExecutorSession, Item
-from mesos_py.rpc import LinkTimeouts
+from mesos_py.executor.transports import dial
+from mesos_py.telemetry import logs
+from mesos_py.transport.exchange import Conversation
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1 import executor_pb2 as pb
 
 log = logs.get("executor.link")

@@ -16,12 +16,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from mesos_py import rpc
-from mesos_py.clock import Clock
+from mesos_py.base.bounded_set import Recent
+from mesos_py.base.clock import Clock
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, Refused, TooLarge
-from mesos_py.ids import check_id
-from mesos_py.recent import Recent
-from mesos_py.states import TASK_STAGING, TASK_UNKNOWN, TERMINAL
+from mesos_py.model.task_states import TASK_STAGING, TASK_UNKNOWN, TERMINAL
+from mesos_py.transport import rpc
 from mesos_py.v1 import executor_pb2 as pb
 from mesos_py.v1.types_pb2 import (
     AgentID,

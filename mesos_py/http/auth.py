@@ -8,9 +8,9 @@ import hmac
 from collections.abc import Mapping
 from pathlib import Path
 
-from mesos_py import textfiles
+from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
-from mesos_py.http.answers import HttpRefusal
+from mesos_py.http.error_responses import HttpRefusal
 
 
 class Credentials:

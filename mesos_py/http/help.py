@@ -7,7 +7,7 @@ from typing import Final
 
 from aiohttp import web
 
-from mesos_py.http.answers import HttpRefusal
+from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.pages import json_answer
 from mesos_py.http.server import Routes
 

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 from google.protobuf.message import Message
 
 from mesos_py.http import binary, jsonpb
-from mesos_py.http.answers import HttpRefusal
+from mesos_py.http.error_responses import HttpRefusal
 
 M = TypeVar("M", bound=Message)
 

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from mesos_py.errors import InvalidValue
 from mesos_py.http.cache import SMALL_BYTES, Page
-from mesos_py.http.shapes import text
+from mesos_py.http.json_models import text
 
 JSON: Final = "application/json"
 SCRIPT: Final = "text/javascript"

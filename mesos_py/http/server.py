@@ -17,11 +17,11 @@ from typing import Any, Final, TypeAlias
 from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 
-from mesos_py import logs
+from mesos_py.base.local_hosts import listen_addresses
 from mesos_py.errors import MesosPyError, PortInUse, TooLarge
-from mesos_py.http import silence
-from mesos_py.http.answers import HttpRefusal, status_of
-from mesos_py.local_hosts import listen_addresses
+from mesos_py.http import keepalive
+from mesos_py.http.error_responses import HttpRefusal, status_of
+from mesos_py.telemetry import logs
 
 log = logs.get("http")
 
@@ -140,7 +140,7 @@ class HttpServer:
                 port = int(listening.sockets[0].getsockname()[1])
                 if limits.silence_s:
                     for each in listening.sockets:
-                        silence.bound(each, limits.silence_s)
+                        keepalive.bound(each, limits.silence_s)
                 await listening.start_serving()
         except OSError as error:
             await self.close()

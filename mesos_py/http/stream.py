@@ -15,9 +15,9 @@ from typing import Final
 from aiohttp import web
 from aiohttp.http import HttpVersion11
 
-from mesos_py import logs
 from mesos_py.errors import Unavailable
-from mesos_py.outbox import Outbox
+from mesos_py.telemetry import logs
+from mesos_py.transport.outbox import Outbox
 
 log = logs.get("http.stream")
 

@@ -12,15 +12,15 @@ from collections.abc import AsyncIterator, Callable
 from types import TracebackType
 from typing import Final
 
-from mesos_py.clock import Clock, SystemClock
+from mesos_py.base.clock import Clock, SystemClock
 from mesos_py.election import Detector
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.inbox import Doorbell, Inbox
-from mesos_py.rpc import LINK_TIMEOUTS, LinkTimeouts
-from mesos_py.scheduler import checks, lines
+from mesos_py.scheduler import transports, validation
 from mesos_py.scheduler.calls import SchedulerCalls, SharedSession
 from mesos_py.scheduler.link import SchedulerLink, Stop
 from mesos_py.scheduler.session import Disconnected, Item, SchedulerSession
+from mesos_py.transport.inbox import Doorbell, Inbox
+from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, TaskStatus
 from mesos_py.version import VERSION
@@ -98,11 +98,11 @@ class SchedulerClient(SchedulerCalls):
                 "framework.id", "", "standby needs an id of your own that all instances give"
             )
         if connect_timeout_s is not None:
-            checks.seconds("connect_timeout_s", connect_timeout_s)
-        checks.seconds("election_timeout_s", election_timeout_s)
+            validation.seconds("connect_timeout_s", connect_timeout_s)
+        validation.seconds("election_timeout_s", election_timeout_s)
         shared = _session(framework, clock or SystemClock(), implicit_acknowledgements, standby)
         super().__init__(shared, implicit_acknowledgements)
-        self._detector, self._dial = lines.parse(master)
+        self._detector, self._dial = transports.parse(master)
         self._connect_timeout_s = connect_timeout_s
         self._election_timeout_s = election_timeout_s
         self._stop_timeout_s = stop_timeout_s
@@ -271,7 +271,7 @@ def _session(
     """Raises InvalidValue for a framework that cannot be."""
     user, hostname = default_user(), socket.gethostname()
     session = SchedulerSession(
-        checks.complete_framework(framework, user, hostname),
+        validation.complete_framework(framework, user, hostname),
         clock=clock,
         client=f"mesos-py {VERSION}",
         instance=os.urandom(8).hex(),

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from mesos_py import logs
 from mesos_py.resources import Resources
+from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import InverseOffer, MasterInfo, Offer, OperationStatus, TaskStatus
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Sequence
 
+from mesos_py.base.ids import check_id
 from mesos_py.errors import Conflict, Unavailable
-from mesos_py.ids import check_id
 from mesos_py.resources import Resources
-from mesos_py.scheduler import checks
-from mesos_py.scheduler.checks import (
+from mesos_py.scheduler import validation
+from mesos_py.scheduler.needs import NeedLike
+from mesos_py.scheduler.session import SchedulerSession
+from mesos_py.scheduler.validation import (
     AgentLike,
     ExecutorLike,
     FiltersLike,
@@ -21,8 +23,6 @@ from mesos_py.scheduler.checks import (
     TaskLike,
     text_of,
 )
-from mesos_py.scheduler.needs import NeedLike
-from mesos_py.scheduler.session import SchedulerSession
 from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import (
     AgentID,
@@ -170,7 +170,7 @@ class SchedulerCalls:
         What is reserved is offered again at once; it stays reserved when the framework is
         gone.
         """
-        ids, checked = checks.offer_ids_of(offers), checks.filters_of(filters)
+        ids, checked = validation.offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
             session.accept(ids, operations, checked)
 
@@ -182,7 +182,7 @@ class SchedulerCalls:
 
         An offer that is gone is passed over; InvalidValue for one that was used before.
         """
-        ids, checked = checks.offer_ids_of(offers), checks.filters_of(filters)
+        ids, checked = validation.offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
             session.decline(ids, checked)
 
@@ -195,7 +195,7 @@ class SchedulerCalls:
         that never arrived, and for one whose outcome was acknowledged: ask after a lost link
         about those without an outcome, and look at what is offered.
         """
-        entries = checks.operation_entries(operations)
+        entries = validation.operation_entries(operations)
         with self._shared as session:
             asked = Call.ReconcileOperations(operations=entries)
             session.say(Call.RECONCILE_OPERATIONS, reconcile_operations=asked)
@@ -229,7 +229,7 @@ class SchedulerCalls:
         something is left there the question comes again after the seconds in `filters`
         (None: 5 s), or with `set_needs_offers(True)`.
         """
-        ids, checked = checks.inverse_offer_ids_of(offers), checks.filters_of(filters)
+        ids, checked = validation.inverse_offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
             session.answer_inverse(ids, True, checked)
 
@@ -239,7 +239,7 @@ class SchedulerCalls:
         filters: FiltersLike = None,
     ) -> None:
         """Say that this framework will not have left in time; `filters` as above."""
-        ids, checked = checks.inverse_offer_ids_of(offers), checks.filters_of(filters)
+        ids, checked = validation.inverse_offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
             session.answer_inverse(ids, False, checked)
 
@@ -312,7 +312,7 @@ class SchedulerCalls:
         is not set gets the same defaults as at the start.  Raises InvalidValue for
         another id, user, principal or checkpoint, which cannot change.
         """
-        info = checks.complete_framework(
+        info = validation.complete_framework(
             framework, self._shared.default_user, self._shared.default_hostname
         )
         with self._shared as session:
@@ -332,7 +332,7 @@ class SchedulerCalls:
         kill = Call.Kill(
             task_id=TaskID(value=check_id("task_id", text_of(task))),
             agent_id=_agent(agent),
-            kill_policy=checks.kill_policy_of(grace_s),
+            kill_policy=validation.kill_policy_of(grace_s),
         )
         with self._shared as session:
             session.kill(kill)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from mesos_py.clock import Clock
-from mesos_py.drivers import CallbackDriver
+from mesos_py.base.clock import Clock
 from mesos_py.election import Detector
 from mesos_py.errors import MesosPyError
-from mesos_py.rpc import LINK_TIMEOUTS, LinkTimeouts
 from mesos_py.scheduler.aio import STOP_TIMEOUT_S, Acknowledgements, SchedulerClient
 from mesos_py.scheduler.api import Scheduler
 from mesos_py.scheduler.calls import SchedulerCalls
 from mesos_py.scheduler.session import Disconnected, Item
+from mesos_py.transport.driver_threads import CallbackDriver
+from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo
 

@@ -12,9 +12,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
-from mesos_py import logs
-from mesos_py.address import Address, parse_address
-from mesos_py.conversation import Conversation
+from mesos_py.base.address import Address, parse_address
 from mesos_py.election import Backoff, Detector, Patience, rest
 from mesos_py.election.standalone import StandaloneDetector
 from mesos_py.errors import (
@@ -26,10 +24,12 @@ from mesos_py.errors import (
     Unavailable,
     UnsupportedProtocol,
 )
-from mesos_py.rpc import LinkTimeouts
 from mesos_py.scheduler.calls import SharedSession
-from mesos_py.scheduler.lines import Dial
 from mesos_py.scheduler.session import Item
+from mesos_py.scheduler.transports import Dial
+from mesos_py.telemetry import logs
+from mesos_py.transport.exchange import Conversation
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1 import scheduler_pb2 as pb
 
 log = logs.get("scheduler.link")

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import check_id
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import InverseOffer, Request
 

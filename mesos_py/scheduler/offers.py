@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from mesos_py.base.bounded_set import Recent
 from mesos_py.errors import InvalidValue
-from mesos_py.recent import Recent
 from mesos_py.v1.types_pb2 import Offer
 
 # Of this many ended offers it is still known how they ended.

@@ -31,16 +31,17 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from mesos_py import rpc
-from mesos_py.clock import Clock
+from mesos_py.base.clock import Clock
 from mesos_py.errors import InvalidResources, InvalidValue, MesosPyError, Refused, Unavailable
-from mesos_py.resources import EMPTY, Resources
-from mesos_py.scheduler import answers, checks, needs
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler import local_updates, needs, validation
 from mesos_py.scheduler.kinds import KEPT, SHOWN, STATE
 from mesos_py.scheduler.offers import OfferBook
+from mesos_py.scheduler.preferences import Wants
 from mesos_py.scheduler.tasks import News, TaskBook
-from mesos_py.scheduler.wants import Wants
-from mesos_py.scheduler.written import Written
+from mesos_py.scheduler.unconfirmed_calls import Written
+from mesos_py.transport import rpc
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1.types_pb2 import (
     Filters,
@@ -96,7 +97,7 @@ class SchedulerSession:
         max_call_bytes: int = MAX_CALL_BYTES,
     ) -> None:
         # Half: filters of the whole framework may come on top.
-        checks.checked_size("framework", framework.ByteSize(), max_call_bytes // 2)
+        validation.checked_size("framework", framework.ByteSize(), max_call_bytes // 2)
         self.wants = Wants(framework)
         self.offers = OfferBook()
         # At most one of the two: this instance is active, or it waits at a master to be.
@@ -169,7 +170,7 @@ class SchedulerSession:
             elif kind == Event.ERROR:
                 self.fatal = Refused(event.error.message)
             elif kind == Event.REFUSED and not self.linked:
-                self.fatal = answers.error_of(event.refused)
+                self.fatal = local_updates.error_of(event.refused)
             elif kind in SHOWN:
                 self._note(event)
                 self._items.append(event)
@@ -310,16 +311,16 @@ class SchedulerSession:
         )
         gone = self.offers.gone(offer_ids)
         if gone is not None:
-            checks.settle_tasks(accept.operations, None)
+            validation.settle_tasks(accept.operations, None)
             self._answer_gone(accept, *gone)
             return
         held = self.offers.common(offer_ids)
-        tasks = checks.settle_tasks(accept.operations, held.agent_id)
+        tasks = validation.settle_tasks(accept.operations, held.agent_id)
         if not tasks and all(item.type == item.LAUNCH for item in operations):
             self.decline(offer_ids, filters)
             return
         call = self._call(Call.ACCEPT, accept=accept)
-        size = checks.checked_size("the call", call.ByteSize(), self._max_call_bytes)
+        size = validation.checked_size("the call", call.ByteSize(), self._max_call_bytes)
         self.offers.use(offer_ids, "accepted")
         self._tasks.launching(tasks)
         self._send(call, size)
@@ -368,16 +369,16 @@ class SchedulerSession:
         )
         self._send(self._call(Call.ACKNOWLEDGE, acknowledge=acknowledge))
 
-    def reconcile(self, tasks: Sequence[checks.ReconcileLike]) -> None:
+    def reconcile(self, tasks: Sequence[validation.ReconcileLike]) -> None:
         """Empty: all that the master knows."""
-        entries = checks.reconcile_entries(tasks)
+        entries = validation.reconcile_entries(tasks)
         for start in range(0, len(entries), RECONCILE_AT_ONCE) or (0,):
             part = entries[start : start + RECONCILE_AT_ONCE]
             call = self._call(Call.RECONCILE, reconcile=Call.Reconcile(tasks=part))
             self._send(call, 64 + 160 * len(part))
 
     def message(self, message: pb.Call.Message) -> None:
-        size = checks.checked_size("data", len(message.data), self._max_call_bytes)
+        size = validation.checked_size("data", len(message.data), self._max_call_bytes)
         self._send(self._call(Call.MESSAGE, message=message), _SMALL + size)
 
     def say(self, kind: pb.Call.Type.ValueType, **parts: object) -> None:
@@ -407,7 +408,7 @@ class SchedulerSession:
             most = f"must be at most {needs.MAX_NEEDS} with what waits"
             raise InvalidValue("needs", len(stated) + len(waiting), most)
         size = Call.Request(requests=[*stated, *waiting]).ByteSize()
-        checks.checked_size("needs", size, min(needs.MAX_BYTES, self._max_call_bytes))
+        validation.checked_size("needs", size, min(needs.MAX_BYTES, self._max_call_bytes))
         if (stated, waiting) != (self.wants.needs, self.wants.waiting):
             self.wants.needs, self.wants.waiting = stated, waiting
             self.wants.stated = True
@@ -421,14 +422,14 @@ class SchedulerSession:
         self,
         hosts: Sequence[str] | None,
         min_free: Resources | Sequence[Resources] | None,
-        constraints: checks.RoleConstraints | None,
+        constraints: validation.RoleConstraints | None,
     ) -> None:
         self.wants.set_filters(hosts, min_free, constraints)
         self._update_framework()
 
     def update_framework(self, info: FrameworkInfo) -> None:
         """`info` is complete (checks.complete_framework), except for the id."""
-        checks.checked_size("framework", info.ByteSize(), self._max_call_bytes // 2)
+        validation.checked_size("framework", info.ByteSize(), self._max_call_bytes // 2)
         self.wants.replace_info(info)
         self._update_framework()
 
@@ -473,7 +474,9 @@ class SchedulerSession:
             self._answer_gone(call.accept, call.accept.offer_ids[0].value, why)
         elif kind == Call.MESSAGE or (kind in KEPT and self.standing_by):
             if kind != Call.ACKNOWLEDGE:
-                self._items.append(answers.refused(kind, *answers.subject_of(call), why))
+                self._items.append(
+                    local_updates.refused(kind, *local_updates.subject_of(call), why)
+                )
         elif kind in KEPT:
             if taken or len(self._out) < MAX_KEPT:
                 self._out.append((call, size))
@@ -482,7 +485,7 @@ class SchedulerSession:
 
     def _answer_gone(self, accept: pb.Call.Accept, offer_id: str, why: str) -> None:
         """Answer an ACCEPT as a master does that no longer has one of its offers."""
-        for status in answers.lost_launches(
+        for status in local_updates.lost_launches(
             accept,
             f"offer {offer_id} is gone: {why}",
             partition_aware=self.wants.partition_aware,
@@ -490,7 +493,7 @@ class SchedulerSession:
         ):
             self._settle(status)
             self._items.append(Event(type=Event.UPDATE, update=Event.Update(status=status)))
-        self._items.extend(answers.lost_others(accept, offer_id, f"is gone: {why}"))
+        self._items.extend(local_updates.lost_others(accept, offer_id, f"is gone: {why}"))
         # The rest of the call's offers comes back at once, as the master does it.
         self._decline([item.value for item in accept.offer_ids], Filters(refuse_seconds=0))
 

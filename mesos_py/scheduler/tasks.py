@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from enum import Enum
 from typing import Final
 
-from mesos_py.recent import Recent
-from mesos_py.scheduler import checks
-from mesos_py.states import TASK_UNKNOWN, TERMINAL
+from mesos_py.base.bounded_set import Recent
+from mesos_py.model.task_states import TASK_UNKNOWN, TERMINAL
+from mesos_py.scheduler import validation
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 
@@ -43,7 +43,7 @@ class TaskBook:
 
     def wrote(self, accept: pb.Call.Accept) -> None:
         for operation in accept.operations:
-            for task in checks.tasks_of(operation):
+            for task in validation.tasks_of(operation):
                 self._launched[task.task_id.value] = task.agent_id.value
 
     def lost(self) -> None:

@@ -30,7 +30,8 @@ from mesos_py.allocation import (
 )
 from mesos_py.constraints import Constraint, Host, Term
 from mesos_py.policy import RolePolicy, ancestors
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.testing.allocator_rules import Rules
 
 # With more refusals in force for one framework, role and agent, an allocator may

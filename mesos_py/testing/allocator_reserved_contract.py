@@ -1,7 +1,7 @@
 """The contract of allocators that know what is reserved for roles, as tests.
 
 Beside `allocator_rules_contract`, and used like it.  Reserved amounts have names of their own
-in what is free (`mesos_py.reserved`).
+in what is free (`mesos_py.resources.reservation_keys`).
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from typing import Any
 
 from mesos_py.allocation import Allocator, AllocatorOptions
 from mesos_py.policy import RolePolicy
-from mesos_py.reserved import Reservation, is_dynamic, key_of, plain_name
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import Reservation, is_dynamic, key_of, plain_name
 from mesos_py.testing.allocator_harness import AllocatorHarness, winners
 from mesos_py.testing.allocator_rules_contract import amounts
 from mesos_py.testing.allocator_rules_runs import RuledRun, random_options

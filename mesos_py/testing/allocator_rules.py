@@ -12,10 +12,11 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
-from mesos_py.local_hosts import agent_names
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.policy import RolePolicy, ancestors
-from mesos_py.reserved import before_all, plain_name, role_of, stack_of
-from mesos_py.resources import EMPTY, MILLI, WHOLE_ONLY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import before_all, plain_name, role_of, stack_of
+from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 _ancestors = lru_cache(maxsize=1000)(ancestors)
 # No task runs without: where a rule lets a role have no more of one, it is offered

@@ -13,7 +13,8 @@ from typing import Any
 from mesos_py.allocation import Allocator, AllocatorOptions, Freed, Grant, Need
 from mesos_py.constraints import Host
 from mesos_py.policy import RolePolicy
-from mesos_py.resources import MILLI, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
 from mesos_py.testing.allocator_harness import AllocatorHarness, winners
 from mesos_py.testing.allocator_rules_runs import RuledRun, random_options
 

@@ -1,7 +1,7 @@
 """The contract of allocators that know of persistent volumes, as tests.
 
 Beside `allocator_reserved_contract`, and used like it.  A volume is an amount of reserved disk
-with a name of its own (`mesos_py.persistent`), which is granted whole or not at all.
+with a name of its own (`mesos_py.resources.volume_info`), which is granted whole or not at all.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ import random
 from typing import Any, Final
 
 from mesos_py.allocation import Allocator, AllocatorOptions, Need
-from mesos_py.persistent import Volume
 from mesos_py.policy import RolePolicy
-from mesos_py.reserved import (
+from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import (
     Reservation,
     disk_of,
     is_reserved,
@@ -21,7 +21,7 @@ from mesos_py.reserved import (
     plain_name,
     stack_of,
 )
-from mesos_py.resources import Resources
+from mesos_py.resources.volume_info import Volume
 from mesos_py.testing.allocator_harness import AllocatorHarness, winners
 from mesos_py.testing.allocator_reserved_contract import REFINED, ConvertedRun, amounts_of
 from mesos_py.testing.allocator_rules_contract import amounts

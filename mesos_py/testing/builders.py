@@ -6,8 +6,8 @@ import itertools
 import uuid
 from collections.abc import Iterable, Mapping
 
+from mesos_py.model.task_states import TASK_RUNNING, TaskState
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_RUNNING, TaskState
 from mesos_py.v1.types_pb2 import (
     AgentID,
     Attribute,

@@ -22,7 +22,7 @@ from typing import Any, Self
 import grpc.aio
 
 from mesos_py.executor.environment import ExecutorEnvironment
-from mesos_py.states import TaskState
+from mesos_py.model.task_states import TaskState
 from mesos_py.testing.builders import make_executor
 from mesos_py.testing.fake_server import FakeServer
 from mesos_py.testing.loop_thread import PATIENCE_S

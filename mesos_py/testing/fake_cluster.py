@@ -16,8 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from mesos_py.errors import MesosPyError
-from mesos_py.resources import EMPTY, Resources, total
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_FINISHED,
     TASK_KILLED,
     TASK_LOST,
@@ -27,6 +26,8 @@ from mesos_py.states import (
     TaskState,
     is_terminal,
 )
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY, total
 from mesos_py.testing.builders import make_offer, make_status
 from mesos_py.testing.fake_master import FakeMaster, update_event
 from mesos_py.v1.scheduler_pb2 import Call, Event

@@ -21,10 +21,10 @@ from typing import Any, Self
 
 import grpc.aio
 
-from mesos_py import rpc
 from mesos_py.errors import NotLeader
 from mesos_py.testing.fake_server import FakeServer, Stream
 from mesos_py.testing.loop_thread import PATIENCE_S, Log
+from mesos_py.transport import rpc
 from mesos_py.v1.scheduler_pb2 import Call, Event, Events
 from mesos_py.v1.scheduler_pb2_grpc import (
     SchedulerServiceServicer,

@@ -11,9 +11,9 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import grpc.aio
 
-from mesos_py import rpc
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.testing.loop_thread import PATIENCE_S, Log, LoopThread
+from mesos_py.transport import rpc
 
 
 class _HasType(Protocol):

@@ -10,8 +10,8 @@ from pathlib import Path
 import grpc.aio
 import pytest
 
-from mesos_py import rpc
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import command

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from mesos_py.tasks import health_command, health_http, health_tcp
+from mesos_py.builders.tasks import health_command, health_http, health_tcp
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import command
 from tests.kit.agent_master import (

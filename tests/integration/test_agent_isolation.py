@@ -16,7 +16,7 @@ from tests.kit.agent_master import AgentProcess, FakeMaster, eventually, process
 PLUGIN = """
 import json, pathlib, resource, threading
 from agent.isolation.base import Isolator, Limitation, Preparation
-from mesos_py.resources import Resources
+from mesos_py.resources.vector import Resources
 from mesos_py.v1 import types_pb2 as pb
 
 class Recorder(Isolator):

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Sequence
 import pytest
 
 from agent.api.master_link import MasterLink
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election import Backoff, StandaloneDetector
 from mesos_py.errors import NotLeader
 from mesos_py.v1 import agent_pb2

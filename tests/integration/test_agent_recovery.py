@@ -15,7 +15,7 @@ import pytest
 
 from agent.checkpoint import store
 from agent.core.journal import Change, Kind
-from mesos_py.tasks import health_command
+from mesos_py.builders.tasks import health_command
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit import faces

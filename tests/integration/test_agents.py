@@ -8,8 +8,7 @@ from functools import partial
 
 import pytest
 
-from mesos_py.resources import Resources
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_DROPPED,
     TASK_FINISHED,
     TASK_KILLED,
@@ -18,6 +17,7 @@ from mesos_py.states import (
     TASK_STARTING,
     TASK_UNREACHABLE,
 )
+from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import PLENTY, Cluster, Daemon
 from tests.kit.framework import Framework, pid_of, what

@@ -10,9 +10,9 @@ import grpc
 import pytest
 from google.protobuf import text_format
 
-from mesos_py import rpc
+from mesos_py.builders.tasks import command_task, launch
 from mesos_py.errors import InsufficientResources, InvalidValue, NotFound, Refused
-from mesos_py.tasks import command_task, launch
+from mesos_py.transport import rpc
 from mesos_py.v1 import executor_pb2, operator_pb2, scheduler_pb2
 from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub

@@ -12,11 +12,12 @@ from typing import Any
 
 import pytest
 
-from mesos_py import SchedulerDriver, rpc
+from mesos_py import SchedulerDriver
+from mesos_py.builders.tasks import command_task, custom_executor, launch
 from mesos_py.errors import InvalidValue, TooLarge
+from mesos_py.model.task_states import TASK_DROPPED, TASK_ERROR, TASK_RUNNING
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_DROPPED, TASK_ERROR, TASK_RUNNING
-from mesos_py.tasks import command_task, custom_executor, launch
+from mesos_py.transport import rpc
 from mesos_py.v1 import scheduler_pb2, types_pb2
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, OfferID, TaskInfo, TaskStatus, Value
 from tests.kit.cluster import Cluster

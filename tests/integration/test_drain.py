@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from mesos_py.builders.tasks import custom_executor, executor_task
 from mesos_py.errors import Conflict
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_GONE_BY_OPERATOR,
     TASK_KILLED,
     TASK_KILLING,
     TASK_RUNNING,
     TASK_UNREACHABLE,
 )
-from mesos_py.tasks import custom_executor, executor_task
 from mesos_py.v1.types_pb2 import DRAINED, TaskStatus
 from tests.kit import echo_executor, faces
 from tests.kit.cluster import Cluster

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from mesos_py.resources import Resources
-from mesos_py.states import (
+from mesos_py.builders.tasks import custom_executor, executor_task
+from mesos_py.model.task_states import (
     TASK_ERROR,
     TASK_FAILED,
     TASK_FINISHED,
     TASK_KILLED,
     TASK_RUNNING,
 )
-from mesos_py.tasks import custom_executor, executor_task
+from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.types_pb2 import ExecutorInfo, Offer, TaskInfo, TaskStatus
 from tests.kit import echo_executor, faces

@@ -5,8 +5,8 @@ from functools import partial
 
 import psutil
 
-from mesos_py.rpc import LinkTimeouts
-from mesos_py.states import TASK_KILLED, TASK_RUNNING
+from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import TaskID, TaskStatus
 from tests.kit.cluster import Cluster

@@ -6,9 +6,9 @@ from contextlib import ExitStack
 
 import pytest
 
+from mesos_py.builders.tasks import launch
+from mesos_py.model.task_states import TASK_DROPPED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_DROPPED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
-from mesos_py.tasks import launch
 from mesos_py.v1.scheduler_pb2 import AttributeConstraint, OfferConstraints
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster

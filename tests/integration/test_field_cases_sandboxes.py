@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from mesos_py.errors import NotFound
-from mesos_py.states import TASK_FAILED, TASK_FINISHED, TASK_RUNNING
+from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_RUNNING
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
 from tests.kit.local import MESOS_PY, environment

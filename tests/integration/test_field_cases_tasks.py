@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from mesos_py.errors import NotFound, Unavailable
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_ERROR,
     TASK_FINISHED,
     TASK_KILLED,

@@ -5,12 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from mesos_py.errors import NotFound, Refused
-from mesos_py.states import (
-    TASK_FINISHED,
-    TASK_KILLED,
-    TASK_RUNNING,
-    is_terminal,
-)
+from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, is_terminal
 from mesos_py.v1.operator_pb2 import Response
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster

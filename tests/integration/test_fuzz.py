@@ -16,9 +16,9 @@ from google.protobuf import text_format
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from mesos_py.builders.tasks import command_task, custom_executor, executor_task, launch
+from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FINISHED
-from mesos_py.tasks import command_task, custom_executor, executor_task, launch
 from mesos_py.v1 import agent_pb2, executor_pb2, operator_pb2, scheduler_pb2
 from mesos_py.v1.agent_pb2_grpc import AgentFilesStub
 from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from mesos_py.states import TASK_ERROR, TASK_KILLED, TASK_RUNNING
-from mesos_py.tasks import health_command, health_tcp
+from mesos_py.builders.tasks import health_command, health_tcp
+from mesos_py.model.task_states import TASK_ERROR, TASK_KILLED, TASK_RUNNING
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework

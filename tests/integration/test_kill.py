@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from mesos_py.errors import Conflict, InvalidValue, NotFound
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_FINISHED,
     TASK_GONE,
     TASK_KILLED,

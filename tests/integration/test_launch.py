@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from mesos_py.http import jsonpb
+from mesos_py.model.task_states import TASK_ERROR, TASK_FAILED, TASK_FINISHED, TASK_RUNNING
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_ERROR, TASK_FAILED, TASK_FINISHED, TASK_RUNNING
 from mesos_py.v1.types_pb2 import TASK_KILLED, ContainerInfo, TaskStatus
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework, pid_of, what

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.model.task_states import TASK_KILLED, TASK_LOST
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_KILLED, TASK_LOST
 from mesos_py.v1.maintenance_pb2 import InverseOfferStatus, Schedule
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 import pytest
 
 from mesos_py import asked_back, is_preempted
+from mesos_py.builders.tasks import custom_executor, executor_task
+from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.scheduler.needs import Need
-from mesos_py.states import TASK_KILLED, TASK_RUNNING
-from mesos_py.tasks import custom_executor, executor_task
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit import echo_executor, faces
 from tests.kit.cluster import Cluster

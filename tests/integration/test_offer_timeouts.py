@@ -3,8 +3,8 @@
 import contextlib
 from collections.abc import Iterator
 
-from mesos_py.states import TASK_DROPPED
-from mesos_py.tasks import command_task, launch
+from mesos_py.builders.tasks import command_task, launch
+from mesos_py.model.task_states import TASK_DROPPED
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
 from tests.kit.raw import RawScheduler

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING
 from mesos_py.v1.scheduler_pb2 import AttributeConstraint, OfferConstraints
 from mesos_py.v1.types_pb2 import Offer, OfferID
 from tests.kit.cluster import Cluster

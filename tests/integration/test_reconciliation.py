@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_FAILED,
     TASK_FINISHED,
     TASK_GONE,

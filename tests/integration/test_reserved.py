@@ -4,9 +4,9 @@ tasks run on that."""
 from pathlib import Path
 
 from mesos_py import launch, reserve, reserved_for, unreserve
+from mesos_py.builders.tasks import command_task
+from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_KILLED, TASK_RUNNING
-from mesos_py.tasks import command_task
 from mesos_py.v1.types_pb2 import OPERATION_FINISHED
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from mesos_py.states import TASK_FAILED, TASK_RUNNING
+from mesos_py.model.task_states import TASK_FAILED, TASK_RUNNING
 from mesos_py.v1.types_pb2 import Offer, TaskStatus
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework, what

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from mesos_py.states import TASK_KILLED, TASK_RUNNING
+from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import KillPolicy
 from tests.kit.cluster import Cluster

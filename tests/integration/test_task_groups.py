@@ -11,9 +11,7 @@ from typing import Any
 import psutil
 import pytest
 
-from mesos_py.resources import Resources
-from mesos_py.states import TASK_ERROR, TASK_FAILED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
-from mesos_py.tasks import (
+from mesos_py.builders.tasks import (
     Command,
     command_task,
     custom_executor,
@@ -21,6 +19,14 @@ from mesos_py.tasks import (
     executor_task,
     health_command,
 )
+from mesos_py.model.task_states import (
+    TASK_ERROR,
+    TASK_FAILED,
+    TASK_FINISHED,
+    TASK_KILLED,
+    TASK_RUNNING,
+)
+from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.types_pb2 import CheckInfo, ContainerInfo, ExecutorInfo, TaskStatus, Volume
 from tests.kit import echo_executor

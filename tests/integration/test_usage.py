@@ -21,7 +21,7 @@ import grpc
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from mesos_py.states import TASK_FINISHED
+from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.v1.agent_operator_pb2 import Call, Response
 from mesos_py.v1.agent_operator_pb2_grpc import AgentOperatorServiceStub
 from tests.kit.cluster import Cluster, Daemon

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from mesos_py import launch, reserve, reserved_for
+from mesos_py.builders.tasks import command_task, custom_executor, default_executor, executor_task
+from mesos_py.builders.volumes import create_volume, destroy_volume, volume_at, volume_on
+from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FAILED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
-from mesos_py.tasks import command_task, custom_executor, default_executor, executor_task
 from mesos_py.v1.types_pb2 import OPERATION_ERROR, OPERATION_FINISHED
-from mesos_py.volumes import create_volume, destroy_volume, volume_at, volume_on
 from tests.kit import echo_executor
 from tests.kit.cluster import Cluster, Daemon
 from tests.kit.framework import Framework

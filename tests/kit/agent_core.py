@@ -35,9 +35,9 @@ from agent.core.records import Exit
 from agent.core.recovery import Record, Restored
 from agent.core.state import Settings
 from agent.core.volumes import NOWHERE, Directories
-from mesos_py.clock import ManualClock
+from mesos_py.base.clock import ManualClock
+from mesos_py.model.task_states import short_name
 from mesos_py.resources import Resources
-from mesos_py.states import short_name
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from mesos_py.states import short_name
+from mesos_py.model.task_states import short_name
 from tests.kit.agent_master import AgentProcess, FakeMaster
 
 KEEP: Final = ("--tasks-on-exit", "keep")

@@ -22,7 +22,7 @@ from agent.sandboxes.logfile import Cuts
 from agent.sandboxes.removals import Removals
 from agent.usage.collector import UsageCollector
 from mesos_py.http.jsonpb import as_object
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 from tests.kit.agent_core import AgentWorld
 from tests.kit.nested import Host, within
 from tests.kit.raw_http import Connection, connected, request

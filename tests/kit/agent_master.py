@@ -20,8 +20,8 @@ from typing import Any, ClassVar, Final
 
 import grpc.aio
 
-from mesos_py import rpc
-from mesos_py.states import short_name
+from mesos_py.model.task_states import short_name
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import FRAMEWORK, framework_info

@@ -20,10 +20,10 @@ from master.allocator.drf import DrfAllocator
 from master.core.cluster import Options
 from master.core.invariants import check
 from master.core.master import Master
-from mesos_py.clock import ManualClock
-from mesos_py.ids import MasterIds
+from mesos_py.base.clock import ManualClock
+from mesos_py.base.ids import MasterIds
+from mesos_py.model.task_states import TaskState
 from mesos_py.resources import Resources
-from mesos_py.states import TaskState
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

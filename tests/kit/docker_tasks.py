@@ -15,8 +15,8 @@ from agent.core.effects import ContainerSpec
 from agent.core.records import Exit
 from agent.core.recovery import SavedContainer
 from agent.isolation.base import Limitation
-from mesos_py.metrics import Metrics
 from mesos_py.resources import Resources
+from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import command
 from tests.kit.dockerd import IMAGE, PrivateDockerd

@@ -10,7 +10,7 @@ import os
 from pathlib import Path
 
 from mesos_py import Executor, ExecutorDriver, TaskInfo, task_status
-from mesos_py.states import TASK_FAILED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
+from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED, TASK_RUNNING
 
 
 class EchoExecutor(Executor):

@@ -9,11 +9,12 @@ from dataclasses import dataclass
 from typing import Any, Final, Self, TypeAlias
 
 from mesos_py import Scheduler, SchedulerDriver
+from mesos_py.builders.tasks import Command, command_task
 from mesos_py.errors import MesosPyError
-from mesos_py.resources import EMPTY, Resources
-from mesos_py.rpc import LinkTimeouts
-from mesos_py.states import TASK_RUNNING, TaskState, is_terminal, short_name
-from mesos_py.tasks import Command, command_task
+from mesos_py.model.task_states import TASK_RUNNING, TaskState, is_terminal, short_name
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import (
     FrameworkInfo,

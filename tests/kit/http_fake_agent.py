@@ -13,7 +13,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from mesos_py.errors import MesosPyError
-from mesos_py.executor.lines import PATH
+from mesos_py.executor.transports import PATH
 from mesos_py.http import binary
 from mesos_py.http.recordio import framed
 from mesos_py.testing.fake_agent import FakeAgent

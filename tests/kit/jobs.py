@@ -7,9 +7,9 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from mesos_py import SchedulerDriver
+from mesos_py.builders.tasks import Command
+from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.resources import Resources
-from mesos_py.states import is_terminal, short_name
-from mesos_py.tasks import Command
 from mesos_py.v1.types_pb2 import Offer, TaskStatus
 from tests.kit.framework import Framework, what
 from tests.kit.recorder import PATIENCE_S

@@ -37,7 +37,8 @@ from frameworks.mapreduce.job import JobSpec, Piece, Program, Split
 from frameworks.mapreduce.messages import ToWorker
 from frameworks.mapreduce.names import parse_attempt
 from frameworks.mapreduce.work import Failure, MapDone, ReduceDone, Segment
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 WORKER_NEEDS = Resources.of(cpus=0.1, mem=64)
 

@@ -14,7 +14,7 @@ from master.api.http.front import HttpFront
 from master.api.http.operators import add_operators
 from master.api.operator import OperatorService, Tenure
 from master.api.shell import Shell
-from mesos_py.address import Address, MasterAddress
+from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.log_file import OwnLog
 from mesos_py.http.server import Limits
 from tests.kit.core import World

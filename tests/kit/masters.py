@@ -20,8 +20,8 @@ from typing import Final, Self
 
 import grpc
 
-from mesos_py import rpc
 from mesos_py.operator import OperatorClient
+from mesos_py.transport import rpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 from tests.kit.cluster import LOOPBACK, PLENTY, Cluster, Daemon

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from master.core import departures, draining, maintenance
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.core import FakeAgent, World

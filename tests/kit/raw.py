@@ -9,8 +9,8 @@ from typing import Any, Final, Generic, Self, TypeVar
 
 import grpc
 
-from mesos_py import rpc
 from mesos_py.resources import Resources
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 from mesos_py.v1.agent_pb2_grpc import AgentServiceStub
 from mesos_py.v1.scheduler_pb2_grpc import SchedulerServiceStub

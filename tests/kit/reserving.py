@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from mesos_py.persistent import Volume
-from mesos_py.reserved import Reservation, Stack, key_of
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import Reservation, Stack, key_of
+from mesos_py.resources.volume_info import Volume
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

@@ -1,7 +1,7 @@
 """A scene for taking back: one framework holds an agent, somebody waits for it."""
 
 from master.core import explain
-from mesos_py.states import TASK_KILLED, TASK_RUNNING
+from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

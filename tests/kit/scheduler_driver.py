@@ -6,9 +6,9 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
-from mesos_py.rpc import LinkTimeouts
 from mesos_py.scheduler import Scheduler, SchedulerDriver
 from mesos_py.testing.builders import make_framework
+from mesos_py.transport.rpc import LinkTimeouts
 
 QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02, connect_s=5)
 PATIENCE_S = 60

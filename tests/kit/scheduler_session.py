@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from mesos_py.clock import ManualClock
-from mesos_py.scheduler import checks
+from mesos_py.base.clock import ManualClock
+from mesos_py.builders.tasks import launch
+from mesos_py.scheduler import validation
 from mesos_py.scheduler.session import SchedulerSession
-from mesos_py.tasks import launch
 from mesos_py.testing.builders import make_framework
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import FrameworkID, FrameworkInfo, OfferID, TaskID
@@ -20,7 +20,7 @@ LATER: Any = 4711
 def make_session(
     implicit: bool = True, max_call_bytes: int = 1_000_000, standby: bool = False, **fields
 ):
-    info = checks.complete_framework(make_framework(**fields), "user-1", "host-0")
+    info = validation.complete_framework(make_framework(**fields), "user-1", "host-0")
     return SchedulerSession(
         info,
         clock=ManualClock(),

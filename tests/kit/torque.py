@@ -13,7 +13,7 @@ from typing import Any, Final, Self
 
 import psutil
 
-from mesos_py.states import TASK_UNREACHABLE, is_terminal
+from mesos_py.model.task_states import TASK_UNREACHABLE, is_terminal
 from tests.kit.cluster import Cluster
 from tests.kit.local import END_WITH_THE_TESTS, LIMIT_S, MESOS_PY, Ended, environment
 from tests.kit.waiting import until

@@ -13,8 +13,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
-from mesos_py.resources import Resources
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_DROPPED,
     TASK_FAILED,
     TASK_FINISHED,
@@ -26,6 +25,7 @@ from mesos_py.states import (
     TaskState,
     is_terminal,
 )
+from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.property.model_net import Net, Stream

@@ -13,7 +13,7 @@ from collections import Counter
 from typing import Any, Final
 
 from master.core import departures
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import NotFound
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg

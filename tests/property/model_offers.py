@@ -9,8 +9,9 @@ from master.allocator.drf import DrfAllocator
 from master.core.cluster import Cluster
 from master.core.records import Framework, Offer
 from mesos_py.allocation import AllocatorOptions, fits_any
-from mesos_py.clock import Now
-from mesos_py.resources import EMPTY, Resources, total
+from mesos_py.base.clock import Now
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY, total
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.property.model_scheduler import Broken

@@ -18,7 +18,7 @@ from master.allocator.drf import DrfAllocator
 from master.core import departures, draining, inverse_offers, maintenance, policies
 from master.core.feasibility import problems
 from master.core.machines import MODE
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import MesosPyError
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy
 from mesos_py.v1 import agent_pb2

@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from agent.core.effects import Effect, SendMaster
-from mesos_py import reserved
-from mesos_py.conversions import conversion_of, with_reserved
 from mesos_py.errors import MesosPyError
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources, reservation_keys
+from mesos_py.resources.conversions import conversion_of, with_reserved
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -79,7 +79,7 @@ class Scheduler(FakeFramework):
 
     def _require_mine(self, offer: pb.Offer) -> None:
         for key in Resources.from_proto("offer", offer.resources).names():
-            assert reserved.is_for(key, self.info.role), (key, self.info.role)
+            assert reservation_keys.is_for(key, self.info.role), (key, self.info.role)
 
     def _acknowledge(self, status: pb.TaskStatus, dice: random.Random) -> None:
         if status.uuid and dice.random() < 0.8:

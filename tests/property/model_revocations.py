@@ -14,7 +14,8 @@ from mesos_py.allocation import (
     Revocation,
     RevocationEnded,
 )
-from mesos_py.resources import Resources, total
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import total
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.property.model_scheduler import Broken

@@ -13,8 +13,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from mesos_py.errors import InvalidResources
-from mesos_py.resources import Resources
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_GONE,
     TASK_KILLING,
     TASK_LOST,
@@ -27,6 +26,7 @@ from mesos_py.states import (
     is_terminal,
     short_name,
 )
+from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.property.model_agent import LIE

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from mesos_py.model.task_states import TASK_UNREACHABLE, short_name
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_UNREACHABLE, short_name
 from tests.property.model_scheduler import Broken, SchedulerModel
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ from collections.abc import Callable, Sequence
 
 from agent.core.effects import Effect, SendMaster
 from agent.core.volume_uses import VolumeKey, keys_of
-from mesos_py import reserved
-from mesos_py.conversions import conversion_of
 from mesos_py.errors import Conflict, MesosPyError
-from mesos_py.persistent import Volume
-from mesos_py.reserved import is_volume, volume_of
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources, reservation_keys
+from mesos_py.resources.conversions import conversion_of
+from mesos_py.resources.reservation_keys import is_volume, volume_of
+from mesos_py.resources.vector import EMPTY
+from mesos_py.resources.volume_info import Volume
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Call
 from tests.kit.agent_core import AgentWorld
@@ -98,19 +98,19 @@ class VolumesModel(Model):
         """An operation on volumes among them, and its name."""
         disks = [key for key in sorted(there.scalars) if key.startswith("disk(")]
         if not disks:
-            mine = DISK.renamed(lambda name: reserved.key_of(name, by(role, role)))
+            mine = DISK.renamed(lambda name: reservation_keys.key_of(name, by(role, role)))
             return "reserve", reserve(mine, operation_id)
         made = [key for key in disks if is_volume(key)]
         key = self.dice.choice(made if made and self.dice.random() < 0.6 else disks)
         if not is_volume(key):
-            owner = reserved.role_of(key)
+            owner = reservation_keys.role_of(key)
             volume = Volume(f"v{self.dice.randint(1, 4)}", "data", role)
-            name = reserved.key_of("disk", by(owner, owner), volume)
+            name = reservation_keys.key_of("disk", by(owner, owner), volume)
             return "create", create(Resources({name: 10_000}), operation_id)
         named = Resources({key: there.scalars[key]}).renamed(self.elsewhere)
         if self.dice.random() < 0.1:
             named = Resources({next(iter(named.scalars)): 10_000})
-        more = Resources({reserved.disk_of(key): self.dice.choice((5_000, 5_000, 500_000))})
+        more = Resources({reservation_keys.disk_of(key): self.dice.choice((5_000, 5_000, 500_000))})
         kind = self.dice.choice(("destroy", "grow", "shrink"))
         if kind == "destroy":
             return kind, destroy(named, operation_id)
@@ -123,8 +123,8 @@ class VolumesModel(Model):
         volume = volume_of(key)
         assert volume is not None
         path = self.dice.choice((volume.container_path, "elsewhere"))
-        stack = reserved.stack_of(key)
-        return reserved.key_of("disk", stack, volume._replace(container_path=path))
+        stack = reservation_keys.stack_of(key)
+        return reservation_keys.key_of("disk", stack, volume._replace(container_path=path))
 
     def use(self, offer: pb.Offer, left: Resources) -> tuple[pb.Offer.Operation, Resources]:
         """A task on a volume."""

@@ -8,9 +8,9 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from mesos_py.http import jsonpb
-from mesos_py.persistent import Volume
-from mesos_py.ranges import Ranges
-from mesos_py.reserved import (
+from mesos_py.resources import Resources
+from mesos_py.resources.ranges import Ranges
+from mesos_py.resources.reservation_keys import (
     Reservation,
     disk_of,
     is_volume,
@@ -20,7 +20,7 @@ from mesos_py.reserved import (
     stack_of,
     volume_of,
 )
-from mesos_py.resources import Resources
+from mesos_py.resources.volume_info import Volume
 from mesos_py.v1 import types_pb2 as pb
 
 TEXTS = st.text(st.characters(codec="utf-8", exclude_categories=("Cs", "Cc")), max_size=6)

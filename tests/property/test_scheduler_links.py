@@ -10,11 +10,11 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from mesos_py.clock import ManualClock
-from mesos_py.scheduler import checks
+from mesos_py.base.clock import ManualClock
+from mesos_py.builders.tasks import launch
+from mesos_py.model.task_states import TASK_FINISHED, TASK_LOST, TASK_RUNNING, is_terminal
+from mesos_py.scheduler import validation
 from mesos_py.scheduler.session import Disconnected, SchedulerSession
-from mesos_py.states import TASK_FINISHED, TASK_LOST, TASK_RUNNING, is_terminal
-from mesos_py.tasks import launch
 from mesos_py.testing.builders import make_framework, make_offer, make_status, make_task
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import FrameworkID, OfferID, TaskID, TaskStatus
@@ -34,7 +34,7 @@ class SessionMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.session = SchedulerSession(
-            checks.complete_framework(make_framework(), "user", "host"),
+            validation.complete_framework(make_framework(), "user", "host"),
             clock=ManualClock(),
             client="model",
             instance="process 1",

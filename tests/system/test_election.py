@@ -17,7 +17,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election import Standing, parse_contender, parse_master
 from mesos_py.election.search import ZooKeeperSearch
 from mesos_py.election.zookeeper.detector import ZooKeeperDetector, find_leader

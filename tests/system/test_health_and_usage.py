@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from mesos_py import rpc
-from mesos_py.address import Address
+from mesos_py.base.address import Address
+from mesos_py.builders.tasks import health_command, health_http
 from mesos_py.resources import Resources
-from mesos_py.tasks import health_command, health_http
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_operator_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call, Response

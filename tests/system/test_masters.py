@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from mesos_py.model.task_states import TASK_KILLED, is_terminal
 from mesos_py.operator import OperatorClient
-from mesos_py.states import TASK_KILLED, is_terminal
 from mesos_py.v1 import operator_pb2 as op
 from tests.kit.cluster import LOOPBACK
 from tests.kit.framework import Framework, pid_of

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from examples.batch import Batch, Job
+from mesos_py.model.task_states import TASK_FAILED, TASK_KILLED, TASK_LOST
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FAILED, TASK_KILLED, TASK_LOST
 from mesos_py.testing.builders import make_status
 from mesos_py.v1.types_pb2 import TaskStatus
 

@@ -8,9 +8,9 @@ from click.testing import CliRunner
 
 import mesos_py
 from examples.counter import DISK, LABELS, MAX_FAILURES, NEED, Counter, Notes, main
-from mesos_py.conversions import conversion_of
 from mesos_py.errors import MesosPyError
 from mesos_py.resources import Resources
+from mesos_py.resources.conversions import conversion_of
 from mesos_py.testing.builders import make_offer, make_status
 from mesos_py.v1 import types_pb2
 from mesos_py.v1.types_pb2 import Offer, OperationStatus

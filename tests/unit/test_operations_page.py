@@ -11,7 +11,7 @@ import pytest
 from agent.flags import AgentFlags
 from master.flags import MasterFlags
 from mesos_py.cli.main import GROUP
-from mesos_py.config import flags_of
+from mesos_py.config.flags import flags_of
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "operations.md").read_text()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb

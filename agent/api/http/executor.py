@@ -15,14 +15,14 @@ from agent.api.executor_streams import INTERNAL, ExecutorStreams
 from agent.api.http import calls
 from agent.core.effects import ExecutorKey
 from agent.core.executors import Standing
-from mesos_py import logs
 from mesos_py.errors import Unavailable
-from mesos_py.http.answers import HttpRefusal, not_allowed
+from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media, accepted_media, content_media
 from mesos_py.http.recordio import framed
 from mesos_py.http.server import HttpServer, empty
 from mesos_py.http.stream import Heartbeat, cutter, respond
-from mesos_py.outbox import Outbox
+from mesos_py.telemetry import logs
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import executor_pb2
 
 log = logs.get("agent.executors")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import ipaddress
 from dataclasses import dataclass
 
-from mesos_py import config
-from mesos_py.config import at_least, flag
+from mesos_py.config import flags
+from mesos_py.config.flags import at_least, flag
 from mesos_py.http.server import Limits
 
 
@@ -16,40 +16,40 @@ class HttpFlags:
 
     http_port: int = flag(
         5051,
-        kind=config.port_number,
+        kind=flags.port_number,
         help="Port for HTTP: executors written for Mesos, sandboxes and published data, metrics;"
         " 0 picks one, and keeps it over restarts while it is free",
     )
     advertise_http_port: int | None = flag(
-        None, kind=config.port_number, help="HTTP port that others are told (default: http-port)"
+        None, kind=flags.port_number, help="HTTP port that others are told (default: http-port)"
     )
     http_max_body_bytes: int = flag(
         32 * 1024 * 1024,
-        kind=config.size_bytes,
+        kind=flags.size_bytes,
         check=at_least(1024),
         help="No request over HTTP may be larger",
     )
     http_max_connections: int = flag(
         10_000,
-        kind=config.integer,
+        kind=flags.integer,
         check=at_least(1),
         help="When so many clients are connected over HTTP, the longest idle makes room",
     )
     http_heartbeat_after_event: bool = flag(
         False,
-        kind=config.boolean,
+        kind=flags.boolean,
         help="Send a heartbeat right after each event to executors that come over HTTP, for"
         " those that see a record only when the next one has come",
     )
     http_heartbeat_interval_s: float = flag(
         30.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0.01),
         help="How often a stream of what a container writes has a heartbeat",
     )
     executor_heartbeat_interval_s: float = flag(
         1800.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0.01),
         help="How often executors that have subscribed over HTTP are sent a heartbeat",
     )

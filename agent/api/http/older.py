@@ -12,10 +12,10 @@ from agent.api.older import shapes
 from agent.api.older.pages import Pages
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http.cache import PageCache
-from mesos_py.http.numbers import stats
+from mesos_py.http.json_models import text
 from mesos_py.http.pages import answer, callback_of, json_answer
 from mesos_py.http.server import Routes, empty
-from mesos_py.http.shapes import text
+from mesos_py.http.system_metrics import stats
 from mesos_py.version import MESOS_VERSION, VERSION
 
 _DURATION: Final = re.compile(r"[0-9]+(\.[0-9]+)?(ns|us|ms|secs|mins|hrs|days|weeks)", re.ASCII)

@@ -14,14 +14,14 @@ from agent.api.http.sessions import STREAMED, Records, Sessions, within_time
 from agent.api.operator import AgentOperator
 from agent.core.nested import check_name
 from agent.usage.statistics import as_mesos
+from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import InvalidValue, Unavailable
-from mesos_py.http.answers import HttpRefusal, not_allowed
+from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.fields import OURS
+from mesos_py.http.json_models import text
 from mesos_py.http.jsonpb import as_object
 from mesos_py.http.media import RECORDIO, Media, accepted_media, content_media
 from mesos_py.http.server import HttpServer, empty
-from mesos_py.http.shapes import text
-from mesos_py.slices import SLICE_S, sliced
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call, Response
 from mesos_py.version import MESOS_VERSION

@@ -28,10 +28,10 @@ from agent.api.opening import opened
 from agent.containers import sandbox
 from agent.sandboxes.logfile import Cuts, LogFile
 from agent.sandboxes.removals import Removals
-from mesos_py import logs
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused
-from mesos_py.http.answers import not_allowed
-from mesos_py.metrics import Metrics
+from mesos_py.http.error_responses import not_allowed
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.http")
 

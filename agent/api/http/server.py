@@ -13,15 +13,16 @@ from agent.api.http.flags import HttpFlags
 from agent.api.http.older import OlderEndpoints
 from agent.api.http.operator import OperatorApi
 from agent.api.http.sandboxes import SandboxFiles
-from mesos_py import exposition, logs, mesos_flags
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.config import mesos_compat
 from mesos_py.errors import PortInUse
-from mesos_py.exposition import Render
-from mesos_py.files import write_atomically
-from mesos_py.http import help, toggling
+from mesos_py.http import help, log_toggle
 from mesos_py.http.help import Help
+from mesos_py.http.log_toggle import LoggingToggle
 from mesos_py.http.server import HttpServer, Routes
-from mesos_py.http.toggling import LoggingToggle
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry import logs, prometheus
+from mesos_py.telemetry.metrics import Metrics
+from mesos_py.telemetry.prometheus import Render
 
 log = logs.get("agent.http")
 
@@ -46,16 +47,16 @@ class AgentHttp:
         # What /metrics answers, once the agent is up.
         self.metrics: Render | None = None
         self.operator = OperatorApi(self._server, flags.http_heartbeat_interval_s)
-        self.older = OlderEndpoints(mesos_flags.as_texts(flags))
+        self.older = OlderEndpoints(mesos_compat.as_texts(flags))
         self.files = FilesEndpoints()
         routes.add(executor.PATH, self.executors.answer)
         routes.add(operator.PATH, self.operator.answer)
         routes.add("/files", files.answer)
         self.older.add_to(routes)
         self.files.add_to(routes)
-        routes.add(toggling.PATH, LoggingToggle().answer)
+        routes.add(log_toggle.PATH, LoggingToggle().answer)
         routes.add(help.PATH, Help(routes).answer)
-        routes.add(exposition.PATH, exposition.answering(self._rendered), exact=True)
+        routes.add(prometheus.PATH, prometheus.answering(self._rendered), exact=True)
 
     @property
     def port(self) -> int:

@@ -16,15 +16,15 @@ from aiohttp.http_exceptions import HttpProcessingError
 from agent.containers.nested import Nested
 from agent.containers.session import Kind, Session
 from agent.core.nested import size_of, wanted
-from mesos_py import logs
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
-from mesos_py.http.answers import HttpRefusal
+from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.media import RECORDIO, Media, accepted_media, accepts
 from mesos_py.http.recordio import Reader, framed
 from mesos_py.http.server import empty
 from mesos_py.http.stream import Heartbeat, cutter, respond
-from mesos_py.outbox import Outbox
+from mesos_py.telemetry import logs
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1.agent_operator_pb2 import Call, ProcessIO
 
 log = logs.get("agent.http")

@@ -13,8 +13,9 @@ from typing import Final
 
 from agent.core import listing
 from agent.core.state import AgentState
-from mesos_py.http.numbers import system
-from mesos_py.resources import MILLI, Resources
+from mesos_py.http.system_metrics import system
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 
 _KINDS: Final = ("cpus", "mem", "disk", "gpus")

@@ -16,8 +16,8 @@ from agent.core import listing
 from agent.core.listing import Container
 from agent.core.records import Executor, Framework, Task
 from agent.core.state import AgentState
-from mesos_py.http.shapes import AsJson, Shape, joined, text
-from mesos_py.slices import SLICE_S, Pace, sliced
+from mesos_py.base.time_slicing import SLICE_S, Pace, sliced
+from mesos_py.http.json_models import AsJson, Shape, joined, text
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ from agent.core.records import Executor, Framework, Task, role_of
 from agent.core.registration import CAPABILITIES
 from agent.core.state import AgentState
 from agent.usage.statistics import as_mesos
-from mesos_py.http.shapes import (
+from mesos_py.http.json_models import (
     AsJson,
     Shape,
     agent_pid,

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Final, Self, TypeVar
 
 from agent.containers.docker.engine import Declined, Engine, EngineError, Silent
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 T = TypeVar("T")
 log = logs.get("agent.docker")

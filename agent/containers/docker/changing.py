@@ -13,7 +13,7 @@ from agent.containers.docker.limits import limits_of
 from agent.containers.docker.records import Container, Phase
 from agent.containers.docker.settings import DockerSettings
 from agent.core.effects import Signal
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from agent.containers.docker.engine import Engine, EngineError
 from agent.containers.docker.logs import Entry, Frames, OutputFiles, Positions, TerminalFrames
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")
 

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.containers.docker.settings import PULL_POLICIES
-from mesos_py import config, textfiles
-from mesos_py.config import at_least, flag
+from mesos_py.config import flags, textfiles
+from mesos_py.config.flags import at_least, flag
 
 
 def _parse_docker_config(given: str) -> Path | dict[str, Any]:
     if not given.lstrip().startswith("{"):
-        path = config.path.parse(given)
+        path = flags.path.parse(given)
         if not path.is_file():
             return path
         given = textfiles.read_text("docker-config", path)
@@ -23,8 +23,8 @@ def _parse_docker_config(given: str) -> Path | dict[str, Any]:
     return content
 
 
-_DOCKER_CONFIG: Final = config.Kind(
-    config.path.name, "PATH|JSON", "a directory, a file or JSON", _parse_docker_config, str
+_DOCKER_CONFIG: Final = flags.Kind(
+    flags.path.name, "PATH|JSON", "a directory, a file or JSON", _parse_docker_config, str
 )
 
 
@@ -34,28 +34,28 @@ class DockerFlags:
 
     containerizers: tuple[str, ...] = flag(
         ("posix",),
-        kind=config.text_list,
+        kind=flags.text_list,
         help="Who runs containers: posix (the agent itself), and docker for docker images",
     )
     docker_socket: Path = flag(
         Path("/var/run/docker.sock"),
-        kind=config.path,
+        kind=flags.path,
         help="Unix socket of the dockerd that runs docker containers",
     )
     docker_timeout_s: float = flag(
         60.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0.1),
         help="A call that dockerd has not answered by then counts as failed, and is repeated",
     )
     docker_pull_policy: str = flag(
         "missing",
-        kind=config.choice(*PULL_POLICIES),
+        kind=flags.choice(*PULL_POLICIES),
         help="When to pull images of which the task does not say that they must be pulled",
     )
     docker_pull_timeout_s: float = flag(
         600.0,
-        kind=config.duration_s,
+        kind=flags.duration_s,
         check=at_least(0.1),
         help="A docker image that is not here by then fails its task",
     )
@@ -68,12 +68,12 @@ class DockerFlags:
     )
     docker_privileged: bool = flag(
         False,
-        kind=config.boolean,
+        kind=flags.boolean,
         help="Allow privileged docker containers, and options that lead out of one",
     )
     docker_cgroup_root: str = flag(
         "",
-        kind=config.text,
+        kind=flags.text,
         help="Name of the cgroup below which the agent keeps its docker containers "
         "(default: dockerd's own choice; mesos_py_docker with --isolation cgroups)",
     )

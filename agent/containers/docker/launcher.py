@@ -41,10 +41,10 @@ from agent.core.records import Exit
 from agent.core.recovery import SavedContainer
 from agent.core.volume_uses import without_volumes
 from agent.isolation.base import Limitation
-from mesos_py import logs
 from mesos_py.errors import MesosPyError, Unavailable
-from mesos_py.metrics import Metrics
 from mesos_py.resources import Resources
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.docker")

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from agent.containers.docker.settings import DockerSettings
-from mesos_py.resources import MILLI, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
 
 # As Mesos does it for all its containers.
 SHARES_PER_CPU: Final = 1024

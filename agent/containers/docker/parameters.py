@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from agent.containers.docker.request import CreateRequest, MountPoint, Ulimit
 from agent.containers.docker.settings import LABELS
-from mesos_py.config_kinds import parse_size
+from mesos_py.config.types import parse_size
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 

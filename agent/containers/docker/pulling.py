@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from agent.containers.docker.engine import Declined, Engine, Silent
 from agent.containers.docker.settings import DockerSettings
-from mesos_py import logs
 from mesos_py.errors import Refused, Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")
 

@@ -22,8 +22,8 @@ from agent.containers.launcher import STOPPED
 from agent.containers.users import User, Users
 from agent.core.effects import ContainerSpec
 from agent.volumes.store import VolumeStore
-from mesos_py import logs
 from mesos_py.executor.environment import ENDPOINT
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.docker")

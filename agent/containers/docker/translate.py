@@ -21,7 +21,7 @@ from agent.core.effects import ContainerSpec
 from agent.core.nested import size_of
 from agent.core.volume_uses import PATH_FIELD, VolumeUse
 from agent.volumes.store import path_of
-from mesos_py.enums import name_of
+from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.executor.environment import ENDPOINT
 from mesos_py.resources import Resources

@@ -10,7 +10,8 @@ from agent.isolation.cgroups.files import Group
 from agent.isolation.cgroups.layout import Place
 from agent.isolation.cgroups.numbers import keyed, number
 from agent.isolation.cgroups.options import Options
-from mesos_py.resources import MILLI, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
 
 # As Mesos: what one core is worth, and the least there is.
 SHARES_PER_CORE: Final = 1024

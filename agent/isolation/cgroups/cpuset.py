@@ -16,9 +16,10 @@ from agent.isolation.cgroups.files import CgroupError, Group
 from agent.isolation.cgroups.layout import SHARED, Place
 from agent.isolation.cgroups.numbers import cpu_list, cpu_text
 from agent.isolation.cgroups.options import Options
-from mesos_py import logs
 from mesos_py.errors import InsufficientResources, InvalidValue
-from mesos_py.resources import MILLI, Resources, milli_text
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI, milli_text
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 

@@ -42,9 +42,9 @@ from agent.isolation.cgroups.memory import Memory
 from agent.isolation.cgroups.oom import OomWatch
 from agent.isolation.cgroups.options import Options, check_name
 from agent.isolation.cgroups.pids import Pids
-from mesos_py import logs
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.resources import Resources
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 

@@ -19,8 +19,8 @@ from typing import Final
 from agent.isolation.cgroups.files import PROCS, CgroupError, Group
 from agent.isolation.cgroups.mounts import Mount, best, mounts_of, own_groups
 from agent.isolation.cgroups.options import Options, check_name
-from mesos_py import logs
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 

@@ -15,8 +15,9 @@ from agent.isolation.cgroups.files import (
     notice_by_poll,
 )
 from agent.isolation.cgroups.numbers import MIB, keyed, number
-from mesos_py import logs
-from mesos_py.resources import MILLI, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.isolation.cgroups")

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable
 
 from agent.isolation.cgroups.files import Notice
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 

@@ -25,8 +25,9 @@ from agent.isolation.base import (
 from agent.isolation.disk.pace import next_look_s
 from agent.isolation.disk.rounds import Rounds
 from agent.isolation.disk.walk import Stopped, Used, used_beneath
-from mesos_py import logs
-from mesos_py.resources import MILLI, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.isolation.disk")

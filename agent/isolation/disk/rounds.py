@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.disk")
 

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from mesos_py import ranges
 from mesos_py.errors import InvalidValue
-from mesos_py.resources import MILLI, Resources
+from mesos_py.resources import Resources, ranges
+from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 
 FIELD: Final = "container.network_infos"

@@ -37,9 +37,9 @@ from agent.isolation.network import addresses, asked, links, names, namespaces, 
 from agent.isolation.network.asked import Asked, Kind, PortMapping
 from agent.isolation.network.nat import Nat, forget
 from agent.isolation.network.rules import Entry
-from mesos_py import logs, ranges
 from mesos_py.errors import InvalidValue, Refused
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, ranges
+from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.network")
 

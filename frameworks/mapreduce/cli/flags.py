@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from mesos_py import Resources, config, logs
-from mesos_py.config import at_least, flag
+from mesos_py import Resources
+from mesos_py.config import flags as config
+from mesos_py.config.flags import at_least, flag
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
 ENV_PREFIX: Final = "MESOS_PY_MAPREDUCE_TRACKER_"
 

@@ -14,8 +14,8 @@ from frameworks.mapreduce.client import (
     Target,
     from_environment,
 )
+from mesos_py.base.ids import check_role
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import check_role
 
 F = TypeVar("F", bound=Callable[..., Any])
 

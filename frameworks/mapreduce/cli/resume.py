@@ -35,9 +35,9 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     from frameworks.mapreduce.client.own import OwnClient, check_master
     from frameworks.mapreduce.tracker.place import is_beside
     from frameworks.mapreduce.watch import interrupts, watch
-    from mesos_py import logs
     from mesos_py.cli.options import naming_the_default
     from mesos_py.errors import NotFound
+    from mesos_py.telemetry import logs
 
     logs.setup("error")
     target = Target(master=master or DEFAULT_MASTER, state=state, role=role)

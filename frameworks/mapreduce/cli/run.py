@@ -76,8 +76,8 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
     from frameworks.mapreduce import api, submission
     from frameworks.mapreduce.cli.display import chosen
     from frameworks.mapreduce.watch import interrupts, watch
-    from mesos_py import logs
     from mesos_py.cli.options import naming_the_default
+    from mesos_py.telemetry import logs
 
     logs.setup("info" if options.verbose else "error")
     for warning in options.warnings:

@@ -7,8 +7,9 @@ from typing import Any
 import click
 
 from frameworks.mapreduce.cli.flags import ENV_PREFIX, TrackerFlags, options_of
-from mesos_py import config, logs
 from mesos_py.cli.options import environ_with_master
+from mesos_py.config import flags as config
+from mesos_py.telemetry import logs
 
 
 @click.command("tracker", short_help="Run a tracker that others submit jobs to.")

@@ -14,10 +14,10 @@ from frameworks.mapreduce.data import files
 from frameworks.mapreduce.job import JobSpec
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.tracker import Tracker
-from mesos_py import logs
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InternalError, MasterUnreachable, MesosPyError, Unavailable
 from mesos_py.operator import OperatorClient
+from mesos_py.telemetry import logs
 from mesos_py.v1.operator_pb2 import Call
 
 T = TypeVar("T")

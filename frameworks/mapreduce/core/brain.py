@@ -31,7 +31,8 @@ from frameworks.mapreduce.job import JobSpec, Split
 from frameworks.mapreduce.messages import FromWorker
 from frameworks.mapreduce.names import Kind, checked_job_id
 from mesos_py.errors import AlreadyExists, Conflict, InvalidValue
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesos_py.local_hosts import agent_names
+from mesos_py.base.local_hosts import agent_names
 from mesos_py.resources import Resources
 
 # An agent of which nothing was seen for so long may be full, or gone: it is not counted on.

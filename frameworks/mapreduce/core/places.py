@@ -10,7 +10,8 @@ from frameworks.mapreduce.core.cluster import Agent
 from frameworks.mapreduce.core.jobs import Phase
 from frameworks.mapreduce.core.orders import Decline, Launch, Room, Start
 from frameworks.mapreduce.core.state import State
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 _LEAST_REFUSAL_S: Final = 0.05
 # With so many known times, of which the longest counts, an offer for short tasks is used.

@@ -21,7 +21,8 @@ from frameworks.mapreduce.core.views import (
 from frameworks.mapreduce.job import Split
 from frameworks.mapreduce.names import Kind, parse_attempt, task_id
 from frameworks.mapreduce.work import Counters
-from mesos_py.resources import Resources, milli_text
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import milli_text
 
 _GROUP = "org.apache.hadoop.mapreduce.JobCounter"
 

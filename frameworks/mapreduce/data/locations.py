@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data.inputs import InputFile
-from mesos_py import plugins
+from mesos_py.base import plugins
 from mesos_py.errors import InvalidValue
 
 GROUP: Final = "mesos_py.mapreduce_locators"

@@ -24,8 +24,8 @@ from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.data.inputs import InputFile
 from frameworks.mapreduce.data.locations import Block, Locator
+from mesos_py.config.textfiles import decode_text
 from mesos_py.errors import InvalidValue
-from mesos_py.textfiles import decode_text
 
 
 class _Block(msgspec.Struct, forbid_unknown_fields=True):

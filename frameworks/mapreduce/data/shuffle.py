@@ -24,8 +24,8 @@ from frameworks.mapreduce.data.segments import Damaged, checked, read_raw, unpac
 from frameworks.mapreduce.data.sorting import Sorter
 from frameworks.mapreduce.messages import MapOutput, Maps
 from frameworks.runtime.fetching import Blame, Fetcher, FetchError
-from mesos_py import logs
 from mesos_py.errors import Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.shuffle")
 

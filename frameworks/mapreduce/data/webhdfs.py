@@ -13,8 +13,8 @@ import msgspec
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data.inputs import InputFile
 from frameworks.mapreduce.data.locations import Block, Locator
-from mesos_py import logs
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.locations")
 

@@ -11,8 +11,8 @@ from typing import Final, NoReturn
 
 from frameworks.mapreduce.extra import explain_missing_extra
 from frameworks.mapreduce.hadoop.words import FAILED, WRONG_USAGE, Streams
-from mesos_py import logs
 from mesos_py.errors import MesosPyError
+from mesos_py.telemetry import logs
 from mesos_py.version import VERSION
 
 # The Hadoop whose words these are; programs choose their options by it.

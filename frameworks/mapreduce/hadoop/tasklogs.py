@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.mapreduce.core.views import AttemptView, TaskView
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 _SPLIT: Final = re.compile(r"(\S+) bytes (\d+) to (\d+)")
 _log = logs.get("mapreduce.hadoop")

@@ -14,8 +14,8 @@ from frameworks.mapreduce.tracker.committing import Owner
 from frameworks.mapreduce.tracker.journal import Journal, knows
 from frameworks.mapreduce.tracker.place import is_beside
 from frameworks.mapreduce.tracker.store import Store
-from mesos_py import logs
 from mesos_py.errors import MesosPyError, NotFound
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.output")
 

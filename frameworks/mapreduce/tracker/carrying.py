@@ -24,8 +24,9 @@ from frameworks.mapreduce.tracker import sweep
 from frameworks.mapreduce.tracker.cleaning import Cleaning, Spot
 from frameworks.mapreduce.tracker.roster import Roster
 from frameworks.mapreduce.tracker.workers import Workers
-from mesos_py import Offer, Resources, SchedulerDriver, command_task, logs, resources_of
+from mesos_py import Offer, Resources, SchedulerDriver, command_task, resources_of
 from mesos_py.errors import InvalidResources, InvalidValue, MesosPyError, TooLarge
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
 

@@ -26,8 +26,8 @@ from frameworks.mapreduce.data import files
 from frameworks.mapreduce.job import JobSpec
 from frameworks.mapreduce.names import parse_attempt
 from frameworks.mapreduce.tracker.place import Place
-from mesos_py import logs
 from mesos_py.errors import AlreadyExists, NotFound
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.output")
 

@@ -16,7 +16,7 @@ from frameworks.mapreduce.tracker.committing import Output
 from frameworks.mapreduce.tracker.labour import Labour
 from frameworks.mapreduce.tracker.roster import Roster
 from frameworks.mapreduce.tracker.store import Store, Summary
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.endings")
 

@@ -27,7 +27,6 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from frameworks.mapreduce.tracker.place import Place
-from mesos_py import logs
 from mesos_py.errors import (
     AlreadyExists,
     InvalidValue,
@@ -36,6 +35,7 @@ from mesos_py.errors import (
     Superseded,
     Unavailable,
 )
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.journal")
 

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from frameworks.mapreduce.core.views import Trouble
-from mesos_py import logs
 from mesos_py.errors import MesosPyError
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.labour")
 

@@ -10,7 +10,7 @@ from frameworks.mapreduce.core import journal as records
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.names import parse_attempt
 from frameworks.mapreduce.tracker.cleaning import Done
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 
 _STATES: Final = ("waiting", "running", "stopping", "finishing")
 

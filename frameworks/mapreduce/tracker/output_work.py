@@ -12,8 +12,8 @@ from frameworks.mapreduce.core.views import Trouble
 from frameworks.mapreduce.tracker.committing import Output
 from frameworks.mapreduce.tracker.labour import Labour
 from frameworks.mapreduce.tracker.roster import Roster
-from mesos_py import logs
 from mesos_py.errors import Conflict
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.output")
 

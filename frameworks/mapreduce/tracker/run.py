@@ -11,8 +11,8 @@ from typing import Final
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.service import Server
 from frameworks.mapreduce.tracker.tracker import Tracker
-from mesos_py import logs
-from mesos_py.files import write_atomically
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
 

@@ -27,9 +27,9 @@ from frameworks.mapreduce.tracker.wire import (
     Watched,
     error_of,
 )
-from mesos_py import logs
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, PortInUse
-from mesos_py.exposition import mount
+from mesos_py.telemetry import logs
+from mesos_py.telemetry.prometheus import mount
 
 log = logs.get("mapreduce.service")
 

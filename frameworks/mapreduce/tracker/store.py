@@ -29,8 +29,8 @@ from frameworks.mapreduce.names import checked_job_id
 from frameworks.mapreduce.records import decode, encode
 from frameworks.mapreduce.tracker.journal import Entry
 from frameworks.mapreduce.tracker.place import Place
-from mesos_py import logs
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.store")
 

@@ -61,10 +61,10 @@ from mesos_py import (
     TaskStatus,
     asked_back,
     is_terminal,
-    logs,
     short_name,
 )
 from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
 

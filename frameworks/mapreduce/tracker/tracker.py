@@ -29,7 +29,7 @@ from frameworks.mapreduce.tracker.store import Store, Summary
 from frameworks.mapreduce.tracker.tenure import Tenure
 from frameworks.mapreduce.tracker.wire import TrackerInfo
 from frameworks.runtime.rounds import Rounds
-from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__, logs
+from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import (
     AlreadyExists,
@@ -41,6 +41,7 @@ from mesos_py.errors import (
     Superseded,
     Unavailable,
 )
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
 

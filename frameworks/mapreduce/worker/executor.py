@@ -16,8 +16,9 @@ from frameworks.mapreduce.messages import Forget, Forgotten, Maps, Progress, Run
 from frameworks.mapreduce.work import Failure, Work
 from frameworks.mapreduce.worker.host import Event, Finished, Host, Outcome, Reported
 from frameworks.mapreduce.worker.place import Place
-from mesos_py import Executor, ExecutorDriver, TaskInfo, logs
+from mesos_py import Executor, ExecutorDriver, TaskInfo
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable, shortened
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.worker")
 

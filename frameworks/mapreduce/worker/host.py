@@ -21,8 +21,8 @@ from frameworks.mapreduce.worker.channel import Channel, Ended, FromAttempt, Sai
 from frameworks.mapreduce.worker.place import AttemptPlace, Place
 from frameworks.mapreduce.worker.zygote import Gone, Zygote
 from frameworks.runtime import exits
-from mesos_py import logs
 from mesos_py.errors import Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.worker")
 

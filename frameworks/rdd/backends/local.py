@@ -26,8 +26,8 @@ from frameworks.rdd.executor.settings import HASHES, Settings
 from frameworks.rdd.link import Link
 from frameworks.rdd.messages import FromDriver, FromExecutor, Hello, Leave
 from frameworks.runtime import exits
-from mesos_py import logs
 from mesos_py.errors import MesosPyError, shortened
+from mesos_py.telemetry import logs
 
 _IP: Final = "127.0.0.1"
 _HOST: Final = "localhost"

@@ -41,10 +41,10 @@ from mesos_py import (
     asked_back,
     command_task,
     docker_container,
-    logs,
 )
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
+from mesos_py.telemetry import logs
 
 log = logs.get("rdd.mesos")
 

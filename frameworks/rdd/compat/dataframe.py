@@ -9,14 +9,14 @@ from frameworks.rdd import paths, reading
 from frameworks.rdd.compat.row import Row, named_row
 from frameworks.rdd.errors import Unsupported, unsupported
 from frameworks.rdd.properties import Property
-from mesos_py import config_kinds
+from mesos_py.config import types
 
 if TYPE_CHECKING:
     from frameworks.rdd.context import SparkContext
     from frameworks.rdd.rdd import RDD
 
 _COLUMNS: Final = ["value"]
-_WHOLETEXT: Final = Property("wholetext", config_kinds.boolean, False, "One row per file")
+_WHOLETEXT: Final = Property("wholetext", types.boolean, False, "One row per file")
 # Spark's defaults for spark.sql.files.maxPartitionBytes and openCostInBytes.
 _MAX_PARTITION_BYTES: Final = 128 << 20
 _OPEN_COST_BYTES: Final = 4 << 20

@@ -8,8 +8,8 @@ from pathlib import Path
 from frameworks.rdd.executor import orders, packets
 from frameworks.rdd.executor.uplink import Peers
 from frameworks.rdd.messages import AddFiles, BlockId
-from mesos_py import logs
 from mesos_py.errors import Unavailable
+from mesos_py.telemetry import logs
 
 _log = logs.get("rdd.executor")
 

@@ -11,8 +11,8 @@ from frameworks.rdd.executor.settings import Settings
 from frameworks.rdd.executor.uplink import Peers, Uplink
 from frameworks.rdd.files import Content
 from frameworks.rdd.messages import BlockId, Forget, Kept
-from mesos_py import logs
 from mesos_py.errors import MesosPyError
+from mesos_py.telemetry import logs
 
 _log = logs.get("rdd.executor")
 

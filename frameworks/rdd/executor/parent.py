@@ -41,8 +41,9 @@ from frameworks.rdd.messages import (
     TaskEnded,
 )
 from frameworks.runtime import exits
-from mesos_py import logs, rpc
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
 
 _BEAT_S: Final = 2.0
 _STOP_S: Final = 0.5

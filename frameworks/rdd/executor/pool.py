@@ -16,7 +16,7 @@ from typing import Any, Final
 from frameworks.rdd.executor import orders, packets, page
 from frameworks.rdd.executor.forks import ForkServer, Gone
 from frameworks.rdd.messages import RunTask
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 # Between the word that a task is to end and the end of its process.
 GRACE_S: Final = 2.0

@@ -15,8 +15,8 @@ from frameworks.rdd.executor import packets
 from frameworks.rdd.executor.uplink import Peers, Uplink
 from frameworks.rdd.files import Content
 from frameworks.rdd.messages import BlockId
-from mesos_py import logs
 from mesos_py.errors import Unavailable
+from mesos_py.telemetry import logs
 
 # Chunks that are fetched before the driver is asked again who has others.
 _AT_ONCE: Final = 4

@@ -18,8 +18,8 @@ from frameworks.rdd.messages import (
     Locations,
     WhereIs,
 )
-from mesos_py import rpc
 from mesos_py.errors import Unavailable
+from mesos_py.transport import rpc
 
 
 class Uplink:

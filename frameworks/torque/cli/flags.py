@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.torque.options import TorqueOptions
-from mesos_py import config, logs
-from mesos_py.config import at_least, flag
+from mesos_py.base.ids import check_role
+from mesos_py.config import flags as config
+from mesos_py.config.flags import at_least, flag
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import check_role
-from mesos_py.scheduler import lines
+from mesos_py.scheduler import transports
+from mesos_py.telemetry import logs
 
 ENV_PREFIX: Final = "MESOS_PY_TORQUE_"
 
@@ -103,7 +104,7 @@ def options_of(flags: UpFlags) -> TorqueOptions:
     """Raises InvalidValue naming the flag."""
     try:
         # Checked before the batch server starts, because it would be left running.
-        lines.parse(flags.master)
+        transports.parse(flags.master)
         return TorqueOptions(
             master=flags.master,
             state_dir=flags.state_dir.absolute(),

@@ -7,8 +7,9 @@ from typing import Any
 import click
 
 from frameworks.torque.cli.flags import ENV_PREFIX, UpFlags, options_of
-from mesos_py import config, logs
 from mesos_py.cli.options import environ_with_master
+from mesos_py.config import flags as config
+from mesos_py.telemetry import logs
 
 
 @click.command("up", short_help="Bring a batch server up and keep its nodes.")

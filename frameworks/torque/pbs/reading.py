@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 from frameworks.torque.backend import BatchError
 from frameworks.torque.core.records import Job, JobState, Node, NodeState
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("torque.pbs")
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from frameworks.torque.backend import BatchError
 from frameworks.torque.core.records import Job, JobState, Node, NodeState
 from frameworks.torque.slurm.config import ROOM_NODE
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("torque.slurm")
 

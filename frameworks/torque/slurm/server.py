@@ -18,8 +18,9 @@ from frameworks.runtime.liveness import is_alive, wait_for_exit
 from frameworks.torque.backend import BatchError, Daemon, run
 from frameworks.torque.core.records import Job, Node, Size
 from frameworks.torque.slurm import config, reading
-from mesos_py import InvalidValue, logs
-from mesos_py.files import write_atomically
+from mesos_py import InvalidValue
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.telemetry import logs
 
 log = logs.get("torque.slurm")
 

@@ -17,10 +17,10 @@ from frameworks.webfarm.haproxy.process import Haproxy
 from frameworks.webfarm.options import FarmFlags
 from frameworks.webfarm.run import Settings, Wrapper
 from frameworks.webfarm.state import StateDirectory
+from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.ids import check_role
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unavailable
-from mesos_py.files import DirectoryLock
-from mesos_py.ids import check_role
 from mesos_py.operator import DEFAULT_MASTER, OperatorClient
 from mesos_py.scheduler.aio import default_user
 

@@ -8,9 +8,10 @@ from typing import Any
 import click
 
 from frameworks.webfarm.options import ENV_PREFIX, STATE_DIRECTORY, FarmFlags
-from mesos_py import config, logs
 from mesos_py.cli.options import DURATION, master_option
 from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.config import flags as config
+from mesos_py.telemetry import logs
 
 state_option = click.option(
     "--state-dir",

@@ -14,9 +14,9 @@ from typing import Final
 from frameworks.webfarm.core import haproxy as text
 from frameworks.webfarm.core.balancer import Reading
 from frameworks.webfarm.core.haproxy import Front
-from mesos_py import logs
+from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import Conflict, InternalError, MesosPyError, PortInUse, Unavailable
-from mesos_py.files import write_atomically
+from mesos_py.telemetry import logs
 
 log = logs.get("webfarm.haproxy")
 

@@ -9,7 +9,8 @@ from master.allocator.revocation.amounts import Amounts, add, covers, keep_back,
 from master.allocator.revocation.needs import Bundle
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, Revocation
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 
 @dataclass(slots=True, eq=False)

@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 from master.allocator.revocation.amounts import Amounts, add, covers
 from mesos_py.allocation import FrameworkRow, Need
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 
 class Bundle(NamedTuple):

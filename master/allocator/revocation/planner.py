@@ -32,7 +32,8 @@ from master.allocator.roles import Contender
 from master.allocator.room import Room
 from mesos_py.allocation import AgentRow, ClusterView, Tenant
 from mesos_py.policy import is_under
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 # Sets of tasks looked at in one round: about a tenth of a second.
 _LOOKS: Final = 500

@@ -10,8 +10,8 @@ from master.api.front import Leading
 from master.api.http.leader import redirect
 from master.api.http.operators import add_operators
 from master.api.http.scheduler import SchedulerApi
-from mesos_py.http.answers import HttpRefusal
 from mesos_py.http.auth import Credentials
+from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.server import HttpServer, Limits, Routes, as_json, empty
 from mesos_py.version import MESOS_VERSION, VERSION
 

@@ -7,8 +7,8 @@ from aiohttp import web
 from master.api.front import Leading
 from master.api.operator import OperatorService
 from master.api.streams import Streams
-from mesos_py.address import Address
-from mesos_py.http.answers import HttpRefusal
+from mesos_py.base.address import Address
+from mesos_py.http.error_responses import HttpRefusal
 
 
 def redirect(leader: Address, path: str) -> HttpRefusal:

@@ -16,12 +16,12 @@ from master.api.older.pages import DEFAULT_LIMIT, About, Pages, Wanted
 from master.api.operator import OperatorService
 from mesos_py.errors import InvalidValue
 from mesos_py.http.cache import PageCache
+from mesos_py.http.json_models import text
 from mesos_py.http.jsonpb import as_object
-from mesos_py.http.numbers import stats
 from mesos_py.http.pages import answer, callback_of, json_answer
 from mesos_py.http.server import Routes
-from mesos_py.http.shapes import text
-from mesos_py.metrics import CONTENT_TYPE
+from mesos_py.http.system_metrics import stats
+from mesos_py.telemetry.metrics import CONTENT_TYPE
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION
 

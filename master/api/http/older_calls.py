@@ -19,7 +19,7 @@ from master.api.http.leader import require_operator
 from master.api.http.operator import Body, carry_out
 from master.api.operator import OperatorService
 from mesos_py.errors import InvalidValue
-from mesos_py.http.answers import not_allowed
+from mesos_py.http.error_responses import not_allowed
 from mesos_py.http.jsonpb import as_object, from_object
 from mesos_py.http.media import Media
 from mesos_py.http.pages import json_answer

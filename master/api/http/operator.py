@@ -15,7 +15,7 @@ from master.api.http.leader import require_operator
 from master.api.http.watching import subscribe
 from master.api.operator import OperatorService
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
-from mesos_py.http.answers import HttpRefusal, not_allowed
+from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media, accepted_media, content_media
 from mesos_py.http.server import empty
 from mesos_py.v1 import agent_operator_pb2

@@ -9,11 +9,11 @@ from master.api.http.files import MasterFiles
 from master.api.http.older import OlderEndpoints
 from master.api.http.older_calls import OlderCalls
 from master.api.http.operator import Body, OperatorApi
-from mesos_py.http import help, toggling
+from mesos_py.http import help, log_toggle
 from mesos_py.http.help import Help
 from mesos_py.http.log_file import OwnLog
+from mesos_py.http.log_toggle import LoggingToggle
 from mesos_py.http.server import Routes
-from mesos_py.http.toggling import LoggingToggle
 
 
 def add_operators(
@@ -32,7 +32,7 @@ def add_operators(
     files = MasterFiles(log)
     files.add_to(routes)
     routes.add("/api/v1", OperatorApi(leading, body, older.numbers, files).answer)
-    routes.add(toggling.PATH, LoggingToggle().answer)
+    routes.add(log_toggle.PATH, LoggingToggle().answer)
     routes.add(help.PATH, Help(routes).answer)
 
 

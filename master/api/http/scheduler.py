@@ -23,13 +23,13 @@ from master.api.http.leader import require_leading
 from master.api.http.scheduler_calls import check_call
 from master.api.http.scheduler_link import Form, SchedulerLink
 from master.api.streams import Streams
-from mesos_py import logs
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http import stream
-from mesos_py.http.answers import HttpRefusal, not_allowed
 from mesos_py.http.auth import Credentials
+from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import accepted_media, content_media
 from mesos_py.http.server import HttpServer, empty
+from mesos_py.telemetry import logs
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 

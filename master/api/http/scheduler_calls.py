@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from mesos_py.base.ids import UUID_BYTES
 from mesos_py.errors import InvalidValue
-from mesos_py.http.answers import HttpRefusal
-from mesos_py.ids import UUID_BYTES
+from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.v1 import scheduler_pb2 as sched
 
 Call = sched.Call

@@ -13,7 +13,7 @@ from master.api.links import Link
 from mesos_py.http.fields import OURS
 from mesos_py.http.media import Media
 from mesos_py.http.recordio import framed
-from mesos_py.outbox import Outbox
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 

@@ -10,10 +10,10 @@ from google.protobuf.message import Message
 
 from master.api.slices import SLICE_S, sliced
 from mesos_py.http.fields import OURS
+from mesos_py.http.json_models import agent_pid, http_port
 from mesos_py.http.jsontext import text_of
 from mesos_py.http.media import Media
-from mesos_py.http.shapes import agent_pid, http_port
-from mesos_py.reserved import put_both_forms
+from mesos_py.resources.reservation_keys import put_both_forms
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION

@@ -19,7 +19,7 @@ from master.api.lean.flusher import Flusher
 from master.api.lean.http2 import HEAD, HEAD_BYTES, Broken, Code, frame
 from master.api.lean.stream import STREAM_WINDOW, Receiver, Stream
 from master.api.turns import Turns
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("master.front")
 

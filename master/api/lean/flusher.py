@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from mesos_py import logs
+from mesos_py.telemetry import logs
 
 log = logs.get("master.front")
 

@@ -18,7 +18,8 @@ from master.api.lean.stream import Receiver, Stream
 from master.api.lean.talks import Talk
 from master.api.streams import Streams
 from master.api.turns import Turns
-from mesos_py import logs, rpc
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 log = logs.get("master.front")

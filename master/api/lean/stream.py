@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 from master.api.lean import http2
 from master.api.lean.http2 import MESSAGE_HEAD, PREFIX_BYTES, Code, frame
-from mesos_py import rpc
+from mesos_py.transport import rpc
 
 # What a stream may send beyond what was taken of it.
 STREAM_WINDOW: Final = 256 * 1024

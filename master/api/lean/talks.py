@@ -19,8 +19,9 @@ from master.api.links import Link
 from master.api.shell import Shell
 from master.api.streams import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, Streams
 from master.api.streams import Stream as Kind
-from mesos_py import logs, rpc
 from mesos_py.errors import MesosPyError, NotLeader, Unavailable
+from mesos_py.telemetry import logs
+from mesos_py.transport import rpc
 
 log = logs.get("master.streams")
 

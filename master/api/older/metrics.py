@@ -13,9 +13,9 @@ from typing import Final
 
 from master.core.cluster import Cluster
 from master.core.records import Framework
-from mesos_py.http.numbers import system
-from mesos_py.resources import MILLI
-from mesos_py.states import is_terminal
+from mesos_py.http.system_metrics import system
+from mesos_py.model.task_states import is_terminal
+from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 
 _KINDS: Final = ("cpus", "mem", "disk", "gpus")

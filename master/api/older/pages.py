@@ -18,7 +18,7 @@ from master.api.older.shapes import AsJson, Shape, Tallies
 from master.api.slices import SLICE_S, Pace, sliced
 from master.core.cluster import Cluster
 from master.core.records import Agent, Framework, Task
-from mesos_py.http.shapes import pieces, text
+from mesos_py.http.json_models import pieces, text
 
 DEFAULT_LIMIT: Final = 100
 # Pieces of a page that are put into it at once.

@@ -11,10 +11,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from master.core.cluster import Cluster
-from mesos_py import ranges
-from mesos_py.http.shapes import reserved_by_role
+from mesos_py.http.json_models import reserved_by_role
 from mesos_py.policy import ancestors
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, ranges
 
 
 @dataclass(slots=True)

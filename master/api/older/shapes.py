@@ -13,8 +13,8 @@ from typing import Any, Final
 from master.api.older.roles import Standing
 from master.core.cluster import Cluster
 from master.core.records import Agent, Executor, Framework, Offer, Task
-from mesos_py.clock import Now
-from mesos_py.http.shapes import (
+from mesos_py.base.clock import Now
+from mesos_py.http.json_models import (
     AsJson,
     Shape,
     agent_pid,
@@ -27,8 +27,8 @@ from mesos_py.http.shapes import (
     reserved_by_role,
     status,
 )
+from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
-from mesos_py.states import is_terminal
 from mesos_py.v1 import types_pb2 as pb
 
 # Counted by /state-summary for each agent and each framework.

@@ -14,7 +14,7 @@ from typing import NamedTuple, Protocol
 
 from mesos_py.cli.running.sink import Prefixed, Sink
 from mesos_py.errors import MesosPyError, NotFound
-from mesos_py.output import FILES
+from mesos_py.model.task_output import FILES
 
 
 class Gap(NamedTuple):

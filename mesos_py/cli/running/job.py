@@ -11,9 +11,8 @@ from enum import Enum
 from typing import Final
 
 from mesos_py.cli.exits import Exit, of_signal
-from mesos_py.output import FOLLOWED_LABEL, PIPED_LABEL
-from mesos_py.resources import Resources
-from mesos_py.states import (
+from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
+from mesos_py.model.task_states import (
     NOT_ON_AGENT,
     TASK_DROPPED,
     TASK_ERROR,
@@ -27,6 +26,7 @@ from mesos_py.states import (
     is_preempted,
     short_name,
 )
+from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import (
     CommandInfo,
     ContainerInfo,

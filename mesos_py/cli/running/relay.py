@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 import grpc.aio
 
-from mesos_py import rpc
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
 from mesos_py.election import parse_master
 from mesos_py.errors import NotFound, NotLeader, Unavailable
+from mesos_py.model.task_output import describe_gap
 from mesos_py.operator import advance
-from mesos_py.output import describe_gap
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub

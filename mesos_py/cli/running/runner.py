@@ -20,9 +20,9 @@ from mesos_py.cli.running.relay import Relay
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.cli.running.sink import Sink
 from mesos_py.election import ELECTION_TIMEOUT_S
-from mesos_py.rpc import LinkTimeouts
+from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
 from mesos_py.scheduler import SchedulerClient
-from mesos_py.states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 

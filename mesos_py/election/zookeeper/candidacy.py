@@ -8,13 +8,13 @@ import math
 import time
 from typing import Final
 
-from mesos_py import logs
 from mesos_py.election.base import Standing
 from mesos_py.election.zookeeper import layout
 from mesos_py.election.zookeeper.lease import Lease
 from mesos_py.election.zookeeper.session import Link, Session, SessionLost
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import MesosPyError, NotFound, Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("election.contender")
 

@@ -8,13 +8,13 @@ import math
 import time
 from collections.abc import AsyncIterator
 
-from mesos_py import logs
 from mesos_py.election.base import Contender, Standing
 from mesos_py.election.zookeeper import layout
 from mesos_py.election.zookeeper.candidacy import Candidacy
 from mesos_py.election.zookeeper.session import SessionLost
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import Unavailable
+from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("election.contender")

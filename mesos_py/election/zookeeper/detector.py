@@ -8,8 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Iterator
 from typing import Final
 
-from mesos_py import logs
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election.base import Detector
 from mesos_py.election.zookeeper import layout
 from mesos_py.election.zookeeper.session import Link, Session, SessionLost
@@ -21,6 +20,7 @@ from mesos_py.errors import (
     NotFound,
     Unavailable,
 )
+from mesos_py.telemetry import logs
 
 log = logs.get("election.detector")
 

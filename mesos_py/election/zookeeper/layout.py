@@ -13,7 +13,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
-from mesos_py.address import Address, MasterAddress, parse_address
+from mesos_py.base.address import Address, MasterAddress, parse_address
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 

@@ -39,10 +39,10 @@ from kazoo.protocol.serialization import Auth, Connect
 from kazoo.protocol.states import KazooState, KeeperState
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
-from mesos_py import logs
 from mesos_py.election.zookeeper.steps import Create, Delete, Put, Step
 from mesos_py.election.zookeeper.url import ZooKeeperUrl
 from mesos_py.errors import AlreadyExists, Conflict, MesosPyError, NotFound, Refused, Unavailable
+from mesos_py.telemetry import logs
 
 log = logs.get("zookeeper")
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesos_py.states import TASK_FINISHED, TERMINAL, TaskState, short_name
+from mesos_py.model.task_states import TASK_FINISHED, TERMINAL, TaskState, short_name
 from tests.kit.chaos.ledger import Entry
 
 # Terminal states by their short names.  An answer UNKNOWN ends an attempt as well: the

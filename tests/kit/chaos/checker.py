@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from mesos_py.states import TERMINAL, short_name
+from mesos_py.model.task_states import TERMINAL, short_name
 from tests.kit.chaos.book import Book, works
 from tests.kit.chaos.ledger import Entry
 from tests.kit.chaos.marks import Run

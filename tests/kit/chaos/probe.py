@@ -17,9 +17,9 @@ from typing import Final
 import click
 import grpc
 
-from mesos_py import rpc
 from mesos_py.operator import OperatorClient
 from mesos_py.resources import Resources
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_operator_pb2 as agent_op
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb

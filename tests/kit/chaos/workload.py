@@ -24,15 +24,15 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from mesos_py import logs
-from mesos_py.enums import name_of
-from mesos_py.files import write_atomically
-from mesos_py.matching import Room
+from mesos_py.base.atomic_files import write_atomically
+from mesos_py.base.enums import name_of
+from mesos_py.builders.offer_matching import Room
+from mesos_py.builders.tasks import command_task
 from mesos_py.resources import Resources
-from mesos_py.rpc import LinkTimeouts
 from mesos_py.scheduler.aio import SchedulerClient
 from mesos_py.scheduler.session import Disconnected, Item
-from mesos_py.tasks import command_task
+from mesos_py.telemetry import logs
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskInfo, TaskStatus
 from tests.kit.chaos import book

@@ -23,7 +23,7 @@ from typing import Final
 
 import grpc
 
-from mesos_py import rpc
+from mesos_py.transport import rpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 from tests.kit.chaos.leaders import Write

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from agent.advertised import Listening, problems
-from mesos_py import rpc
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_operator_pb2, agent_operator_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 

@@ -12,7 +12,7 @@ from bench.http.forms import Shape, brief, call_of, event_of
 from bench.http.peers import Scheduler, ready_made
 from bench.http.pollers import Poller, Seen
 from bench.http.wire import Caller, Callers, Chunks, EventStream
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.http import binary, jsonpb
 from mesos_py.http.media import Media
 from mesos_py.http.recordio import framed

@@ -7,7 +7,7 @@ import pytest
 
 from bench.http.libprocess import Incoming, MesosAgents, Messages, field, fields
 from bench.scale.peers import Load, World
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.v1 import types_pb2 as pb
 
 PORT = 31000

@@ -9,7 +9,7 @@ import pytest
 
 from agent.flags import AgentFlags
 from master.flags import MasterFlags
-from mesos_py.config import flags_of, load
+from mesos_py.config.flags import flags_of, load
 
 EXAMPLES = Path(__file__).parents[3] / "deploy" / "examples"
 DAEMONS = {"master": MasterFlags, "agent": AgentFlags}

@@ -10,7 +10,7 @@ from agent.flags import ENV_PREFIX as AGENT_PREFIX
 from agent.flags import AgentFlags
 from master.flags import ENV_PREFIX as MASTER_PREFIX
 from master.flags import MasterFlags
-from mesos_py.config import load
+from mesos_py.config.flags import load
 
 ROOT = Path(__file__).parents[3]
 DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text()

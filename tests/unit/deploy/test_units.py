@@ -10,7 +10,7 @@ from agent.flags import ENV_PREFIX as AGENT_PREFIX
 from agent.flags import AgentFlags
 from master.flags import ENV_PREFIX as MASTER_PREFIX
 from mesos_py.cli.exits import of_error
-from mesos_py.config import flags_of
+from mesos_py.config.flags import flags_of
 from mesos_py.errors import Conflict, InvalidValue, PortInUse
 
 UNITS = Path(__file__).parents[3] / "deploy" / "systemd"

@@ -12,10 +12,11 @@ from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
 from master.flags import ENV_PREFIX, MasterFlags, options_of
 from master.term import make_allocator
-from mesos_py import config
+from mesos_py.config import flags as config
 from mesos_py.errors import InvalidValue
 from mesos_py.policy import RolePolicy
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 
 def flags(**given):

@@ -5,7 +5,7 @@ from master.allocator.lottery import LotteryAllocator
 from master.allocator.priority import PriorityAllocator
 from master.flags import MasterFlags
 from master.term import ALLOCATORS, make_allocator
-from mesos_py import plugins
+from mesos_py.base import plugins
 from mesos_py.errors import InvalidValue
 from mesos_py.testing.allocator_harness import BookedCluster
 

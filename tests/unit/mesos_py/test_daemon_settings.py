@@ -11,10 +11,11 @@ from agent.flags import AgentFlags
 from agent.resources import offered, parse_attributes, parse_domain
 from master import cli as master
 from master.flags import MasterFlags, parse_weights
-from mesos_py import config, mesos_flags
+from mesos_py.config import flags as config
+from mesos_py.config import mesos_compat
 from mesos_py.errors import InvalidValue
 from mesos_py.policy import parse_amounts
-from mesos_py.reserved import role_of
+from mesos_py.resources.reservation_keys import role_of
 
 DAEMONS: dict[str, Any] = {"master": (master, MasterFlags), "agent": (agent, AgentFlags)}
 REQUIRED = {"MESOS_PY_AGENT_MASTER": "127.0.0.1:1", "MESOS_PY_AGENT_WORK_DIR": "work"}
@@ -27,7 +28,7 @@ def load(line):
     environ = REQUIRED | dict(word.split("=", 1) for word in words if word[0] != "-")
     warnings: list[str] = []
     with cli.command.make_context(name, [word for word in words if word[0] == "-"]) as ctx:
-        flags, ignored = mesos_flags.from_command(
+        flags, ignored = mesos_compat.from_command(
             cli.TABLE, cls, cli.ENV_PREFIX, ctx.params, environ, warnings.append
         )
     flags = cli.review(flags, warnings.append)

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
+from mesos_py.builders.tasks import task_status
 from mesos_py.errors import InvalidValue, Refused, Unavailable
 from mesos_py.executor import Executor, ExecutorClient, ExecutorDriver
 from mesos_py.executor import link as executor_link
-from mesos_py.rpc import LinkTimeouts
-from mesos_py.states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING
-from mesos_py.tasks import task_status
+from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING
 from mesos_py.testing.builders import make_executor, make_task
 from mesos_py.testing.fake_agent import FakeAgent
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.executor_pb2 import Call, Event
 from tests.kit.http_fake_agent import HttpFakeAgent
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
+from mesos_py.builders.tasks import task_status
 from mesos_py.errors import MesosPyError, Refused
-from mesos_py.executor import Executor, ExecutorDriver, ExecutorEnvironment, lines
-from mesos_py.http import conversation
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING
-from mesos_py.tasks import task_status
+from mesos_py.executor import Executor, ExecutorDriver, ExecutorEnvironment, transports
+from mesos_py.http import exchange
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.testing.builders import make_executor, make_task
 from mesos_py.v1.executor_pb2 import Call
 from tests.kit.http_fake_agent import HttpFakeAgent
@@ -29,13 +29,13 @@ def environment(endpoint: str, token: str = "") -> ExecutorEnvironment:
 @pytest.mark.parametrize(
     ("endpoint", "kind"),
     [
-        ("unix:/run/a.sock", lines.RpcLine),
-        ("10.0.0.1:5052", lines.RpcLine),
-        ("http://10.0.0.1:5051", lines.HttpLine),
+        ("unix:/run/a.sock", transports.RpcLine),
+        ("10.0.0.1:5052", transports.RpcLine),
+        ("http://10.0.0.1:5051", transports.HttpLine),
     ],
 )
 async def test_the_endpoint_says_how_the_agent_is_spoken_to(endpoint, kind):
-    line = lines.dial(environment(endpoint))
+    line = transports.dial(environment(endpoint))
     assert type(line) is kind
     await line.close()
 
@@ -103,7 +103,7 @@ def test_the_token_goes_with_each_call(agent, working):
 def test_an_agent_that_is_long_in_answering_costs_its_executors_no_link(
     agent, working, monkeypatch
 ):
-    monkeypatch.setattr(conversation, "CALL_S", 1e-6)
+    monkeypatch.setattr(exchange, "CALL_S", 1e-6)
     executor, _ = working
     for task_id in ("t1", "t2"):
         agent.launch(task(task_id))

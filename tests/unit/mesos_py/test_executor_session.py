@@ -5,17 +5,12 @@ from typing import Any
 
 import pytest
 
-from mesos_py.clock import ManualClock
+from mesos_py.base.clock import ManualClock
+from mesos_py.builders.tasks import task_status
 from mesos_py.errors import InvalidValue, Refused, TooLarge
 from mesos_py.executor.environment import ExecutorEnvironment
 from mesos_py.executor.session import Disconnected, ExecutorSession
-from mesos_py.states import (
-    TASK_FINISHED,
-    TASK_RUNNING,
-    TASK_STAGING,
-    TASK_UNKNOWN,
-)
-from mesos_py.tasks import task_status
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TASK_STAGING, TASK_UNKNOWN
 from mesos_py.testing.builders import make_task
 from mesos_py.v1.executor_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import (

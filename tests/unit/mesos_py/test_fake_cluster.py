@@ -5,11 +5,8 @@ from typing import Any
 
 import pytest
 
-from mesos_py.matching import match_offers
-from mesos_py.resources import Resources
-from mesos_py.rpc import LinkTimeouts
-from mesos_py.scheduler import Scheduler, SchedulerDriver
-from mesos_py.states import (
+from mesos_py.builders.offer_matching import match_offers
+from mesos_py.model.task_states import (
     TASK_FAILED,
     TASK_FINISHED,
     TASK_KILLED,
@@ -17,8 +14,11 @@ from mesos_py.states import (
     TASK_RUNNING,
     is_terminal,
 )
+from mesos_py.resources import Resources
+from mesos_py.scheduler import Scheduler, SchedulerDriver
 from mesos_py.testing.builders import make_framework, make_task
 from mesos_py.testing.fake_cluster import FINISHES, FakeCluster
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.types_pb2 import TaskStatus
 
 PATIENCE_S = 20

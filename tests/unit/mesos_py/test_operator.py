@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from mesos_py import operator
+from mesos_py.builders.reservations import reserved_for
+from mesos_py.builders.volumes import volume_on
 from mesos_py.errors import (
     InvalidValue,
     MasterUnreachable,
@@ -15,10 +17,8 @@ from mesos_py.errors import (
     Unavailable,
 )
 from mesos_py.operator import OperatorClient
-from mesos_py.reservations import reserved_for
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as pb
-from mesos_py.volumes import volume_on
 from tests.unit.mesos_py.cli import fake_master as fake
 
 

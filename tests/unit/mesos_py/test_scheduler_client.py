@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from mesos_py.errors import MasterUnreachable, Refused, Unavailable
-from mesos_py.rpc import LinkTimeouts
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.scheduler.aio import Acknowledgements
 from mesos_py.testing.builders import (
@@ -17,6 +16,7 @@ from mesos_py.testing.builders import (
     make_task,
 )
 from mesos_py.testing.fake_master import FakeMaster, update_event
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Call, Event
 
 QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02, connect_s=5)
@@ -201,7 +201,7 @@ async def test_calls_from_another_thread(master):
 
 
 async def test_reader_is_held_back_while_very_much_waits_and_goes_on_after(master, monkeypatch):
-    monkeypatch.setattr("mesos_py.inbox.MAX_WAITING", 10)
+    monkeypatch.setattr("mesos_py.transport.inbox.MAX_WAITING", 10)
     async with client_of(master) as client:
         events = aiter(client)
         await next_of(events, Event.SUBSCRIBED)

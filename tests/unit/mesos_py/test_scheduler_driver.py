@@ -7,9 +7,9 @@ from mesos_py.errors import (
     Conflict,
     InvalidValue,
 )
+from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.scheduler import Scheduler, SchedulerDriver
-from mesos_py.states import TASK_RUNNING
 from mesos_py.testing.builders import (
     make_asking_back,
     make_framework,

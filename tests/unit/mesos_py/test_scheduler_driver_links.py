@@ -7,11 +7,11 @@ import pytest
 from mesos_py.errors import (
     MasterUnreachable,
 )
-from mesos_py.rpc import LinkTimeouts
+from mesos_py.model.task_states import TASK_FINISHED, TASK_LOST
 from mesos_py.scheduler import SchedulerDriver
-from mesos_py.states import TASK_FINISHED, TASK_LOST
 from mesos_py.testing.builders import make_framework, make_offer, make_status, make_task
 from mesos_py.testing.fake_master import FakeMaster
+from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.scheduler_driver import PATIENCE_S, QUICK, Recorder, drivers_on
 
@@ -164,8 +164,8 @@ def test_update_repeated_after_its_acknowledgement_is_acknowledged_but_not_shown
 
 
 def test_link_is_held_back_while_the_callbacks_have_very_much_to_do(master, started, monkeypatch):
-    monkeypatch.setattr("mesos_py.drivers.MAX_WAITING", 5)
-    monkeypatch.setattr("mesos_py.inbox.MAX_WAITING", 5)
+    monkeypatch.setattr("mesos_py.transport.driver_threads.MAX_WAITING", 5)
+    monkeypatch.setattr("mesos_py.transport.inbox.MAX_WAITING", 5)
     may_go_on = threading.Event()
     scheduler = Recorder(resource_offers=lambda *_: may_go_on.wait(PATIENCE_S))
     started(scheduler)
@@ -179,7 +179,7 @@ def test_link_is_held_back_while_the_callbacks_have_very_much_to_do(master, star
 
 
 def test_abort_ends_a_link_that_is_held_back(master, started, monkeypatch):
-    monkeypatch.setattr("mesos_py.drivers.MAX_WAITING", 1)
+    monkeypatch.setattr("mesos_py.transport.driver_threads.MAX_WAITING", 1)
     may_go_on = threading.Event()
     scheduler = Recorder(resource_offers=lambda *_: may_go_on.wait(PATIENCE_S))
     driver = started(scheduler)

@@ -6,13 +6,13 @@ import contextlib
 
 import pytest
 
-from mesos_py.address import Address, parse_address
+from mesos_py.base.address import Address, parse_address
 from mesos_py.election import Detector
 from mesos_py.errors import InvalidValue, Refused
+from mesos_py.model.task_states import TASK_LOST
 from mesos_py.resources import Resources
 from mesos_py.scheduler import SchedulerDriver
 from mesos_py.scheduler.aio import SchedulerClient
-from mesos_py.states import TASK_LOST
 from mesos_py.testing.builders import make_framework, make_offer, make_task
 from mesos_py.testing.fake_cluster import FakeCluster
 from mesos_py.testing.fake_master import FakeMaster

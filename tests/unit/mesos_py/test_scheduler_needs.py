@@ -4,9 +4,10 @@ import pytest
 
 import mesos_py
 from mesos_py.errors import InvalidValue, MesosPyError
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.model.task_states import TASK_FAILED, TASK_KILLED, is_preempted
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler.needs import Need, asked_back, requests_of
-from mesos_py.states import TASK_FAILED, TASK_KILLED, is_preempted
 from mesos_py.testing.builders import (
     make_asking_back,
     make_inverse_offer,

@@ -4,9 +4,10 @@ import pytest
 
 from mesos_py import reserve, reserved_for, reserved_in, unreserve
 from mesos_py.errors import Conflict, InvalidResources, InvalidValue
-from mesos_py.reserved import Reservation
-from mesos_py.resources import EMPTY, Resources
-from mesos_py.scheduler import checks
+from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import Reservation
+from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler import validation
 from mesos_py.testing.builders import make_offer, make_task
 from mesos_py.testing.fake_master import FakeMaster
 from mesos_py.v1.scheduler_pb2 import Call, Event
@@ -137,7 +138,7 @@ def test_questions_wait_for_a_link():
     [("op", ""), (OperationID(value="op"), ""), (("op", "a1"), "a1"), (status(), "a1")],
 )
 def test_operations_are_named_in_any_form(asked, agent_id):
-    (entry,) = checks.operation_entries([asked])
+    (entry,) = validation.operation_entries([asked])
     assert (entry.operation_id.value, entry.agent_id.value) == ("op", agent_id)
 
 

@@ -2,21 +2,18 @@
 
 import pytest
 
+from mesos_py.builders.tasks import launch
 from mesos_py.errors import (
     InvalidValue,
     Refused,
     TooLarge,
     UnsupportedProtocol,
 )
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.model.task_states import TASK_DROPPED, TASK_FINISHED, TASK_LOST
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler import session
 from mesos_py.scheduler.session import Disconnected
-from mesos_py.states import (
-    TASK_DROPPED,
-    TASK_FINISHED,
-    TASK_LOST,
-)
-from mesos_py.tasks import launch
 from mesos_py.testing.builders import make_offer, make_status, make_task
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import (

@@ -2,8 +2,8 @@
 
 import pytest
 
+from mesos_py.model.task_states import TASK_FINISHED, TASK_LOST
 from mesos_py.scheduler.session import Disconnected
-from mesos_py.states import TASK_FINISHED, TASK_LOST
 from mesos_py.testing.builders import make_offer, make_status, make_task
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import ExecutorID, FrameworkID

@@ -7,16 +7,16 @@ from mesos_py.errors import (
     TooLarge,
     Unavailable,
 )
-from mesos_py.resources import Resources
-from mesos_py.scheduler import checks, session
-from mesos_py.scheduler.written import ARRIVED_S
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_FINISHED,
     TASK_GONE,
     TASK_KILLED,
     TASK_RUNNING,
     TASK_UNKNOWN,
 )
+from mesos_py.resources import Resources
+from mesos_py.scheduler import session, validation
+from mesos_py.scheduler.unconfirmed_calls import ARRIVED_S
 from mesos_py.testing.builders import make_framework, make_offer, make_status, make_task
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import ExecutorID, TaskStatus
@@ -386,11 +386,11 @@ def test_wrong_filters_change_nothing():
 
 def test_update_of_the_framework_keeps_its_id_and_refuses_what_is_fixed():
     sess = subscribed_session(name="n")
-    sess.update_framework(checks.complete_framework(make_framework("m"), "user-1", "host-0"))
+    sess.update_framework(validation.complete_framework(make_framework("m"), "user-1", "host-0"))
     [call] = taken(sess)
     assert call.update_framework.framework_info.name == "m"
     assert call.update_framework.framework_info.id.value == "f1"
-    other = checks.complete_framework(make_framework("m", user="u2"), "user-1", "host-0")
+    other = validation.complete_framework(make_framework("m", user="u2"), "user-1", "host-0")
     with pytest.raises(InvalidValue, match=r"framework\.user"):
         sess.update_framework(other)
 

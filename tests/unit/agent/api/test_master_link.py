@@ -4,9 +4,9 @@ import asyncio
 from typing import Any
 
 from agent.api.master_link import MasterLink
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election import Backoff, StandaloneDetector
-from mesos_py.rpc import MAX_MESSAGE_BYTES
+from mesos_py.transport.rpc import MAX_MESSAGE_BYTES
 from mesos_py.v1 import agent_pb2
 
 Call = agent_pb2.Call

@@ -14,8 +14,8 @@ from agent.core.agent import AgentCore
 from agent.core.effects import LinkVolumes, Signal
 from agent.core.state import Settings
 from agent.core.volume_uses import VolumeKey, VolumeUse
-from mesos_py.clock import SystemClock
-from mesos_py.metrics import Metrics
+from mesos_py.base.clock import SystemClock
+from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import (

@@ -9,7 +9,7 @@ import pytest
 from agent.checks.command import CommandProbes
 from agent.containers.spawn import StartRequest
 from agent.core.health import Outcome
-from mesos_py.tasks import health_command, health_tcp
+from mesos_py.builders.tasks import health_command, health_tcp
 from mesos_py.v1 import types_pb2 as pb
 
 COMMAND = pb.CommandInfo(value="test -f up")

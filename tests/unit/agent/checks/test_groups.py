@@ -16,9 +16,9 @@ from agent.containers.isolating import Isolating
 from agent.containers.users import User
 from agent.core.health import Outcome
 from agent.isolation.base import AgentFacts, Isolator, Preparation
+from mesos_py.builders.tasks import health_command
 from mesos_py.errors import Refused
 from mesos_py.resources import Resources
-from mesos_py.tasks import health_command
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor, status
 

@@ -14,7 +14,7 @@ from agent.checks import dial, tcp
 from agent.checks.prober import Prober
 from agent.core.effects import StartProbe, StopProbe
 from agent.core.health import Outcome
-from mesos_py.health import CommandProbe, HttpProbe, Probe, TcpProbe
+from mesos_py.model.check_specs import CommandProbe, HttpProbe, Probe, TcpProbe
 from mesos_py.v1 import types_pb2 as pb
 
 

@@ -4,8 +4,8 @@ import pytest
 
 from agent.core.checks import MAX_WAITING
 from agent.core.effects import StartProbe
-from mesos_py.health import CommandProbe, HttpProbe
-from mesos_py.tasks import health_command, health_http, health_tcp
+from mesos_py.builders.tasks import health_command, health_http, health_tcp
+from mesos_py.model.check_specs import CommandProbe, HttpProbe
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import (
     CAPABILITY,

@@ -7,7 +7,7 @@ import pytest
 from agent.core import probing
 from agent.core.effects import StartProbe
 from agent.core.journal import Kind
-from mesos_py.tasks import health_command, health_tcp
+from mesos_py.builders.tasks import health_command, health_tcp
 from mesos_py.v1 import checkpoint_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit import agent_core

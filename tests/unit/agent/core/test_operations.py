@@ -7,8 +7,9 @@ from agent.core.effects import SendMaster
 from agent.core.journal import RESERVED_KEY, Kind
 from agent.core.operations import MAX_REMEMBERED
 from mesos_py.errors import InvalidValue
-from mesos_py.reserved import key_of
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import key_of
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit import agent_core

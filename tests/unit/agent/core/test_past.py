@@ -4,8 +4,8 @@ import pytest
 
 from agent.core.past import MAX_STATUSES, MAX_TASKS, Past, note_end, note_status
 from agent.core.records import Executor, Framework, Task
-from mesos_py.clock import Now
-from mesos_py.states import short_name
+from mesos_py.base.clock import Now
+from mesos_py.model.task_states import short_name
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import FRAMEWORK, AgentWorld, command, for_executor, framework_info
 from tests.kit.agent_core import status as reported

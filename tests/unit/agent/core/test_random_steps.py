@@ -24,8 +24,8 @@ from agent.core.effects import (
     StopProbe,
 )
 from agent.core.health import Outcome
-from mesos_py.states import is_terminal
-from mesos_py.tasks import health_tcp
+from mesos_py.builders.tasks import health_tcp
+from mesos_py.model.task_states import is_terminal
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import (

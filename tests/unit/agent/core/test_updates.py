@@ -10,7 +10,7 @@ from agent.core.updates import (
     Ack,
     UpdateStreams,
 )
-from mesos_py.clock import ManualClock
+from mesos_py.base.clock import ManualClock
 from mesos_py.v1 import types_pb2 as pb
 
 KEY = ("F1", "t")

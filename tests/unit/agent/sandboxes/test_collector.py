@@ -13,7 +13,7 @@ import pytest
 from agent.sandboxes.collector import Collector, Limits, age_limit_s
 from agent.sandboxes.erasing import Trash
 from agent.sandboxes.removals import Removal, Removals
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 
 NOW = 1_000_000.0
 DAY = 86_400.0

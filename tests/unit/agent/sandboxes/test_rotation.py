@@ -12,7 +12,7 @@ import pytest
 from agent.sandboxes import rotation
 from agent.sandboxes.logfile import START, Cuts, LogFile, cuts_on_disk
 from agent.sandboxes.rotation import Limits, Rotator, enforce_limits, rotate
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 
 LIMITS = Limits(max_bytes=10_000, max_parts=2)
 

@@ -7,7 +7,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from agent.core.listing import Container
 from agent.usage.exporter import families
 from agent.usage.statistics import statistics
-from mesos_py.metrics import rendered
+from mesos_py.telemetry.metrics import rendered
 from mesos_py.v1 import types_pb2 as pb
 
 

@@ -12,7 +12,7 @@ from agent.volumes import store as volume_store
 from agent.volumes.eraser import Eraser
 from agent.volumes.store import VolumeStore
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 
 KEY = VolumeKey("ads", "v1")
 BELOW = VolumeKey("ads/x", "v1")

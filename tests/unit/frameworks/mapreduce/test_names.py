@@ -4,8 +4,8 @@ import pytest
 
 from frameworks.mapreduce import names
 from frameworks.mapreduce.names import AttemptName
+from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
-from mesos_py.ids import check_id
 
 JOB = "job_20261128141500_0001"
 

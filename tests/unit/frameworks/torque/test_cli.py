@@ -12,7 +12,7 @@ def served(monkeypatch):
     monkeypatch.setattr(
         "frameworks.torque.serving.serve", lambda options, ready: seen.append(options)
     )
-    monkeypatch.setattr("mesos_py.logs.setup", lambda *_: None)
+    monkeypatch.setattr("mesos_py.telemetry.logs.setup", lambda *_: None)
     return seen
 
 

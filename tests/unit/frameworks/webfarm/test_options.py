@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from frameworks.webfarm.options import ENV_PREFIX, FarmFlags
-from mesos_py import config
+from mesos_py.config import flags as config
 from mesos_py.errors import InvalidValue
 
 EXAMPLE = Path(__file__).parents[4] / "examples/webfarm/farm.toml"

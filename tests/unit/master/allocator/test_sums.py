@@ -1,5 +1,6 @@
 from master.allocator.sums import SHARED, UNCOUNTED, FreeSums, ReservedSums
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 
 def test_each_agent_counts_to_its_pool_with_what_was_said_last():

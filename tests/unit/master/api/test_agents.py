@@ -10,8 +10,8 @@ import pytest
 
 from master.api import agents as asking
 from master.api.agents import AgentChannels, UsageRelay, address_of
-from mesos_py import rpc
 from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.transport import rpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call, Response

@@ -3,7 +3,7 @@
 import pytest
 
 from master.api import convert
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.constraints import hosts_only
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op

@@ -4,7 +4,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from master.api.exporter import families, gauges, registry_families
 from master.registry.registrar import Figures
-from mesos_py.metrics import rendered
+from mesos_py.telemetry.metrics import rendered
 from tests.kit.core import World
 
 

@@ -6,9 +6,9 @@ import grpc
 import pytest
 
 from master.api.front import Leading, OperatorFront
-from mesos_py import rpc
-from mesos_py.address import Address, MasterAddress
+from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import NotLeader
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb

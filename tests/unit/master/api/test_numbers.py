@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from prometheus_client.parser import text_string_to_metric_families
 
 from master.api.numbers import Numbers
-from mesos_py.metrics import rendered
+from mesos_py.telemetry.metrics import rendered
 from tests.kit.core import World
 
 

@@ -10,9 +10,9 @@ from master.api.agents import AgentChannels, UsageRelay
 from master.api.files import LogRelay
 from master.api.operator import HANDLERS, OperatorService, Tenure
 from master.api.shell import Shell
-from mesos_py import rpc
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
 from mesos_py.resources import Resources
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import scheduler_pb2 as sched

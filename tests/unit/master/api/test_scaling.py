@@ -6,7 +6,7 @@ import pytest
 
 from master.api.older.pages import Pages
 from master.api.shares import share_families
-from mesos_py.reserved import Reservation
+from mesos_py.resources.reservation_keys import Reservation
 from tests.kit.operators import machine, window
 from tests.kit.reserving import amount, volume
 from tests.unit.master.api.older.test_pages import ABOUT, AS_JSON

@@ -5,7 +5,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from master.allocator.base import AllocatorOptions, Standing
 from master.api import shares
-from mesos_py.metrics import rendered
+from mesos_py.telemetry.metrics import rendered
 from tests.kit.core import World
 from tests.kit.standings import ToldStandings
 

@@ -7,7 +7,7 @@ import pytest
 
 from master.api.certainty import Certainty
 from master.api.shell import Shell
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 
 
 class Core:

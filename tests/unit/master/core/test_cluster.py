@@ -3,7 +3,7 @@
 from master.core import cluster
 from master.core.ledger import Holder
 from mesos_py.errors import InvalidValue, NotFound
-from mesos_py.resources import EMPTY
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

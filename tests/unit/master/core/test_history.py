@@ -1,7 +1,7 @@
 """The statuses that are kept of a task."""
 
 from master.core.history import MAX_STATUSES, Statuses
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TASK_UNREACHABLE
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TASK_UNREACHABLE
 from mesos_py.v1 import types_pb2 as pb
 
 HEALTH = pb.TaskStatus.REASON_TASK_HEALTH_CHECK_STATUS_UPDATED

@@ -5,8 +5,8 @@ import pytest
 from master.core.invariants import check
 from master.core.ledger import Holder
 from mesos_py.errors import InternalError
+from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.resources import Resources
-from mesos_py.states import TASK_FINISHED
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.core import World

@@ -13,7 +13,8 @@ from mesos_py.errors import (
     MesosPyError,
     NotFound,
 )
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 
 WHOLE = Resources.parse("cpus:4;mem:1024;ports:[31000-31009]")
 PART = Resources.parse("cpus:1.5;mem:100;ports:[31000-31001]")

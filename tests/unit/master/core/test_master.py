@@ -7,8 +7,8 @@ import pytest
 from master.allocator.base import Allocator, Failure, PolicyChanged
 from master.core.cluster import Options
 from master.core.master import BEHIND_MOST_S, BEHIND_S, MANY_OFFERS, Master
+from mesos_py.base.ids import MasterIds
 from mesos_py.errors import InvalidValue, NotFound
-from mesos_py.ids import MasterIds
 from mesos_py.policy import RolePolicy
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched

@@ -6,8 +6,8 @@ from master.allocator.base import FrameworkChanged
 from master.allocator.drf import DrfAllocator
 from master.core.cluster import Options
 from master.core.patience import DUTY, Patience
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.policy import RolePolicy
-from mesos_py.states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.v1 import scheduler_pb2 as sched
 from tests.kit.core import World
 from tests.kit.scripted import ScriptedWorld

@@ -4,9 +4,9 @@ import pytest
 
 from master.core.ledger import Holder
 from master.core.records import Agent, Executor, Framework, Task, extras_of
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.constraints import Host
-from mesos_py.resources import EMPTY
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)

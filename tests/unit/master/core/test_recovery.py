@@ -3,7 +3,7 @@
 import pytest
 
 from master.core.explain import findings
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import maintenance_pb2 as maintenance
 from mesos_py.v1 import registry_pb2 as reg

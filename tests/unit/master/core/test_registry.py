@@ -4,7 +4,7 @@ import pytest
 
 from master.core.cluster import Options
 from master.core.registry import MAX_RECORD_BYTES, MAX_WRITE_BYTES, Registry
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import TooLarge
 from mesos_py.v1 import registry_pb2 as reg
 from tests.kit.core import RecordingOutbox, World

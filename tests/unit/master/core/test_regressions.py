@@ -4,7 +4,7 @@ import pytest
 
 from master.core.cluster import Options
 from master.core.tasks import MAX_ENDED
-from mesos_py.states import (
+from mesos_py.model.task_states import (
     TASK_FAILED,
     TASK_FINISHED,
     TASK_KILLED,

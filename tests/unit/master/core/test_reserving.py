@@ -5,10 +5,10 @@ import pytest
 from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
 from master.core import reserving
-from mesos_py import conversions
-from mesos_py.conversions import reserved_part
-from mesos_py.reserved import Reservation, key_of
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources, conversions
+from mesos_py.resources.conversions import reserved_part
+from mesos_py.resources.reservation_keys import Reservation, key_of
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

@@ -3,7 +3,7 @@
 import pytest
 
 from master.core.cluster import Options
-from mesos_py.states import TASK_FINISHED
+from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.revoking import PREEMPTED, Call, Event, Scene
 from tests.kit.scripted import ScriptedWorld

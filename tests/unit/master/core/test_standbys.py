@@ -8,7 +8,7 @@ import pytest
 
 from master.core.cluster import Options
 from master.core.explain import findings
-from mesos_py.states import TASK_RUNNING
+from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.core import FakeFramework, FCall, World

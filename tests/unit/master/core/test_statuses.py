@@ -5,8 +5,8 @@ import pytest
 from master.core import statuses
 from master.core.history import MAX_STATUSES
 from master.core.records import Framework, Task
-from mesos_py.clock import Now
-from mesos_py.resources import EMPTY
+from mesos_py.base.clock import Now
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.core import World

@@ -4,8 +4,9 @@ import itertools
 
 import pytest
 
-from mesos_py.resources import EMPTY, Resources
-from mesos_py.states import TERMINAL
+from mesos_py.model.task_states import TERMINAL
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb

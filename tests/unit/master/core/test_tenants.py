@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from mesos_py.states import TASK_ERROR, TASK_RUNNING
+from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
 from tests.kit.core import World
 
 

@@ -7,9 +7,10 @@ import pytest
 
 from master.core.records import Executor, Framework, Task
 from master.core.validate import executor_resources, require_role, task_resources
-from mesos_py.clock import Now
+from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidResources, InvalidValue, MesosPyError, TooLarge
-from mesos_py.resources import EMPTY, Resources
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 
 AGENT = "m-S0"

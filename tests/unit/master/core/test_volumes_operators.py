@@ -3,7 +3,7 @@
 import pytest
 
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused
-from mesos_py.resources import EMPTY
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.core import World
 from tests.kit.reserving import (

@@ -9,7 +9,7 @@ from master.registry import registrar
 from master.registry.base import Claimed, Storage
 from master.registry.memory import MemoryStorage, Shelf
 from master.registry.registrar import Registrar
-from mesos_py.clock import ManualClock
+from mesos_py.base.clock import ManualClock
 from mesos_py.errors import InternalError, MesosPyError, Superseded, TooLarge, Unavailable
 
 

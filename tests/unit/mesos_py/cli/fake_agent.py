@@ -9,7 +9,7 @@ from typing import Self
 
 from aiohttp import web
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.http.media import Media
 from mesos_py.http.recordio import Reader, framed
 from mesos_py.v1.agent_operator_pb2 import Call, ProcessIO, Response

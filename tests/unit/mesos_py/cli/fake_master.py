@@ -6,9 +6,9 @@ from typing import NoReturn
 
 import grpc
 
-from mesos_py import rpc
 from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.resources import Resources
+from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, maintenance_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import (

@@ -4,12 +4,12 @@ import sys
 
 import pytest
 
+from mesos_py.builders.volumes import volume_at
 from mesos_py.errors import Conflict
-from mesos_py.reserved import Reservation
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.types_pb2 import TASK_FINISHED, AgentID
-from mesos_py.volumes import volume_at
 from tests.kit.reserving import amount, by, volume
 from tests.unit.mesos_py.cli import fake_master as fake
 

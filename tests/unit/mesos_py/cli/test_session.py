@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.cli.session import Asked, Input, talking
 from mesos_py.errors import Refused, Unavailable
 from mesos_py.v1.agent_operator_pb2 import Call, ProcessIO

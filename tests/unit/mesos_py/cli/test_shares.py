@@ -2,11 +2,11 @@
 
 import pytest
 
-from mesos_py import ranges as rng
-from mesos_py.agent_resources import parse
 from mesos_py.cli.shares import Machine, shares, this_machine, with_own_ports
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
+from mesos_py.resources import ranges as rng
+from mesos_py.resources.agent_flag import parse
 
 MACHINE = Machine(cpus=8, mem_mb=9000, disk_mb=30_000)
 

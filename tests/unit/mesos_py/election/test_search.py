@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import time
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election.search import MAX_REDIRECTS, ListSearch, ZooKeeperSearch, new_search
 from mesos_py.election.zookeeper.url import parse_url
 

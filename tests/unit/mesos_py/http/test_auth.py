@@ -5,8 +5,8 @@ import base64
 import pytest
 
 from mesos_py.errors import InvalidValue
-from mesos_py.http.answers import HttpRefusal
 from mesos_py.http.auth import Credentials, parse_credentials
+from mesos_py.http.error_responses import HttpRefusal
 
 KNOWN = Credentials({"anna": "pass", "": "x"})
 

@@ -6,7 +6,7 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from mesos_py.errors import MesosPyError
-from mesos_py.http.answers import status_of
+from mesos_py.http.error_responses import status_of
 from mesos_py.http.help import PATH, Help
 from mesos_py.http.server import Routes
 

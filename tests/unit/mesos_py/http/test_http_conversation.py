@@ -10,12 +10,12 @@ from typing import Any, Self
 import pytest
 from aiohttp import web
 
-from mesos_py.address import Address, MasterAddress
+from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import InternalError, MesosPyError, NotLeader, Refused, Unavailable
-from mesos_py.http import binary, conversation
-from mesos_py.http.conversation import STREAM_ID
+from mesos_py.http import binary, exchange
+from mesos_py.http.exchange import STREAM_ID
 from mesos_py.http.recordio import framed
-from mesos_py.scheduler.lines import PATH, HttpLine
+from mesos_py.scheduler.transports import PATH, HttpLine
 from mesos_py.v1 import scheduler_pb2 as pb
 
 Call, Event = pb.Call, pb.Event
@@ -288,7 +288,7 @@ async def test_a_large_call(peer: Peer) -> None:
 async def test_a_refused_call_is_told_and_the_next_one_goes_out(
     peer: Peer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(conversation, "MOMENT_S", 0)
+    monkeypatch.setattr(exchange, "MOMENT_S", 0)
     peer.answers = [web.Response(status=400, text="Not a valid UUID\n")]
     async with talking(peer) as (client, _):
         client.write(kill("one"), kill("two"))
@@ -304,7 +304,7 @@ async def test_a_call_that_fails_with_its_stream_is_nobodys_fault(
     peer: Peer, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A master that has just been started does not know the framework yet."""
-    monkeypatch.setattr(conversation, "MOMENT_S", PATIENCE_S)
+    monkeypatch.setattr(exchange, "MOMENT_S", PATIENCE_S)
     async with talking(peer) as (client, running):
         peer.answers = [web.Response(status=status, text="who?")]
         client.write(kill())
@@ -325,7 +325,7 @@ async def test_a_call_that_fails_with_its_stream_is_nobodys_fault(
 async def test_a_stream_on_which_nothing_can_be_said_is_given_up(
     peer: Peer, status: int, location: str, error: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(conversation, "MOMENT_S", 0)
+    monkeypatch.setattr(exchange, "MOMENT_S", 0)
     async with talking(peer) as (client, running):
         peer.answers = [web.Response(status=status, text="because", headers={"Location": location})]
         client.write(kill("one"), kill("two"))
@@ -336,7 +336,7 @@ async def test_a_stream_on_which_nothing_can_be_said_is_given_up(
 async def test_a_peer_that_does_not_answer_a_call_is_given_up(
     peer: Peer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(conversation, "CALL_S", 0.05)
+    monkeypatch.setattr(exchange, "CALL_S", 0.05)
     async with talking(peer) as (client, running):
         await peer.got.acquire()
         client.write(kill())

@@ -13,7 +13,7 @@ from mesos_py.http import stream
 from mesos_py.http.recordio import framed
 from mesos_py.http.server import HttpServer, Routes
 from mesos_py.http.stream import Heartbeat, cutter, respond
-from mesos_py.outbox import Outbox
+from mesos_py.transport.outbox import Outbox
 from tests.kit.raw_http import Connection, connected, request
 
 HEADERS = {"Content-Type": "application/json"}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from mesos_py.http.answers import HttpRefusal
+from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.media import Media, accepted_media, content_media
 
 

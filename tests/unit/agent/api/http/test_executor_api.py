@@ -16,7 +16,7 @@ from agent.core.effects import ExecutorKey
 from agent.core.executors import Standing
 from agent.sandboxes.logfile import Cuts
 from agent.sandboxes.removals import Removals
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import FRAMEWORK

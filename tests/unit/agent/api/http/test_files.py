@@ -16,7 +16,7 @@ from agent.sandboxes.removals import Removals
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.http.file_queries import MAX_READ_BYTES
 from mesos_py.http.log_file import OwnLog
-from mesos_py.metrics import Metrics
+from mesos_py.telemetry.metrics import Metrics
 from tests.kit.agent_core import AgentWorld, command
 
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from mesos_py import logs
 from mesos_py.http.binary import dumps as binary
 from mesos_py.http.recordio import framed
+from mesos_py.telemetry import logs
 from mesos_py.v1.agent_operator_pb2 import Call, Response
 from tests.kit.agent_core import command
 from tests.kit.agent_http import JSON, SANDBOX, served

@@ -11,7 +11,7 @@ from frameworks.mapreduce.cli import command
 from frameworks.mapreduce.cli.flags import ENV_PREFIX, TrackerFlags, options_of
 from frameworks.mapreduce.cli.run import parted
 from mesos_py import Resources
-from mesos_py.config import load
+from mesos_py.config.flags import load
 from mesos_py.errors import InvalidValue
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from master.api.front import Leading
 from master.api.http.front import HttpFront
-from mesos_py.address import Address, MasterAddress
+from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.auth import Credentials
 from mesos_py.http.server import Limits
 from mesos_py.version import VERSION

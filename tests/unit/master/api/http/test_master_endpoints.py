@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from mesos_py.address import Address, MasterAddress
+from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.jsonpb import as_object, from_object
 from mesos_py.http.media import Media
 from mesos_py.v1 import maintenance_pb2 as mt

@@ -8,8 +8,8 @@ import logging
 import pytest
 
 from master.api.http.writing import as_mesos
-from mesos_py import logs
-from mesos_py.reserved import Reservation
+from mesos_py.resources.reservation_keys import Reservation
+from mesos_py.telemetry import logs
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION

@@ -7,7 +7,7 @@ import pytest
 from master.api.http.scheduler_calls import check_call
 from mesos_py.errors import InvalidValue
 from mesos_py.http import jsonpb
-from mesos_py.http.answers import HttpRefusal
+from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.v1 import scheduler_pb2 as sched
 
 INFO = {"user": "u", "name": "n"}

@@ -9,7 +9,7 @@ from master.api.http.scheduler_link import Form, SchedulerLink
 from master.api.links import Links
 from mesos_py.http.media import Media
 from mesos_py.http.recordio import Reader
-from mesos_py.outbox import Outbox
+from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 

@@ -12,7 +12,7 @@ from master.api.lean.flusher import Flusher
 from master.api.lean.http2 import Code, frame
 from master.api.lean.stream import STREAM_WINDOW
 from master.api.turns import Turns
-from mesos_py import rpc
+from mesos_py.transport import rpc
 
 METHOD = "/service/Method"
 

@@ -9,9 +9,9 @@ import pytest
 
 from master.app import MasterDaemon
 from master.flags import MasterFlags
-from mesos_py import rpc
-from mesos_py.address import parse_address
+from mesos_py.base.address import parse_address
 from mesos_py.errors import InvalidValue, NotLeader, PortInUse
+from mesos_py.transport import rpc
 from mesos_py.v1 import (
     agent_pb2,
     agent_pb2_grpc,

@@ -10,8 +10,8 @@ from google.protobuf.json_format import MessageToDict
 from master.api.older import shapes
 from master.api.older.pages import About, Pages, Wanted
 from master.core import departures
-from mesos_py.reserved import Reservation
 from mesos_py.resources import Resources
+from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.core import World
 from tests.kit.reserving import create, volume

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election.zookeeper.layout import (
     decode,
     encode,

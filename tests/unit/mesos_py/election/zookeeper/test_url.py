@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesos_py.address import Address
+from mesos_py.base.address import Address
 from mesos_py.election.zookeeper.url import hide_credentials, is_zookeeper, parse_url
 from mesos_py.errors import InvalidValue
 

@@ -1,0 +1,313 @@
+"""Flags as mesos-master and mesos-agent have them, for who moves a cluster here.
+
+A daemon declares one table of them, by what becomes of each: it is ours under a name of ours,
+it has no use here (which is told, and no more), or it asks for something that is not there, and
+to go on without it would be worse than to stop.  The table is also the page in the documentation.
+
+Mesos takes `--name=value`, `--name`, `--no-name`, and MESOS_NAME in the environment.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from typing import Any, Final, Protocol, TypeVar
+
+import click
+
+from mesos_py.base.address import PASSWORD_WARNING, has_password
+from mesos_py.config import flags as config
+from mesos_py.config import textfiles
+from mesos_py.config.types import boolean
+from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
+from mesos_py.version import VERSION
+
+log = logs.get("flags")
+
+ENV_PREFIX: Final = "MESOS_"
+_META: Final = "mesos_py.config.mesos_compat.notes"
+_META_PASSWORD: Final = "mesos_py.config.mesos_compat.password"
+_FALSE: Final = frozenset({"false", "0", "no", "off"})
+NOT_ENFORCED: Final = "requests a protection that mesos-py does not enforce"
+
+# LIBPROCESS_PORT is absent: the Mesos daemons overwrite it with their own port flag.
+_LIBPROCESS: Final = {
+    "LIBPROCESS_IP": "ip",
+    "LIBPROCESS_ADVERTISE_IP": "advertise_ip",
+    "LIBPROCESS_ADVERTISE_PORT": "advertise_port",
+}
+_LIBPROCESS_PROTECTION: Final = re.compile(
+    r"(LIBPROCESS_)?SSL_ENABLED|LIBPROCESS_SSL_(VERIFY|REQUIRE)_(CLIENT_|SERVER_)?CERT"
+    r"|LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
+    re.IGNORECASE,
+)
+# Forms that Mesos accepts besides ours: ".5", "5.", "1e-1", ".5secs".
+_LOOSE_NUMBER: Final = re.compile(
+    r"((?:\d{1,40}\.?\d{0,40}|\.\d{1,40})(?:[eE][+-]?\d{1,2})?)([a-z%]*)", re.ASCII
+)
+
+Convert = Callable[[str], str]
+C = TypeVar("C")
+
+
+@dataclass(frozen=True, slots=True)
+class MesosFlag:
+    """One flag of Apache Mesos.
+
+    `ours`: the flag here that it is; None: it has no use, and `note` says why.  `refused`: a
+    daemon that was told this does not start; `note` says why.  `convert` makes our value of
+    theirs.  `env_only`: on the command line the name is one of ours already, with a meaning of
+    its own, so only the variable is taken.  `unless`: the value that a refused flag may have.
+    """
+
+    name: str
+    ours: str | None = None
+    note: str = ""
+    refused: bool = False
+    convert: Convert | None = None
+    env_only: bool = False
+    unless: str = "false"
+
+
+def ignored(names: str, note: str) -> list[MesosFlag]:
+    """Declare space-separated flags that only produce a warning."""
+    return [MesosFlag(name, note=note) for name in names.split()]
+
+
+def refused(names: str, note: str, *, unless: str = "false") -> list[MesosFlag]:
+    """Declare space-separated flags that stop the daemon, except with the value `unless`."""
+    return [MesosFlag(name, note=note, refused=True, unless=unless) for name in names.split()]
+
+
+def path_of(value: str) -> str:
+    """A path, which Mesos also takes as file:///path."""
+    return value.removeprefix("file://")
+
+
+def as_texts(flags: object) -> dict[str, str]:
+    """The values of all our flags as texts, under names as Mesos writes them (work_dir)."""
+    return {name.replace("-", "_"): text for name, text in config.as_texts(flags).items()}
+
+
+class Table:
+    """What becomes of the flags of one of Mesos' daemons in ours."""
+
+    def __init__(self, flags_class: type[Any], env_prefix: str, flags: Sequence[MesosFlag]) -> None:
+        self.flags = tuple(flags)
+        self._class = flags_class
+        self._env_prefix = env_prefix
+        self._by_name = {each.name: each for each in flags}
+        kinds = {each.name: each.kind for each in config.flags_of(flags_class)}
+        unknown = [each.ours for each in flags if each.ours and each.ours not in kinds]
+        hidden = [each.name for each in flags if not each.ours and each.name in kinds]
+        if unknown or hidden or len(self._by_name) != len(self.flags):
+            raise TypeError(f"not ours: {unknown}; ours: {hidden}; or one of them is there twice")
+        self._kinds = kinds
+        self._booleans = {name for name, kind in kinds.items() if kind.name == boolean.name}
+
+    def arguments(self, given: Sequence[str]) -> tuple[list[str], list[MesosFlag]]:
+        """`given` with our flags for those of Mesos, and what had no use.
+
+        Only names that are no flags of ours are looked at.  Raises InvalidValue for what is
+        refused.
+        """
+        made: list[str] = []
+        useless: list[MesosFlag] = []
+        rest = list(given)
+        while rest:
+            word = rest.pop(0)
+            if word == "--":
+                return [*made, word, *rest], useless
+            name, equals, value = word.removeprefix("--").partition("=")
+            found = self._find(name) if word.startswith("--") else None
+            if found is None:
+                made.append(word)
+                continue
+            is_boolean = found.ours in self._booleans
+            if name.startswith("no-"):
+                if equals or (found.ours and not is_boolean):
+                    raise InvalidValue(name, value, "--no- is only for a boolean without a value")
+                value = "false"
+            elif not equals and not is_boolean:
+                if rest and (found.ours or not rest[0].startswith("-")):
+                    value = rest.pop(0)
+                elif found.ours:
+                    made.append(f"--{found.ours}")  # click reports the missing value
+                    continue
+            if found.ours is None:
+                useless.append(_check_refused(found, found.name, value))
+                continue
+            value = self._convert(found, found.name, value)
+            if is_boolean:
+                made.append(f"--{'' if value == 'true' else 'no-'}{found.ours}")
+            else:
+                made.append(f"--{found.ours}={value}")
+        return made, useless
+
+    def environment(
+        self, environ: Mapping[str, str], warn: config.Warn = config.print_warning
+    ) -> tuple[dict[str, str], list[MesosFlag]]:
+        """Return `environ` with our variables added for those of Mesos, and the ignored flags.
+
+        Calls `warn` for unknown and overridden variables. Raises InvalidValue for refused ones.
+        """
+        made, useless = dict(environ), []
+        sources: dict[str, str] = {}
+        for variable, found, value in self._variables(environ):
+            if found is None:
+                warn(f"{variable} is ignored: this daemon has no such setting")
+            elif found.ours is None:
+                useless.append(_check_refused(found, variable, value))
+            elif (ours := config.variable_of(self._env_prefix, found.ours)) not in made:
+                made[ours], sources[ours] = self._convert(found, variable, value), variable
+            elif made[ours] != value:
+                warn(f"{variable} is ignored: {sources.get(ours, ours)} overrides it")
+        return made, useless
+
+    def _variables(self, environ: Mapping[str, str]) -> Iterator[tuple[str, MesosFlag | None, str]]:
+        # MESOS_* comes first because it overrides LIBPROCESS_*.
+        for variable in sorted(environ, key=lambda each: (not each.startswith(ENV_PREFIX), each)):
+            value = environ[variable]
+            if _LIBPROCESS_PROTECTION.fullmatch(variable):
+                yield variable, MesosFlag(variable, note=NOT_ENFORCED, refused=True), value
+            elif variable.startswith("LIBPROCESS_"):
+                yield variable, self._by_name.get(_LIBPROCESS.get(variable.upper(), "")), value
+            elif variable.startswith("MESOS_PY_"):
+                found = self._by_name.get(variable.removeprefix(self._env_prefix).lower())
+                if found is not None and found.refused:
+                    yield variable, found, value
+            elif variable.startswith(ENV_PREFIX):
+                name = variable.removeprefix(ENV_PREFIX).lower()
+                found = self._by_name.get(name.removeprefix("no-"))
+                yield variable, found, "false" if name.startswith("no-") else value
+
+    def markdown(self) -> str:
+        """The table for the documentation."""
+        rows = ["| Mesos | here | |", "|---|---|---|"]
+        for each in sorted(self.flags, key=lambda each: each.name):
+            if each.ours is not None:
+                here = f"`--{each.ours}`"
+            elif each.refused:
+                here = "refused" if each.unless == "false" else f"refused unless `{each.unless}`"
+            else:
+                here = "ignored"
+            name = f"`{ENV_PREFIX}{each.name.upper()}`" if each.env_only else f"`--{each.name}`"
+            rows.append(f"| {name} | {here} | {each.note} |")
+        return "\n".join(rows) + "\n"
+
+    def _find(self, name: str) -> MesosFlag | None:
+        name = name.removeprefix("no-")
+        if name in self._booleans:
+            return MesosFlag(name, name)  # so that --flag=false works for ours too
+        found = self._by_name.get(name if name in self._kinds else name.lower().replace("-", "_"))
+        if found is None or found.env_only:
+            return None
+        # The same word in both: it is ours already, but for a value in their form.
+        return None if found.ours == name and found.convert is None else found
+
+    def _convert(self, found: MesosFlag, field: str, value: str) -> str:
+        assert found.ours is not None
+        kind = self._kinds[found.ours].name
+        if found.convert is not path_of:
+            value = textfiles.expand_file_uri(field, value)
+        if kind in ("number", "duration_s", "percent") and (m := _LOOSE_NUMBER.fullmatch(value)):
+            value = f"{Decimal(m[1]):f}{m[2]}"
+        try:
+            if kind == boolean.name:
+                return boolean.show(boolean.parse(value or "true"))
+            return value if found.convert is None else found.convert(value)
+        except ValueError as error:
+            raise InvalidValue(field, value, str(error)) from None
+
+
+def _check_refused(found: MesosFlag, field: str, value: str) -> MesosFlag:
+    """Return the flag to warn about, or raise InvalidValue if its value is refused."""
+    if not found.refused:
+        return found
+    try:
+        word = textfiles.expand_file_uri(field, value).strip().lower()
+    except InvalidValue:
+        word = value  # the refusal is more useful than the read error
+    if word in _FALSE:
+        word = "false"
+    elif word in ("", "1", "yes", "on"):
+        word = "true"
+    if word != found.unless:
+        raise InvalidValue(field, "***" if "secret" in value else value, found.note)
+    return replace(found, note=f"{found.unless} is the only supported value")
+
+
+class MesosCommand(click.Command):
+    """A daemon's command that knows Mesos' flags: give it a `table` after it was made."""
+
+    table: Table | None = None
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        if "--version" in args:
+            click.echo(f"mesos-py {VERSION}")
+            ctx.exit()
+        # Before file:// values are expanded: those do not show in the process list.
+        ctx.meta[_META_PASSWORD] = any(map(has_password, args))
+        if self.table is not None and not ctx.resilient_parsing:
+            args, ctx.meta[_META] = self.table.arguments(args)
+        return super().parse_args(ctx, args)
+
+
+def from_command(
+    table: Table,
+    flags_class: type[C],
+    env_prefix: str,
+    options: Mapping[str, object],
+    environ: Mapping[str, str],
+    warn: config.Warn = config.print_warning,
+) -> tuple[C, list[MesosFlag]]:
+    """As config.from_command, with the variables of Mesos; and what had no use."""
+    made, useless = table.environment(environ, warn)
+    context = click.get_current_context(silent=True)
+    meta = context.meta if context is not None else {}
+    if meta.get(_META_PASSWORD):
+        warn(PASSWORD_WARNING)
+    flags = config.from_command(flags_class, env_prefix, options, made, file_uris=True, warn=warn)
+    return flags, [*meta.get(_META, []), *useless]
+
+
+class _Ports(Protocol):
+    @property
+    def port(self) -> int: ...
+    @property
+    def http_port(self) -> int: ...
+
+
+def grpc_port(flags: _Ports, warn: config.Warn) -> int:
+    """Return the gRPC port, allowing for a Mesos command line with --port=5050 or --port=5051."""
+    defaults: dict[str, Any] = {each.name: each.default for each in config.flags_of(type(flags))}
+    if not flags.port == flags.http_port == defaults["http-port"]:
+        return flags.port
+    warn(f"--port {flags.port} is the HTTP port, so gRPC listens on {defaults['port']}")
+    return int(defaults["port"])
+
+
+def tell(useless: Sequence[MesosFlag], warnings: Sequence[str] = ()) -> None:
+    """Log ignored flags and other warnings about settings. Call it after logging is set up."""
+    for each in useless:
+        log.warning("a flag of Apache Mesos has no use here", flag=each.name, why=each.note)
+    for warning in warnings:
+        log.warning("check the configuration", why=warning)
+
+
+__all__ = [
+    "NOT_ENFORCED",
+    "MesosCommand",
+    "MesosFlag",
+    "Table",
+    "as_texts",
+    "from_command",
+    "grpc_port",
+    "ignored",
+    "path_of",
+    "refused",
+    "tell",
+]
