@@ -171,7 +171,7 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
     from frameworks.mpi.settings import Settings
     from mesos_py import Resources, docker_container
     from mesos_py.base.ids import check_role
-    from mesos_py.cli.run import uri_of
+    from mesos_py.cli.commands.tasks.run import uri_of
 
     program = options["program"]
     if not program[0]:

@@ -20,7 +20,7 @@ from frameworks.mpi.settings import Settings
 from frameworks.runtime import failover
 from mesos_py import FrameworkInfo, MesosPyError, Need, Offer, Resources, SchedulerClient
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.cli.exits import Exit, of_signal
+from mesos_py.cli.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.election import ELECTION_TIMEOUT_S

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from mesos_py.cli.keeper import Child
+from mesos_py.cli.commands.local.supervisor import Child
 from tests.kit.waiting import gone, until
 
 # A child that says it is there, ignores SIGTERM if told to, and never ends by itself.
@@ -23,7 +23,7 @@ DAEMON = "setsid sh -c 'setsid sleep 600 & echo $! > {file}' &\nwait; exec sleep
 PROGRAM = """
 import sys
 from pathlib import Path
-from mesos_py.cli.keeper import Keeper, kept
+from mesos_py.cli.commands.local.supervisor import Keeper, kept
 
 def body(control):
     keeper = Keeper(control)

@@ -11,7 +11,7 @@ import click
 
 from frameworks.webfarm.state import StateDirectory
 from mesos_py.cli import output
-from mesos_py.cli.exits import Exit
+from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.output import Column
 
 if TYPE_CHECKING:

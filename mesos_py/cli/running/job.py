@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from mesos_py.cli.exits import Exit, of_signal
+from mesos_py.cli.exit_codes import Exit, of_signal
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (
     NOT_ON_AGENT,

@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
-from mesos_py.cli.exits import Exit, of_signal
+from mesos_py.cli.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.copies import Copies
 from mesos_py.cli.running.job import Heard, Instance, Job

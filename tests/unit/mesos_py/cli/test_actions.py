@@ -2,7 +2,7 @@
 
 import pytest
 
-from mesos_py.cli.logs import last_lines_begin
+from mesos_py.cli.commands.tasks.logs import last_lines_begin
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.types_pb2 import TASK_FINISHED, TASK_KILLED, FrameworkID

@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 import pytest
 
-from mesos_py.cli import exits, main, summaries
+from mesos_py.cli import exit_codes, main, summaries
 from mesos_py.errors import (
     Conflict,
     InternalError,
@@ -67,21 +67,21 @@ def test_help_names_every_command_and_every_exit_code(cli):
     assert ended.code == 0
     for name in summaries.SUMMARIES:
         assert f"\n  {name} " in ended.out
-    for code in exits.Exit:
+    for code in exit_codes.Exit:
         assert f"\n  {int(code)} " in ended.out
 
 
 def test_the_page_lists_the_same_exit_codes():
     page = (Path(__file__).parents[4] / "docs" / "command-line.md").read_text()
     listed = re.findall(r"^\| (\d+) \|", page, re.MULTILINE)
-    assert listed == [str(int(code)) for code in exits.Exit]
+    assert listed == [str(int(code)) for code in exit_codes.Exit]
 
 
 def test_help_imports_no_command_and_no_grpc():
     code = (
         "import sys; from mesos_py.cli import main; main.run(['--help']);"
         "bad = [m for m in sys.modules if m.split('.')[0] in ('grpc', 'rich', 'master', 'agent')"
-        " or m in ('mesos_py.cli.tasks', 'mesos_py.cli.run')];"
+        " or m in ('mesos_py.cli.commands.tasks.tasks', 'mesos_py.cli.commands.tasks.run')];"
         "sys.exit(', '.join(bad) or None)"
     )
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
@@ -108,7 +108,7 @@ def test_a_broken_plugin_is_shown_as_broken_and_harms_no_other(monkeypatch, cli)
     commands_are(
         monkeypatch,
         extra="no.such.module:command",
-        version="mesos_py.cli.version:command",
+        version="mesos_py.cli.commands.version:command",
     )
     ended = cli("--help")
     assert ended.code == 0

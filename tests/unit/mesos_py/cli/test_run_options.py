@@ -2,7 +2,7 @@
 
 import pytest
 
-from mesos_py.cli.run import command, default_name, settings_of, spec_of
+from mesos_py.cli.commands.tasks.run import command, default_name, settings_of, spec_of
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.sink import MAX_LINE, Prefixed
 from mesos_py.errors import InvalidValue

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from mesos_py.cli import drain
+from mesos_py.cli.commands.maintenance import drain
 from mesos_py.errors import Conflict, Unavailable
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1 import types_pb2

@@ -1,0 +1,371 @@
+"""`mesos-py local`: a cluster on this machine, for as long as it is wanted."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import click
+
+from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.local_hosts import LOOPBACK, MAX_AGENTS, local_hostname
+from mesos_py.cli.commands.local.supervisor import Child, Keeper, kept
+from mesos_py.cli.exit_codes import Exit, of_signal
+from mesos_py.cli.options import MASTER_VARIABLE, expand_file_uri
+from mesos_py.cli.summaries import SUMMARIES
+from mesos_py.errors import InvalidValue, MesosPyError
+
+# Where a command that is run finds the master's HTTP.
+HTTP_VARIABLE: Final = "MESOS_PY_MASTER_HTTP"
+# Only files tell that a daemon is ready; looking costs a few microseconds.
+LOOK_EVERY_S: Final = 0.01
+READY_WITHIN_S: Final = 60.0
+# More for each agent: they start together, on as many cores as there are.
+READY_EACH_S: Final = 2.0
+DAEMON_GRACE_S: Final = 10.0
+COMMAND_GRACE_S: Final = 15.0
+LOG_LINES_SHOWN: Final = 15
+# Flags that `local` sets itself, and the option to use instead if there is one.
+_MANAGED: Final = dict.fromkeys(("ip", "ip-discovery-command", "port-file"), "") | {
+    "work-dir": "--work-dir"
+}
+_MANAGED_MASTER: Final = _MANAGED | {
+    "port": "--port",
+    "http-port": "--http-port",
+    "http-port-file": "",
+}
+_MANAGED_AGENT: Final = _MANAGED | {
+    **dict.fromkeys(("master", "port", "tasks-on-exit"), ""),
+    "http-port": "--agent-http-port",
+    "resources": "--resources",
+}
+# A warning of the `flags` logger, in either log format.
+_FLAG_WARNING: Final = re.compile(r'(?: WARNING flags |"logger": "flags", )(.*?)}?$', re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Plan:
+    """What was asked for."""
+
+    agents: int
+    resources: str | None
+    attributes: str | None
+    port: int
+    http_port: int
+    work_dir: Path | None
+    command: tuple[str, ...]
+    agent_http_port: int = 0
+    master_flags: tuple[str, ...] = ()
+    agent_flags: tuple[str, ...] = ()
+
+
+@click.command(
+    short_help=SUMMARIES["local"],
+    context_settings={"allow_interspersed_args": False},
+)
+@click.option(
+    "--agents", type=click.IntRange(0, MAX_AGENTS), default=1, show_default=True, metavar="N"
+)
+@click.option(
+    "--resources",
+    metavar="TEXT",
+    callback=expand_file_uri,
+    help="What each agent has, such as 'cpus:4;mem:1024', or 'cpus:2;cpus(ads):2' for what is "
+    "reserved for a role, or JSON, or file://PATH; ports are divided among them.  "
+    "[default: this machine's, divided; at least 2 cpus each]",
+)
+@click.option("--attributes", metavar="TEXT", help="Attributes of each agent, such as 'rack:a'.")
+@click.option(
+    "--port",
+    type=click.IntRange(0, 65535),
+    default=0,
+    show_default=True,
+    help="Where the master listens; 0 picks a port.  With 5060 clients find it by themselves.",
+)
+@click.option(
+    "--http-port",
+    type=click.IntRange(0, 65535),
+    default=0,
+    show_default=True,
+    help="Where the master serves the Mesos v1 HTTP API (usual: 5050); 0 picks a port.",
+)
+@click.option(
+    "--work-dir",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Keep sandboxes and logs here.  [default: a temporary one, removed at the end]",
+)
+@click.option(
+    "--agent-http-port",
+    type=click.IntRange(0, 65535),
+    default=0,
+    show_default=True,
+    help="HTTP port of the first agent (usual: 5051); the others count up.  0 picks ports.",
+)
+@click.option(
+    "--master-flag",
+    "master_flags",
+    multiple=True,
+    metavar="NAME[=VALUE]",
+    help="Pass a flag to the master, such as offer-timeout=1m; repeatable.",
+)
+@click.option(
+    "--agent-flag",
+    "agent_flags",
+    multiple=True,
+    metavar="NAME[=VALUE]",
+    help="Pass a flag to every agent, such as isolation=rlimits; repeatable.",
+)
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
+def command(
+    agents: int,
+    resources: str | None,
+    attributes: str | None,
+    port: int,
+    http_port: int,
+    work_dir: Path | None,
+    command: tuple[str, ...],
+    *,
+    agent_http_port: int,
+    master_flags: tuple[str, ...],
+    agent_flags: tuple[str, ...],
+) -> int:
+    """Run a master and agents on this machine's loopback address.
+
+    Prints `ready master=HOST:PORT` on stdout once all agents have registered, and goes
+    on until Ctrl-C or SIGTERM.  Agent N has the host name 127.50.0.N and the alias agent-N.
+
+    With COMMAND (best after `--`) it prints that on stderr, runs COMMAND with
+    MESOS_PY_MASTER set (and MESOS_PY_MASTER_HTTP, for clients of the Mesos v1 HTTP API),
+    and ends with its exit code.  Nothing that was started stays
+    behind, however this ends.
+    """
+    if command and shutil.which(command[0]) is None:
+        raise InvalidValue("COMMAND", command[0], "no such program")
+    if agent_http_port + agents - 1 > 65535:
+        raise InvalidValue("--agent-http-port", agent_http_port, f"is too high for {agents} agents")
+    plan = Plan(
+        agents,
+        resources,
+        attributes,
+        port,
+        http_port,
+        work_dir,
+        command,
+        agent_http_port,
+        _daemon_flags("--master-flag", master_flags, _MANAGED_MASTER),
+        _daemon_flags("--agent-flag", agent_flags, _MANAGED_AGENT),
+    )
+    return kept(lambda control: _with_directory(plan, Keeper(control)))
+
+
+def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) -> tuple[str, ...]:
+    """Convert NAME[=VALUE], with or without leading dashes, to daemon arguments."""
+    for each in given:
+        name = each.removeprefix("--").partition("=")[0].lower().replace("_", "-")
+        if not re.fullmatch("[a-z][a-z0-9-]*", name):
+            raise InvalidValue(option, each, "must be NAME or NAME=VALUE")
+        if name in managed:
+            hint = f"; use {managed[name]}" if managed[name] else ""
+            raise InvalidValue(option, name, f"is set by `mesos-py local`{hint}")
+    return tuple(f"--{each.removeprefix('--')}" for each in given)
+
+
+def _with_directory(plan: Plan, keeper: Keeper) -> int:
+    if plan.work_dir is not None:
+        # Also makes it.  Not while another one has its daemons' files there.
+        DirectoryLock(plan.work_dir)
+        return Cluster(plan, keeper, plan.work_dir.absolute()).run()
+    directory = Path(tempfile.mkdtemp(prefix="mesos-py-local-"))
+    # Tasks may run as other users: they must reach their sandboxes.
+    directory.chmod(0o755)
+    try:
+        return Cluster(plan, keeper, directory).run()
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+class Cluster:
+    """The daemons, in their order: they end in the reverse one."""
+
+    def __init__(self, plan: Plan, keeper: Keeper, directory: Path) -> None:
+        self._plan = plan
+        self._keeper = keeper
+        self._directory = directory
+        self._daemons: list[Child] = []
+        self._command: Child | None = None
+        # Where this run begins in each log: a work directory may be reused.
+        self._log_starts: dict[Path, int] = {}
+
+    def run(self) -> int:
+        """Start everything, wait for the end, end everything; the exit code."""
+        try:
+            master = self._start_all()
+            if self._keeper.asked is not None:
+                return of_signal(self._keeper.asked)
+            self._show_flag_warnings()
+            click.echo(f"ready master={master}", err=bool(self._plan.command))
+            return self._run_command(master) if self._plan.command else self._stay(master)
+        finally:
+            self._end()
+
+    # ---- Starting --------------------------------------------------------
+
+    def _start_all(self) -> str:
+        from mesos_py.cli.commands.local.resource_split import shares, this_machine
+
+        machine = this_machine(self._directory)
+        parts = shares(machine, self._plan.agents, self._plan.resources or "")
+        ports = ["--port", str(self._plan.port), "--http-port", str(self._plan.http_port)]
+        self._http_port_file.unlink(missing_ok=True)
+        ports += ["--http-port-file", str(self._http_port_file)]
+        # The machine's own name may not resolve, or not to the loopback address.
+        self._start("master", [*ports, "--hostname", LOOPBACK, *self._plan.master_flags])
+        self._wait_for_port_files()
+        master = f"{LOOPBACK}:{_port_in(self._port_file('master'))}"
+        if self._keeper.asked is None:
+            for number, part in enumerate(parts, 1):
+                first = self._plan.agent_http_port
+                flags = ["--port", "0", "--http-port", str(first + number - 1 if first else 0)]
+                flags += ["--master", master, "--resources", part]
+                # A cluster to try things with leaves nothing running, however it ends.
+                flags += ["--tasks-on-exit", "end"]
+                if self._plan.attributes is not None:
+                    flags += ["--attributes", self._plan.attributes]
+                # Names of their own: frameworks tell agents apart by host.
+                flags += ["--hostname", local_hostname(number), *self._plan.agent_flags]
+                self._start(f"agent-{number}", flags)
+            self._wait_for_port_files()
+        return master
+
+    def _start(self, name: str, flags: Sequence[str]) -> None:
+        port_file = self._port_file(name)
+        port_file.unlink(missing_ok=True)
+        # -P: an agent.py in the working directory must not shadow our package.
+        argv = [sys.executable, "-P", "-m", "mesos_py.cli", name.partition("-")[0]]
+        argv += ["--ip", LOOPBACK]
+        argv += ["--work-dir", str(self._directory / name), "--port-file", str(port_file), *flags]
+        log = self._directory / f"{name}.log"
+        self._log_starts[log] = log.stat().st_size if log.exists() else 0
+        self._daemons.append(self._keeper.start(name, argv, log=log))
+
+    def _show_flag_warnings(self) -> None:
+        """Print the daemons' warnings about settings, which would be lost with the logs."""
+        seen: set[str] = set()
+        for log, start in self._log_starts.items():
+            with log.open("rb") as file:
+                file.seek(start)
+                warnings = _FLAG_WARNING.findall(file.read().decode(errors="replace"))
+            for warning in warnings:
+                if warning not in seen:
+                    seen.add(warning)
+                    click.echo(f"{log.stem}: warning: {warning}", err=True)
+
+    def _wait_for_port_files(self) -> None:
+        def missing() -> list[str]:
+            return [d.name for d in self._daemons if not self._port_file(d.name).exists()]
+
+        limit_s = READY_WITHIN_S + READY_EACH_S * len(self._daemons)
+        self._keeper.wait_within(
+            lambda: not missing() or self._broken() is not None or self._keeper.asked is not None,
+            limit_s,
+            poll_s=LOOK_EVERY_S,
+        )
+        self._raise_if_broken()
+        if self._keeper.asked is None and (late := missing()):
+            raise MesosPyError(f"not ready within {limit_s:.0f} s: {', '.join(late)}")
+
+    def _port_file(self, name: str) -> Path:
+        return self._directory / f"{name}.port"
+
+    @property
+    def _http_port_file(self) -> Path:
+        return self._directory / "master.http-port"
+
+    @property
+    def _http(self) -> str:
+        """Where clients of HTTP find the master."""
+        return f"{LOOPBACK}:{_port_in(self._http_port_file)}"
+
+    # ---- Waiting ---------------------------------------------------------
+
+    def _stay(self, master: str) -> int:
+        agents = f"{self._plan.agents} agent{'s' if self._plan.agents != 1 else ''}"
+        click.echo(
+            f"A master and {agents} are running; their logs are in {self._directory}.\n"
+            f"In another terminal: export {MASTER_VARIABLE}={master}\n"
+            f"For clients of the Mesos v1 HTTP API the master is at {self._http}.\n"
+            "Ctrl-C ends them.",
+            err=True,
+        )
+        self._keeper.wait(lambda: self._keeper.asked is not None or self._broken() is not None)
+        self._raise_if_broken()
+        return Exit.OK
+
+    def _run_command(self, master: str) -> int:
+        keeper = self._keeper
+        env = {**os.environ, MASTER_VARIABLE: master, HTTP_VARIABLE: self._http}
+        try:
+            child = keeper.start(self._plan.command[0], self._plan.command, env=env)
+        except OSError as error:
+            raise InvalidValue(
+                "COMMAND", self._plan.command[0], error.strerror or str(error)
+            ) from error
+        self._command = child
+        # Ctrl-C reaches the command without us, and is its to act on.
+        keeper.on_terminal_signal = lambda number: None
+        keeper.on_signal = lambda number: self._pass_on(child, number)
+        keeper.wait(
+            lambda: not child.alive or keeper.asked is not None or self._broken() is not None
+        )
+        if child.alive and keeper.asked is not None:
+            keeper.wait_within(lambda: not child.alive, COMMAND_GRACE_S)
+        if child.alive:
+            self._raise_if_broken()
+            keeper.end([child], COMMAND_GRACE_S)
+        code = child.code if child.code is not None else -signal.SIGKILL
+        return code if code >= 0 else of_signal(-code)
+
+    def _pass_on(self, child: Child, number: int) -> None:
+        child.signal(number)
+        if self._keeper.asked is None:
+            self._keeper.asked = number
+
+    def _broken(self) -> Child | None:
+        return next((daemon for daemon in self._daemons if not daemon.alive), None)
+
+    def _raise_if_broken(self) -> None:
+        daemon = self._broken()
+        if daemon is None:
+            return
+        if daemon.log is not None:
+            lines = daemon.log.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
+            for line in lines:
+                click.echo(f"{daemon.name}: {line}", err=True)
+        raise MesosPyError(f"{daemon.name} {daemon.ending()}")
+
+    # ---- Ending ----------------------------------------------------------
+
+    def _end(self) -> None:
+        # The command first, since it may have tasks to end; the master last, since
+        # agents report to it.
+        if self._command is not None:
+            self._keeper.end([self._command], COMMAND_GRACE_S)
+        agents = [daemon for daemon in self._daemons if daemon.name != "master"]
+        self._keeper.end(agents, DAEMON_GRACE_S)
+        self._keeper.end(self._daemons, DAEMON_GRACE_S)
+        self._keeper.sweep()
+
+
+def _port_in(file: Path) -> int:
+    try:
+        return int(file.read_text().rpartition(":")[2])
+    except FileNotFoundError:
+        return 0  # its daemon was asked to end before it was ready, or has ended

@@ -1,0 +1,29 @@
+"""`mesos-py deactivate`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from mesos_py.cli import completers
+from mesos_py.cli.options import with_master
+from mesos_py.cli.summaries import SUMMARIES
+
+if TYPE_CHECKING:
+    from mesos_py.operator import OperatorClient
+
+
+@click.command(short_help=SUMMARIES["deactivate"])
+@click.argument("agent", shell_complete=completers.agents)
+@with_master
+def command(client: OperatorClient, *, agent: str) -> None:
+    """Offer nothing of AGENT (a host name, an id, or the beginning of an id) any more.
+
+    Its tasks go on.
+    """
+    from mesos_py.cli import find
+
+    info = find.agent_entry(client, agent).agent_info
+    client.deactivate_agent(info.id.value)
+    click.echo(f"deactivated agent {info.id.value} ({info.hostname})")
