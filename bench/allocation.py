@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from bench.report import Result, Row
 from bench.stats import Spread, percentile
-from master.core.ledger import Holder
-from master.core.tenants import TenantLedger
+from master.core.state.cluster_view import TenantLedger
+from master.core.state.ledger import Holder
 from master.term import ALLOCATORS
 from mesos_py.allocation import (
     AgentChanged,

@@ -10,12 +10,12 @@ import signal
 import socket
 from pathlib import Path
 
-from master.api.agents import AgentChannels
-from master.api.front import Front, Leading, OperatorFront
-from master.api.http.front import HttpFront
-from master.api.http.numbers import http_families
-from master.api.numbers import Numbers
-from master.api.turns import Turns
+from master.api.http.metrics import http_families
+from master.api.http.server import HttpFront
+from master.api.metrics.core_metrics import Numbers
+from master.api.operator.agent_client import AgentChannels
+from master.api.runtime.fair_queue import Turns
+from master.api.server import Front, Leading, OperatorFront
 from master.flags import MasterFlags, parse_weights
 from master.leadership import Leadership
 from master.registry.base import Storage

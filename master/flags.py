@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from master.allocation_flags import AllocationFlags, first_offer_timeout_s
-from master.core.cluster import Options
+from master.core.state.cluster import Options
 from mesos_py.base.ids import check_role
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, between, flag

@@ -14,9 +14,9 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, TypeVar
 
-from master.api.certainty import Certainty
-from master.api.front import Leading
-from master.api.shell import Shell
+from master.api.runtime.leader_lease import Certainty
+from master.api.runtime.shell import Shell
+from master.api.server import Leading
 from master.registry.base import Storage
 from master.registry.registrar import Registrar
 from master.term import Mandate, Term

@@ -15,14 +15,14 @@ from typing import Final
 
 from master.allocation_flags import allocator_options, require_consistent
 from master.allocator.base import Allocator
-from master.api.agents import AgentChannels, UsageRelay
-from master.api.certainty import Certainty
-from master.api.files import LogRelay
-from master.api.links import Links
-from master.api.operator import OperatorService, Tenure
-from master.api.shell import Shell
-from master.api.streams import Streams
-from master.api.turns import Turns
+from master.api.grpc_streams import Streams
+from master.api.operator.agent_client import AgentChannels, UsageRelay
+from master.api.operator.log_proxy import LogRelay
+from master.api.operator.service import OperatorService, Tenure
+from master.api.runtime.fair_queue import Turns
+from master.api.runtime.leader_lease import Certainty
+from master.api.runtime.links import Links
+from master.api.runtime.shell import Shell
 from master.core.master import Master
 from master.flags import MasterFlags, options_of, parse_weights
 from master.registry.base import Claimed

@@ -16,9 +16,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from master.allocator.free_totals import reserved_scalars
 from master.allocator.reservations import Reservations, may_use
 from master.allocator.roles import Roster
-from master.allocator.sums import reserved_scalars
 from mesos_py.allocation import AgentRow, FrameworkRow, Need
 from mesos_py.constraints import Constraint
 from mesos_py.policy import RolePolicy, ancestors

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from master.allocator.engine import Engine
-from master.allocator.ranking import OnFailure, Order, Ranking
+from master.allocator.sorter import OnFailure, Order, Ranking
 from mesos_py.allocation import ClusterView
 
 

@@ -16,17 +16,17 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, Protocol, TypeAlias
 
-from master.allocator.contest import Contest, Outcome
+from master.allocator.cycle import Contest, Outcome
 from master.allocator.explain import Explainer
 from master.allocator.failures import Failures
 from master.allocator.filters import Filters
+from master.allocator.headroom import Room
 from master.allocator.interest import at_limit, can_use, showed_no_interest
-from master.allocator.ranking import OnFailure, Order, Shares
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.revoker import Revoker
 from master.allocator.roles import Contender, Roster, Shift
-from master.allocator.room import Room
-from master.allocator.standings import Amounts, Entitled, from_policies, standings
+from master.allocator.share_report import Amounts, Entitled, from_policies, standings
+from master.allocator.sorter import OnFailure, Order, Shares
 from mesos_py.allocation import (
     AgentChanged,
     AgentRemoved,

@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from master.allocator.contest import Contest, Outcome, hindrance
+from master.allocator.cycle import Contest, Outcome, hindrance
 from master.allocator.failures import Failures
 from master.allocator.filters import blocked_until
-from master.allocator.ranking import OnFailure, Order, Shares
+from master.allocator.headroom import Part, Room
+from master.allocator.headroom_reasons import cap_words, short_words, size_words
 from master.allocator.roles import Contender, Roster
-from master.allocator.room import Part, Room
-from master.allocator.room_words import cap_words, short_words, size_words
+from master.allocator.sorter import OnFailure, Order, Shares
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import role_of

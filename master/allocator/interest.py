@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from master.allocator.contest import obstacle
+from master.allocator.cycle import obstacle
+from master.allocator.headroom import ESSENTIAL, Part, Room
 from master.allocator.roles import Contender, Roster
-from master.allocator.room import ESSENTIAL, Part, Room
 from mesos_py.allocation import AgentRow, ClusterView, Grant
 from mesos_py.policy import ancestors, is_under
 

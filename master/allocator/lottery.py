@@ -23,10 +23,10 @@ from operator import attrgetter
 from typing import Final
 from zlib import crc32
 
-from master.allocator.dice import Dice
 from master.allocator.engine import Engine
-from master.allocator.ranking import OnFailure, Order, Positions
+from master.allocator.rng import Dice
 from master.allocator.roles import Contender, Role, Roster
+from master.allocator.sorter import OnFailure, Order, Positions
 from mesos_py.allocation import AllocatorOptions, ClusterView
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources

@@ -16,8 +16,8 @@ from __future__ import annotations
 from itertools import zip_longest
 
 from master.allocator.engine import Engine, Seat
-from master.allocator.ranking import OnFailure, Order, Ranking
 from master.allocator.roles import Contender, Role
+from master.allocator.sorter import OnFailure, Order, Ranking
 from mesos_py.allocation import ClusterView
 from mesos_py.policy import ancestors
 

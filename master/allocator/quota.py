@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import NamedTuple, Protocol
 
-from master.allocator.sums import SHARED
+from master.allocator.free_totals import SHARED
 from mesos_py.policy import RolePolicy, ancestors
 
 _NOTHING: Mapping[str, Mapping[str, int]] = {}

@@ -9,10 +9,13 @@ from __future__ import annotations
 from collections import Counter
 
 from master.allocator.base import Skip
-from master.core import explain_shares, needs, recovery, revoking
-from master.core.cluster import Cluster
-from master.core.records import Agent, Framework, Task
-from master.core.registry import AGENT
+from master.core import explain_shares
+from master.core.agents import recovery
+from master.core.offers import revocation
+from master.core.roles import needs
+from master.core.state.cluster import Cluster
+from master.core.state.records import Agent, Framework, Task
+from master.core.state.registry import AGENT
 from mesos_py.base.clock import Now
 from mesos_py.base.enums import name_of
 from mesos_py.model.task_states import is_terminal, short_name
@@ -31,7 +34,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     if not framework.connected:
         found.append("the framework is not connected, so it is offered nothing")
     found.extend(_standing_by(c, framework))
-    found.extend(revoking.findings(c, framework, now))
+    found.extend(revocation.findings(c, framework, now))
     found.extend(needs.findings(c, framework))
     uncovered = _uncovered(c, framework)
     for need in uncovered:

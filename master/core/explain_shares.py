@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from master.allocator.base import Standing
-from master.core.cluster import Cluster
-from master.core.records import Framework
+from master.core.state.cluster import Cluster
+from master.core.state.records import Framework
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.errors import NotFound

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from master.core.cluster import Cluster
+from master.core.state.cluster import Cluster
 from mesos_py.errors import InternalError
 from mesos_py.model.task_states import is_terminal
 

@@ -23,30 +23,22 @@ from dataclasses import replace
 from typing import Final
 
 from master.allocator.base import Allocator, RolePolicy
-from master.core import (
-    admission,
-    agents,
-    calls,
-    departures,
-    frameworks,
-    guarantees,
+from master.core import scheduler_calls
+from master.core.agents import decommission, liveness, recovery, registration
+from master.core.frameworks import executor_messages, framework_lifecycle, standbys, status_updates
+from master.core.offers import (
     inverse_offers,
-    kills,
-    messages,
-    needs,
-    offers,
-    operations,
-    policies,
-    recovery,
-    reserving,
-    revoking,
-    standbys,
-    tasks,
+    offer_lifecycle,
+    operation_status,
+    resource_operations,
+    revocation,
 )
-from master.core.cluster import Cluster, Options
-from master.core.outbox import Outbox
-from master.core.records import Task
-from master.core.timers import JUDGED, STALL_S
+from master.core.roles import guarantees, needs, policies
+from master.core.state.cluster import Cluster, Options
+from master.core.state.outbox import Outbox
+from master.core.state.records import Task
+from master.core.state.timers import JUDGED, STALL_S
+from master.core.tasks import kills
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import IdSource, check_role
 from mesos_py.errors import NotFound
@@ -94,7 +86,7 @@ class Master:
 
     def framework_call(self, link: int, call: sched.Call, now: Now) -> None:
         """A call from a scheduler's stream."""
-        calls.on_call(self.cluster, link, call, now)
+        scheduler_calls.on_call(self.cluster, link, call, now)
 
     def change_framework(
         self, framework_id: str, call: sched.Call.UpdateFramework, now: Now
@@ -103,17 +95,17 @@ class Master:
         Raises MesosPyError, and nothing has changed then."""
         framework = self.cluster.frameworks[framework_id]
         self.cluster.counters["calls"] += 1
-        frameworks.change_framework(self.cluster, framework, call, now)
+        framework_lifecycle.change_framework(self.cluster, framework, call, now)
 
     def framework_disconnected(self, link: int, now: Now) -> None:
-        frameworks.disconnected(self.cluster, link, now)
+        framework_lifecycle.disconnected(self.cluster, link, now)
 
     def agent_call(self, link: int, call: agent_pb2.Call, now: Now) -> None:
         """A call from an agent's stream."""
         c = self.cluster
         kind = call.type
         if kind == agent_pb2.Call.REGISTER:
-            admission.register(c, link, call.register, now)
+            registration.register(c, link, call.register, now)
             return
         agent_id = c.agent_of_link.get(link)
         agent = c.agents.get(agent_id) if agent_id is not None else None
@@ -123,26 +115,28 @@ class Master:
             return
         match kind:
             case agent_pb2.Call.UPDATE:
-                tasks.on_update(c, agent, call.update, now)
+                status_updates.on_update(c, agent, call.update, now)
             case agent_pb2.Call.PONG:
-                agents.pong(c, agent, now)
+                liveness.pong(c, agent, now)
             case agent_pb2.Call.EXECUTOR_MESSAGE:
-                messages.from_executor(c, agent, call.executor_message)
+                executor_messages.from_executor(c, agent, call.executor_message)
             case agent_pb2.Call.EXECUTOR_EXITED:
-                agents.executor_exited(c, agent, call.executor_exited, now)
+                liveness.executor_exited(c, agent, call.executor_exited, now)
             case agent_pb2.Call.UPDATE_OPERATION:
-                if not operations.updated(c, agent, call.update_operation, now):
-                    agents.ask_anew(c, agent, "the agent has other resources than was thought", now)
+                if not operation_status.updated(c, agent, call.update_operation, now):
+                    liveness.ask_anew(
+                        c, agent, "the agent has other resources than was thought", now
+                    )
             case agent_pb2.Call.UNREGISTER:
-                agents.leave(c, agent, call.unregister.message or "it unregistered", now)
+                liveness.leave(c, agent, call.unregister.message or "it unregistered", now)
             case _:
                 c.drop("agent-call-unknown", agent=agent_id, call=call.type)
 
     def agent_disconnected(self, link: int, now: Now) -> None:
         if link in self.cluster.admission_of_link:
-            admission.vanished(self.cluster, link, now)
+            registration.vanished(self.cluster, link, now)
         else:
-            agents.disconnected(self.cluster, link, now)
+            liveness.disconnected(self.cluster, link, now)
 
     def stored(self, number: int, now: Now) -> None:
         """The registry has everything up to this write: what follows from it may happen."""
@@ -188,12 +182,12 @@ class Master:
         if framework is None:
             ended = framework_id in self.cluster.completed_frameworks
             raise NotFound("framework", framework_id, "has ended already" if ended else "unknown")
-        frameworks.remove(self.cluster, framework, "was torn down by an operator", now)
+        framework_lifecycle.remove(self.cluster, framework, "was torn down by an operator", now)
 
     def operate(self, agent_id: str, operation: pb.Offer.Operation, now: Now) -> None:
         """What an operator does to an agent's resources.  Raises as reserving.carry_out does, and
         nothing has changed then."""
-        reserving.carry_out(self.cluster, agent_id, operation, now)
+        resource_operations.carry_out(self.cluster, agent_id, operation, now)
 
     def kill_task(self, task: Task, policy: pb.KillPolicy | None) -> None:
         """Have a task killed that has not ended."""
@@ -232,7 +226,7 @@ class Master:
         if earliest is not None and now.monotonic_s - earliest > STALL_S:
             self._forgive(now.monotonic_s - earliest, now)
         for kind, name in c.timers.due(now.monotonic_s):
-            if behind and kind == "offer" and offers.postpone(c, name, now):
+            if behind and kind == "offer" and offer_lifecycle.postpone(c, name, now):
                 continue
             _TIMERS[kind](c, name, now)
         wake = c.allocator.next_wake_s()
@@ -273,13 +267,13 @@ class Master:
         if long:
             for agent in c.agents.values():
                 if agent.connected:
-                    agents.pong(c, agent, now)
+                    liveness.pong(c, agent, now)
 
     def _patience_s(self, kind: str, name: str) -> float | None:
         """How long somebody may be silent; None: that deadline judges nobody."""
         options = self.cluster.options
         if kind == "failover":
-            timeout_s = frameworks.failover_s(self.cluster, self.cluster.frameworks[name])
+            timeout_s = framework_lifecycle.failover_s(self.cluster, self.cluster.frameworks[name])
             return min(timeout_s, options.agent_timeout_s)
         if kind in JUDGED:
             return options.agent_timeout_s
@@ -300,14 +294,14 @@ class Master:
         started = seconds_of() if seconds_of is not None else 0.0
         # Should the allocator raise, what was wanted stays wanted.
         c.allocation.not_before_s = now.monotonic_s + _RETRY_S
-        revoking.settle(c, now)
+        revocation.settle(c, now)
         grants = c.allocator.allocate(c.ledger, now.monotonic_s)
         c.allocation.wanted_since_s = c.allocation.postponed_s = None
-        offers.make_offers(c, grants, now)
+        offer_lifecycle.make_offers(c, grants, now)
         inverse_offers.look_after(c, now)
         needs.answer(c)
         guarantees.look_after(c, now)
-        revoking.look_after(c, now)
+        revocation.look_after(c, now)
         self._note_failures()
         took = seconds_of() - started if seconds_of is not None else 0.0
         c.counters["allocation_cycles"] += 1
@@ -331,21 +325,21 @@ def _heartbeat(c: Cluster, name: str, now: Now) -> None:
 
 # Who is to be woken for which kind of deadline, with the name that it was set for.
 _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
-    "offer": offers.expire,
-    "silent": offers.try_again,
-    "revoke": revoking.due,
+    "offer": offer_lifecycle.expire,
+    "silent": offer_lifecycle.try_again,
+    "revoke": revocation.due,
     "guarantees": guarantees.push,
     "inverse": inverse_offers.expire,
     "inverse-again": inverse_offers.ask_again,
     "heartbeat": _heartbeat,
-    "failover": frameworks.failover_expired,
-    "standby-hold": frameworks.promote,
+    "failover": framework_lifecycle.failover_expired,
+    "standby-hold": framework_lifecycle.promote,
     "standby-heartbeat": standbys.heartbeat,
-    "ping": agents.ping,
-    "unreachable": agents.timed_out,
-    "drained": departures.drained,
+    "ping": liveness.ping,
+    "unreachable": liveness.timed_out,
+    "drained": decommission.drained,
     "expected": recovery.missed,
-    "removal": lambda c, _, now: agents.take_removals(c, now),
+    "removal": lambda c, _, now: liveness.take_removals(c, now),
     "holdoff": lambda c, _, now: recovery.release(c, now),
     "pulse": lambda c, _, now: c.keep_pulse(now),
 }

@@ -1,6 +1,6 @@
 """The registry's storage: what is common to all places where it may be.
 
-A storage holds records (a key and bytes; see `master/core/registry.py`) and an *epoch*.
+A storage holds records (a key and bytes; see `master/core/state/registry.py`) and an *epoch*.
 A leadership begins with `claim`, which raises the epoch; from then on nothing that an
 earlier leadership still has on its way can change anything.  So what a claim has read
 stays true until its own leadership writes.

@@ -17,9 +17,9 @@ from typing import Any
 
 from master.allocator.base import Allocator, AllocatorOptions
 from master.allocator.drf import DrfAllocator
-from master.core.cluster import Options
 from master.core.invariants import check
 from master.core.master import Master
+from master.core.state.cluster import Options
 from mesos_py.base.clock import ManualClock
 from mesos_py.base.ids import MasterIds
 from mesos_py.model.task_states import TaskState

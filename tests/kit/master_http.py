@@ -7,13 +7,13 @@ import json
 from collections.abc import AsyncIterator
 from typing import Any
 
-from master.api.agents import AgentChannels, UsageRelay
-from master.api.files import LogRelay
-from master.api.front import Leading
-from master.api.http.front import HttpFront
-from master.api.http.operators import add_operators
-from master.api.operator import OperatorService, Tenure
-from master.api.shell import Shell
+from master.api.http.operator_routes import add_operators
+from master.api.http.server import HttpFront
+from master.api.operator.agent_client import AgentChannels, UsageRelay
+from master.api.operator.log_proxy import LogRelay
+from master.api.operator.service import OperatorService, Tenure
+from master.api.runtime.shell import Shell
+from master.api.server import Leading
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.log_file import OwnLog
 from mesos_py.http.server import Limits

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from master.core import departures, draining, maintenance
+from master.core.agents import decommission, draining, maintenance
 from mesos_py.base.clock import Now
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import types_pb2 as pb
@@ -38,7 +38,7 @@ class Operator:
         return self._say(draining.reactivate, _id(agent))
 
     def mark_gone(self, agent: FakeAgent | str) -> list[Now]:
-        return self._say(departures.mark_gone, _id(agent))
+        return self._say(decommission.mark_gone, _id(agent))
 
     def schedule(self, *windows: mt.Window) -> list[Now]:
         return self._say(maintenance.update_schedule, mt.Schedule(windows=windows))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from master.core.cluster import Options
+from master.core.state.cluster import Options
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg

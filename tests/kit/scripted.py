@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from master.core.cluster import Options
+from master.core.state.cluster import Options
 from mesos_py.allocation import (
     Allocator,
     ClusterView,

@@ -12,7 +12,7 @@ import random
 from collections import Counter
 from typing import Any, Final
 
-from master.core import departures
+from master.core.agents import decommission
 from mesos_py.base.clock import Now
 from mesos_py.errors import NotFound
 from mesos_py.v1 import agent_pb2
@@ -93,7 +93,7 @@ class LeaderRun(Run):
             self._gone.add(agent_id)
 
         with contextlib.suppress(NotFound):  # it is being removed
-            departures.mark_gone(self.cluster, agent_id, stored, now)
+            decommission.mark_gone(self.cluster, agent_id, stored, now)
 
     # ---- What must hold ----------------------------------------------------------
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from master.allocator.drf import DrfAllocator
-from master.core.cluster import Cluster
-from master.core.records import Framework, Offer
+from master.core.state.cluster import Cluster
+from master.core.state.records import Framework, Offer
 from mesos_py.allocation import AllocatorOptions, fits_any
 from mesos_py.base.clock import Now
 from mesos_py.resources import Resources

@@ -15,9 +15,11 @@ from typing import Any, Final
 
 from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
-from master.core import departures, draining, inverse_offers, maintenance, policies
-from master.core.feasibility import problems
-from master.core.machines import MODE
+from master.core.agents import decommission, draining, maintenance
+from master.core.offers import inverse_offers
+from master.core.roles import policies
+from master.core.state.machines import MODE
+from master.core.validation.policy_checks import problems
 from mesos_py.base.clock import Now
 from mesos_py.errors import MesosPyError
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy
@@ -103,7 +105,7 @@ class OperatorRun(LeaderRun):
         agent_id = self._agent_id(rng)
         self.liars.add(agent_id)  # its tasks are lost although they may run on
         self._called = True
-        self._say("mark gone", departures.mark_gone, agent_id)
+        self._say("mark gone", decommission.mark_gone, agent_id)
 
     def _schedule(self, rng: random.Random) -> None:
         names = [agent.info.hostname for agent in self.agents]

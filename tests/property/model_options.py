@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from master.core.cluster import Options
+from master.core.state.cluster import Options
 
 MAX_AGENTS: Final = 4
 MAX_FRAMEWORKS: Final = 4

@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 
 from master.allocator.admission import Packing
 from master.allocator.drf import DrfAllocator
+from master.allocator.headroom import Part, Room
 from master.allocator.lottery import LotteryAllocator
 from master.allocator.quota import Quota
 from master.allocator.reservations import Reservations
-from master.allocator.room import Part, Room
 from mesos_py.allocation import AgentRow, AllocatorOptions, FrameworkRow, Need
 from mesos_py.constraints import Host
 from mesos_py.policy import RolePolicy, ancestors

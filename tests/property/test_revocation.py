@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from master.allocator.drf import DrfAllocator
 from master.allocator.priority import PriorityAllocator
-from master.allocator.revocation.amounts import add, covers
+from master.allocator.revocation.quantities import add, covers
 from mesos_py.allocation import AllocatorOptions, Need, RevocationEnded
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from math import frexp, ldexp
 from typing import TypeAlias
 
-from master.allocator.revocation.amounts import Amounts, add
+from master.allocator.revocation.quantities import Amounts, add
 from master.allocator.roles import Contender, Role, Roster
 from mesos_py.allocation import AllocatorOptions, ClusterView
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from master.allocator.revocation.amounts import Amounts, add, covers, keep_back, less
 from master.allocator.revocation.needs import Bundle
+from master.allocator.revocation.quantities import Amounts, add, covers, keep_back, less
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, Revocation
 from mesos_py.resources import Resources

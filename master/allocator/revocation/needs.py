@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from master.allocator.revocation.amounts import Amounts, add, covers
+from master.allocator.revocation.quantities import Amounts, add, covers
 from mesos_py.allocation import FrameworkRow, Need
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY

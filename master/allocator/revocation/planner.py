@@ -14,7 +14,11 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from master.allocator.filters import blocked_until
-from master.allocator.revocation.amounts import (
+from master.allocator.headroom import Room
+from master.allocator.revocation.guarantees import Guarantees
+from master.allocator.revocation.holds import Holds
+from master.allocator.revocation.needs import Bundle, Demand
+from master.allocator.revocation.quantities import (
     add,
     common,
     covers,
@@ -23,13 +27,9 @@ from master.allocator.revocation.amounts import (
     repeated,
     times,
 )
-from master.allocator.revocation.choice import Choice, Chooser, OnFailure
-from master.allocator.revocation.guarantees import Guarantees
-from master.allocator.revocation.holds import Holds
-from master.allocator.revocation.needs import Bundle, Demand
 from master.allocator.revocation.spare import Spare
+from master.allocator.revocation.victim_selection import Choice, Chooser, OnFailure
 from master.allocator.roles import Contender
-from master.allocator.room import Room
 from mesos_py.allocation import AgentRow, ClusterView, Tenant
 from mesos_py.policy import is_under
 from mesos_py.resources import Resources

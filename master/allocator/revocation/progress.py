@@ -7,11 +7,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, M
 from dataclasses import dataclass
 from typing import Final, TypeAlias, TypeVar
 
-from master.allocator.revocation.amounts import keep_back
-from master.allocator.revocation.choice import OnFailure
 from master.allocator.revocation.holds import Hold, Holds
 from master.allocator.revocation.needs import Bundle
 from master.allocator.revocation.planner import Taking
+from master.allocator.revocation.quantities import keep_back
+from master.allocator.revocation.victim_selection import OnFailure
 from mesos_py.allocation import (
     AllocatorOptions,
     ClusterView,

@@ -14,18 +14,18 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, TypeAlias
 
-from master.allocator.ranking import OnFailure, Order
+from master.allocator.free_totals import reserved_scalars
+from master.allocator.headroom import Room
 from master.allocator.reservations import Reservations
-from master.allocator.revocation.amounts import Amounts, add, covers, less
-from master.allocator.revocation.choice import Chooser
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.needs import Bundle, Demand, Lacking, demands
 from master.allocator.revocation.planner import Claim, Round, Rules, Scene
 from master.allocator.revocation.progress import Pair, Progress, drop
+from master.allocator.revocation.quantities import Amounts, add, covers, less
 from master.allocator.revocation.spare import Spare
+from master.allocator.revocation.victim_selection import Chooser
 from master.allocator.roles import Contender, Roster
-from master.allocator.room import Room
-from master.allocator.sums import reserved_scalars
+from master.allocator.sorter import OnFailure, Order
 from mesos_py.allocation import (
     AgentRow,
     AllocatorOptions,

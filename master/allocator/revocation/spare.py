@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Protocol
 
-from master.allocator.revocation.amounts import Amounts, add, dominant
 from master.allocator.revocation.guarantees import Guarantees
+from master.allocator.revocation.quantities import Amounts, add, dominant
 from mesos_py.allocation import ClusterView, Tenant
 
 

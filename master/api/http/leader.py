@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from master.api.front import Leading
-from master.api.operator import OperatorService
-from master.api.streams import Streams
+from master.api.grpc_streams import Streams
+from master.api.operator.service import OperatorService
+from master.api.server import Leading
 from mesos_py.base.address import Address
 from mesos_py.http.error_responses import HttpRefusal
 

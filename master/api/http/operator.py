@@ -7,13 +7,13 @@ from typing import Final, TypeAlias
 
 from aiohttp import web
 
-from master.api.front import Leading
-from master.api.http import writing
-from master.api.http.batches import Batches
+from master.api.http import responses
+from master.api.http.coalescing import Batches
+from master.api.http.event_stream import subscribe
 from master.api.http.files import MasterFiles
 from master.api.http.leader import require_operator
-from master.api.http.watching import subscribe
-from master.api.operator import OperatorService
+from master.api.operator.service import OperatorService
+from master.api.server import Leading
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media, accepted_media, content_media
@@ -162,8 +162,8 @@ async def carry_out(operator: OperatorService, call: op.Call, media: Media) -> w
 
 async def _written(operator: OperatorService, call: op.Call, media: Media) -> bytes:
     response = await operator.answer(call)
-    await writing.as_mesos(response)
-    return await writing.body(response, media)
+    await responses.as_mesos(response)
+    return await responses.body(response, media)
 
 
 def _as_mesos_says(call: op.Call, error: MesosPyError) -> MesosPyError:
@@ -178,8 +178,8 @@ def _as_mesos_says(call: op.Call, error: MesosPyError) -> MesosPyError:
 async def _answer(response: op.Response, media: Media) -> web.Response:
     if response.type == op.Response.DONE:
         return empty(200)
-    await writing.as_mesos(response)
-    return _with_body(await writing.body(response, media), media)
+    await responses.as_mesos(response)
+    return _with_body(await responses.body(response, media), media)
 
 
 def _with_body(data: bytes, media: Media) -> web.Response:

@@ -17,12 +17,12 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
-from master.api.front import Leading
-from master.api.http.dressing import refined
+from master.api.grpc_streams import Streams
+from master.api.http.compat_fields import refined
 from master.api.http.leader import require_leading
 from master.api.http.scheduler_calls import check_call
 from master.api.http.scheduler_link import Form, SchedulerLink
-from master.api.streams import Streams
+from master.api.server import Leading
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http import stream
 from mesos_py.http.auth import Credentials

@@ -8,8 +8,8 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from master.api.http.dressing import dressed
-from master.api.links import Link
+from master.api.http.compat_fields import dressed
+from master.api.runtime.links import Link
 from mesos_py.http.fields import OURS
 from mesos_py.http.media import Media
 from mesos_py.http.recordio import framed

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from master.api.agents import AgentChannels
-from master.api.front import Leading
+from master.api.operator.agent_client import AgentChannels
+from master.api.server import Leading
 from master.flags import MasterFlags
 from master.leadership import Leadership
 from master.registry.memory import MemoryStorage, Shelf

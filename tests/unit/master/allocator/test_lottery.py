@@ -4,9 +4,9 @@ from itertools import permutations
 
 import pytest
 
-from master.allocator.dice import Dice
 from master.allocator.drf import DrfAllocator
 from master.allocator.lottery import Drum, Lottery, LotteryAllocator, filled
+from master.allocator.rng import Dice
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AllocatorOptions, FrameworkRow
 from mesos_py.policy import RolePolicy

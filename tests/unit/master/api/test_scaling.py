@@ -4,13 +4,13 @@ import sys
 
 import pytest
 
-from master.api.older.pages import Pages
-from master.api.shares import share_families
+from master.api.metrics.role_metrics import share_families
+from master.api.v0.pages import Pages
 from mesos_py.resources.reservation_keys import Reservation
 from tests.kit.operators import machine, window
 from tests.kit.reserving import amount, volume
-from tests.unit.master.api.older.test_pages import ABOUT, AS_JSON
-from tests.unit.master.api.test_operator import Scene
+from tests.unit.master.api.operator.test_service import Scene
+from tests.unit.master.api.v0.test_pages import ABOUT, AS_JSON
 
 
 class LineCounter:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core.cluster import Options
+from master.core.state.cluster import Options
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2

@@ -3,7 +3,7 @@
 import pytest
 
 from master.core.invariants import check
-from master.core.ledger import Holder
+from master.core.state.ledger import Holder
 from mesos_py.errors import InternalError
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.resources import Resources

@@ -2,8 +2,8 @@
 
 import pytest
 
-from master.core.ledger import Holder
-from master.core.records import Task
+from master.core.state.ledger import Holder
+from master.core.state.records import Task
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2

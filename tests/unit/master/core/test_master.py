@@ -5,8 +5,8 @@ import math
 import pytest
 
 from master.allocator.base import Allocator, Failure, PolicyChanged
-from master.core.cluster import Options
 from master.core.master import BEHIND_MOST_S, BEHIND_S, MANY_OFFERS, Master
+from master.core.state.cluster import Options
 from mesos_py.base.ids import MasterIds
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.policy import RolePolicy

@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core import launch, operations
+from master.core.offers import accept, operation_status
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -305,7 +305,7 @@ def test_who_the_framework_is_goes_to_the_agent_once_with_a_call(world, agent):
 
 
 def test_a_call_of_too_many_operations_is_refused_as_a_whole(monkeypatch, world, agent, framework):
-    monkeypatch.setattr(launch, "MAX_OPERATIONS", 2)
+    monkeypatch.setattr(accept, "MAX_OPERATIONS", 2)
     asked = [reserve(amount(ADS, mem=1), name) for name in ("a", "", "b")]
     framework.accept(framework.offers(), [*asked, tasks(world.task("t1", agent.id))])
     events = framework.take()
@@ -324,7 +324,7 @@ def test_a_call_of_too_many_operations_is_refused_as_a_whole(monkeypatch, world,
 
 
 def test_operations_that_nobody_acknowledges_are_bounded(monkeypatch, agent, framework, order):
-    monkeypatch.setattr(operations, "MAX_WAITING_BYTES", order.ByteSize())
+    monkeypatch.setattr(operation_status, "MAX_WAITING_BYTES", order.ByteSize())
     framework.accept(framework.offers(), [reserve(amount(ADS, mem=1), "a"), reserve(TWO)])
     (status,) = statuses(framework)
     assert (status.operation_id.value, status.state) == ("a", pb.OPERATION_ERROR)
@@ -335,7 +335,7 @@ def test_operations_that_nobody_acknowledges_are_bounded(monkeypatch, agent, fra
 def test_a_framework_has_so_many_operations_on_an_agent_that_it_has_not_acknowledged(
     monkeypatch, world, agent, framework, order
 ):
-    monkeypatch.setattr(operations, "MAX_WAITING", 2)
+    monkeypatch.setattr(operation_status, "MAX_WAITING", 2)
     asked = [reserve(amount(ADS, mem=1), name) for name in ("a", "b" * 255)]
     framework.accept(framework.offers(), asked, refuse_s=0)
     (status,) = statuses(framework)

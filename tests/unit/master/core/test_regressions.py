@@ -2,8 +2,8 @@
 
 import pytest
 
-from master.core.cluster import Options
-from master.core.tasks import MAX_ENDED
+from master.core.frameworks.status_updates import MAX_ENDED
+from master.core.state.cluster import Options
 from mesos_py.model.task_states import (
     TASK_FAILED,
     TASK_FINISHED,

@@ -3,7 +3,7 @@ them."""
 
 import pytest
 
-from master.core import quotas
+from master.core.roles import quotas
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2

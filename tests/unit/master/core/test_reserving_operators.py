@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core import reserving
+from master.core.offers import resource_operations
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused, TooLarge
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
@@ -91,8 +91,8 @@ def test_what_runs_is_not_touched(world, agent):
 
 
 def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, world, agent):
-    monkeypatch.setattr(reserving, "MAX_NAMES", 3)
-    monkeypatch.setattr(reserving, "conversion_of", None)
+    monkeypatch.setattr(resource_operations, "MAX_NAMES", 3)
+    monkeypatch.setattr(resource_operations, "conversion_of", None)
     large = reserve(TWO, source=TWO)
     large.reserve.source.extend(3 * TWO.to_proto())
     with pytest.raises(TooLarge, match="names 4 amounts, at most 3 are taken"):

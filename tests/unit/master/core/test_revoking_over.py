@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core.cluster import Options
+from master.core.state.cluster import Options
 from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
 from mesos_py.v1 import agent_pb2
 from tests.kit.revoking import PREEMPTED, Call, Event, Scene

@@ -6,8 +6,8 @@ import pytest
 
 from master.allocator.base import AllocatorOptions, Event, Grant, Refusal
 from master.allocator.drf import DrfAllocator
-from master.api import convert
-from master.core.offers import make_offers
+from master.api.operator import convert
+from master.core.offers.offer_lifecycle import make_offers
 from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2

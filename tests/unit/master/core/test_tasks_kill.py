@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core import tasks
+from master.core.frameworks import status_updates as tasks
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched

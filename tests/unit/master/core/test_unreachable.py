@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from master.core.cluster import Options
+from master.core.state.cluster import Options
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import scheduler_pb2 as sched

@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core import reserving
+from master.core.offers import resource_operations
 from mesos_py.resources import Resources, conversions
 from mesos_py.resources.reservation_keys import Reservation, key_of
 from mesos_py.resources.vector import EMPTY
@@ -268,7 +268,7 @@ def test_an_agent_that_knows_no_volumes_is_not_sent_any(world):
 
 
 def test_what_an_agent_has_to_say_of_volumes_is_bounded(monkeypatch, agent, framework):
-    monkeypatch.setattr(reserving, "MAX_NAMES", 3)
+    monkeypatch.setattr(resource_operations, "MAX_NAMES", 3)
     volumes = [create(mine(10, f"v{number}")) for number in range(3)]
     framework.accept([offered(framework)], [reserve(DISK), *volumes], refuse_s=0)
     (refusal,) = framework.refusals()
@@ -304,7 +304,7 @@ def test_a_call_of_many_volumes_looks_at_few_closely(monkeypatch, world, agent, 
     ],
 )
 def test_a_volume_of_another_size_is_fresh(left, was, refused):
-    assert reserving.without_fresh(left, was) == refused
+    assert resource_operations.without_fresh(left, was) == refused
 
 
 # ---- Tasks -----------------------------------------------------------------------------

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from master.api.front import Leading
-from master.api.http.front import HttpFront
+from master.api.http.server import HttpFront
+from master.api.server import Leading
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.auth import Credentials
 from mesos_py.http.server import Limits

@@ -1,6 +1,6 @@
 """The numbers of the HTTP server."""
 
-from master.api.http.numbers import http_families
+from master.api.http.metrics import http_families
 from mesos_py.http.server import HttpServer, Routes
 from tests.kit.raw_http import connected
 

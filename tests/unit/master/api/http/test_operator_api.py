@@ -7,7 +7,7 @@ import logging
 
 import pytest
 
-from master.api.http.writing import as_mesos
+from master.api.http.responses import as_mesos
 from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.telemetry import logs
 from mesos_py.v1 import operator_pb2 as op

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from master.api.http.scheduler_link import Form, SchedulerLink
-from master.api.links import Links
+from master.api.runtime.links import Links
 from mesos_py.http.media import Media
 from mesos_py.http.recordio import Reader
 from mesos_py.transport.outbox import Outbox

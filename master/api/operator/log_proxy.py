@@ -1,0 +1,101 @@
+"""Logs for clients that can reach only the master: relayed from the agents."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Iterator
+
+import grpc.aio
+
+from master.api.operator.agent_client import AgentChannels, address_of
+from master.core.state.cluster import Cluster
+from master.core.state.records import Task
+from mesos_py.base.ids import check_id
+from mesos_py.errors import NotFound, Refused, Unavailable
+from mesos_py.model.task_output import reuse_response_buffers
+from mesos_py.model.task_states import short_name
+from mesos_py.transport import rpc
+from mesos_py.v1 import agent_pb2, agent_pb2_grpc
+from mesos_py.v1 import types_pb2 as pb
+
+
+class LogRelay:
+    """Reads from the agents' own servers."""
+
+    def __init__(self, channels: AgentChannels) -> None:
+        self._channels = channels
+
+    async def read(
+        self, c: Cluster, task: Task, request: agent_pb2.ReadLogRequest
+    ) -> AsyncIterator[agent_pb2.LogChunk]:
+        """The chunks of a file of the task's sandbox.
+
+        Raises NotFound for tasks that never reached an agent, with what became of
+        them, and Unavailable naming an agent that is away.
+        """
+        agent = c.agents.get(task.agent_id)
+        if agent is None:
+            raise Unavailable(f"agent {task.agent_id} of task {task.task_id!r} is gone")
+        if task.launched_wall_s is None:
+            why = task.statuses[-1].message if task.statuses else short_name(task.state)
+            raise NotFound("log", task.task_id, f"the task never started: {why}")
+        if not agent.connected:
+            raise Unavailable(f"agent {agent.info.hostname} ({agent.agent_id}) is not connected")
+        relayed = agent_pb2.ReadLogRequest()
+        relayed.CopyFrom(request)
+        relayed.framework_id.CopyFrom(pb.FrameworkID(value=task.framework_id))
+        address = address_of(agent)
+        stub: agent_pb2_grpc.AgentFilesAsyncStub = agent_pb2_grpc.AgentFilesStub(
+            self._channels.to(agent)
+        )
+        try:
+            with _unavailable_if_closed():
+                async for chunk in stub.ReadLog(relayed):
+                    yield chunk
+        except grpc.aio.AioRpcError as error:
+            raise rpc.from_rpc_error(error, f"agent {agent.info.hostname} at {address}") from error
+
+    async def read_output(
+        self, c: Cluster, request: agent_pb2.OutputRequest
+    ) -> agent_pb2.OutputResponse:
+        """Relay ReadOutput.  It is routed by agent, because the task history is bounded.
+
+        Raises Unavailable while the agent may reconnect, NotFound if it is lost, and Refused
+        if it is connected but does not respond at its advertised address.
+        """
+        reuse_response_buffers()
+        agent_id = check_id("agent_id", request.agent_id.value)
+        agent = c.agents.get(agent_id)
+        if agent is None:
+            # Without a registry, a new master does not know which agents to expect.
+            if agent_id in c.expected or agent_id in c.admissions or not c.options.durable:
+                raise Unavailable(f"agent {agent_id} is not registered")
+            raise NotFound("agent", agent_id, "has left the cluster")
+        name = f"agent {agent.info.hostname} at {address_of(agent)}"
+        if agent.unreachable is not None:
+            raise NotFound("agent", agent_id, "is unreachable")
+        if not agent.connected:
+            raise Unavailable(f"{name} is not connected")
+        stub: agent_pb2_grpc.AgentFilesAsyncStub = agent_pb2_grpc.AgentFilesStub(
+            self._channels.to(agent)
+        )
+        try:
+            with _unavailable_if_closed():
+                return await stub.ReadOutput(request)
+        except grpc.aio.AioRpcError as raw:
+            error = rpc.from_rpc_error(raw, name)
+            if isinstance(error, Unavailable) and agent.connected:
+                raise Refused(error.message) from raw
+            raise error from raw
+
+
+@contextlib.contextmanager
+def _unavailable_if_closed() -> Iterator[None]:
+    """Translate the CancelledError that gRPC raises when the call's channel is closed."""
+    try:
+        yield
+    except asyncio.CancelledError:
+        if (task := asyncio.current_task()) is not None and task.cancelling():
+            raise
+        raise Unavailable("the master closed its connection to the agent") from None
