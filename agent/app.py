@@ -22,32 +22,32 @@ from agent.api.http.flags import executor_ip
 from agent.api.http.server import AgentHttp
 from agent.api.master_link import MasterLink
 from agent.api.metrics import PREFIX, Told, observe, used_by
-from agent.api.older.metrics import Recovery
 from agent.api.shell import Shell
+from agent.api.v0.metrics import Recovery
 from agent.checkpoint import cleanup
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, boot_id
 from agent.checks.wiring import prober_of
 from agent.containers import containerizers
-from agent.containers.isolating import Isolating
 from agent.containers.launcher import Launcher
-from agent.containers.nested import Nested
+from agent.containers.nested.manager import Nested
+from agent.containers.os_level.users import Users
 from agent.containers.router import Router
-from agent.containers.users import Users
-from agent.containers.warden import OnAgentLoss
+from agent.containers.warden.server import OnAgentLoss
 from agent.core.agent import AgentCore
-from agent.core.nested import Allowed
 from agent.core.recovery import SavedContainer, require_compatible
-from agent.core.state import Settings
+from agent.core.state.agent_state import Settings
+from agent.core.tasks.nested import Allowed
 from agent.default_executor.program import command_line, python_path
 from agent.fetcher.fetcher import Fetcher
 from agent.flags import AgentFlags
 from agent.ids import RandomIds
 from agent.isolation import base as isolation
+from agent.isolation.runner import Isolating
 from agent.resources import offered, parse_attributes, parse_domain, warn_of_taken_ports
-from agent.sandboxes.keeper import SandboxKeeper
+from agent.sandboxes.manager import SandboxKeeper
 from agent.volumes.eraser import Eraser
-from agent.volumes.keeper import VolumeKeeper
 from agent.volumes.links import VolumeLinks
+from agent.volumes.manager import VolumeKeeper
 from agent.volumes.store import VolumeStore
 from mesos_py.base.address import Address
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically

@@ -16,7 +16,7 @@ import grpc
 import grpc.aio
 
 from agent.api.executor_streams import Call, Event, ExecutorStreams, Stream, new_stream
-from agent.core.effects import ExecutorKey
+from agent.core.state.effects import ExecutorKey
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc

@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final, Protocol
 
-from agent.core.effects import ExecutorKey
-from agent.core.executors import Standing
+from agent.core.state.effects import ExecutorKey
+from agent.core.tasks.executors import Standing
 from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb

@@ -20,11 +20,11 @@ from typing import Any, Final
 import grpc.aio
 
 from agent.api.inotify import Changes
-from agent.api.opening import opened
 from agent.api.output import OutputReader
-from agent.containers import sandbox
-from agent.core.effects import TaskKey
-from agent.core.records import Place
+from agent.api.threaded_open import opened
+from agent.containers.os_level import sandbox
+from agent.core.state.effects import TaskKey
+from agent.core.state.records import Place
 from agent.sandboxes.logfile import Cuts, LogFile
 from agent.sandboxes.removals import Removals
 from mesos_py.base.ids import check_id

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, Final
 import grpc.aio
 
 from agent.api.http.server import AgentHttp
-from agent.api.older.metrics import Recovery, snapshot
-from agent.api.older.pages import About, Pages
 from agent.api.operator import AgentOperator
+from agent.api.v0.metrics import Recovery, snapshot
+from agent.api.v0.pages import About, Pages
 from agent.api.virtual_files import VirtualFiles
 from agent.containers.launcher import Launcher
-from agent.containers.nested import Nested
+from agent.containers.nested.manager import Nested
 from agent.core.agent import AgentCore
 from agent.usage.collector import UsageCollector, UsageOf
 from agent.usage.exporter import families

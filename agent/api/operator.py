@@ -11,11 +11,11 @@ from typing import Any, Final, TypeAlias
 import grpc.aio
 
 from agent.api.virtual_files import VirtualFiles
-from agent.containers.nested import Nested
-from agent.core import listing
-from agent.core.effects import Signal
-from agent.core.nested import Wanted, wanted
-from agent.core.state import AgentState
+from agent.containers.nested.manager import Nested
+from agent.core import operator_views
+from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import Signal
+from agent.core.tasks.nested import Wanted, wanted
 from agent.usage.collector import UsageCollector
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -112,28 +112,28 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.DONE)
 
     def get_agent(self, _: Call) -> Response:
-        return Response(type=Response.GET_AGENT, get_agent=listing.agent(self._s))
+        return Response(type=Response.GET_AGENT, get_agent=operator_views.agent(self._s))
 
     # ---- What it has ---------------------------------------------------------------
 
     def get_state(self, _: Call) -> Response:
         found = Response.GetState(
-            get_tasks=listing.tasks(self._s),
-            get_executors=listing.executors(self._s),
-            get_frameworks=listing.frameworks(self._s),
+            get_tasks=operator_views.tasks(self._s),
+            get_executors=operator_views.executors(self._s),
+            get_frameworks=operator_views.frameworks(self._s),
         )
         return Response(type=Response.GET_STATE, get_state=found)
 
     def get_frameworks(self, _: Call) -> Response:
-        found = listing.frameworks(self._s)
+        found = operator_views.frameworks(self._s)
         return Response(type=Response.GET_FRAMEWORKS, get_frameworks=found)
 
     def get_executors(self, _: Call) -> Response:
-        found = listing.executors(self._s)
+        found = operator_views.executors(self._s)
         return Response(type=Response.GET_EXECUTORS, get_executors=found)
 
     def get_tasks(self, _: Call) -> Response:
-        return Response(type=Response.GET_TASKS, get_tasks=listing.tasks(self._s))
+        return Response(type=Response.GET_TASKS, get_tasks=operator_views.tasks(self._s))
 
     async def get_containers(self, call: Call) -> Response:
         found = Response.GetContainers(containers=await self._usage.collect())

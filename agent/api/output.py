@@ -12,8 +12,8 @@ import os
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from agent.core.effects import TaskKey
-from agent.core.records import Place
+from agent.core.state.effects import TaskKey
+from agent.core.state.records import Place
 from agent.sandboxes.logfile import LogFile, part_name
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound

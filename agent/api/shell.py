@@ -12,10 +12,11 @@ from agent.api.files import FileService
 from agent.api.master_link import MasterLink
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
-from agent.containers.nested import Nested
+from agent.containers.nested.manager import Nested
 from agent.containers.router import Containers
 from agent.core.agent import AgentCore
-from agent.core.effects import (
+from agent.core.state.check_state import Outcome
+from agent.core.state.effects import (
     CloseExecutor,
     Drop,
     Effect,
@@ -36,12 +37,11 @@ from agent.core.effects import (
     UnlinkVolumes,
     UpdateContainer,
 )
-from agent.core.executors import Standing
-from agent.core.health import Outcome
-from agent.core.journal import LASTING, Change
-from agent.core.records import Exit
+from agent.core.state.journal import LASTING, Change
+from agent.core.state.records import Exit
+from agent.core.tasks.executors import Standing
 from agent.isolation.base import Limitation
-from agent.volumes.keeper import VolumeKeeper
+from agent.volumes.manager import VolumeKeeper
 from mesos_py.base.clock import Clock, Now
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs

@@ -19,9 +19,9 @@ from typing import Final
 
 from agent.api.http.sandboxes import MAX_ENTRIES, InTheWay, Opened
 from agent.api.http_paths import Location
-from agent.api.opening import opened
+from agent.api.threaded_open import opened
 from agent.api.virtual_paths import located, virtual_of
-from agent.core.state import AgentState
+from agent.core.state.agent_state import AgentState
 from mesos_py.errors import InvalidValue, NotFound, Refused, Unavailable
 from mesos_py.http.file_queries import part_of
 from mesos_py.http.log_file import OwnLog

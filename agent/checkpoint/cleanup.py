@@ -13,14 +13,15 @@ from typing import Any
 
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, forget_all
 from agent.checks.command import end_leftovers
-from agent.containers import adrift, containerizers
+from agent.containers import containerizers
 from agent.containers.docker.settings import docker_settings
-from agent.containers.processes import become_subreaper
-from agent.containers.warden_client import WardenClient, attach, forget_word
+from agent.containers.os_level.processes import become_subreaper
+from agent.containers.recovery import pidfd_watcher
+from agent.containers.warden.client import WardenClient, attach, forget_word
 from agent.core.agent import AgentCore
-from agent.core.journal import Kind
 from agent.core.recovery import agent_record
-from agent.core.state import Settings
+from agent.core.state.agent_state import Settings
+from agent.core.state.journal import Kind
 from agent.isolation import base as isolation
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.clock import SystemClock
@@ -50,7 +51,7 @@ async def clean_up(
         become_subreaper()
         ended = await _end_warden(work_dir)
         agent_id, left = _read(work_dir)
-        left |= adrift.of_work_dir(str(work_dir))
+        left |= pidfd_watcher.of_work_dir(str(work_dir))
         ended += await _end_adrift(left)
         if agent_id:
             facts = isolation.AgentFacts(agent_id, str(work_dir), Resources(), flags)
@@ -97,7 +98,7 @@ async def _end_warden(work_dir: Path) -> int:
     return sum(1 for message in attached.messages if message[0] == "have")
 
 
-def _read(work_dir: Path) -> tuple[str, dict[str, adrift.Found]]:
+def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.Found]]:
     """The agent's id, and those of its containers that still run; as far as it is readable."""
     try:
         checkpoint = Checkpoint(work_dir)
@@ -113,11 +114,11 @@ def _read(work_dir: Path) -> tuple[str, dict[str, adrift.Found]]:
     except InvalidValue as error:
         log.warning("checkpoint cannot be read", error=error)
         return "", {}
-    left: dict[str, adrift.Found] = {}
+    left: dict[str, pidfd_watcher.Found] = {}
     saved = core.saved_containers()
     end_leftovers({each.container_id for each in saved})
     for each in saved:
-        found = adrift.find(each.container_id, each.pid, each.start_ticks)
+        found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
         if found is not None:
             left[each.container_id] = found
     return own.info.id.value if own is not None else "", left
@@ -133,7 +134,7 @@ class _NoIds:
         return b""
 
 
-async def _end_adrift(left: dict[str, adrift.Found]) -> int:
+async def _end_adrift(left: dict[str, pidfd_watcher.Found]) -> int:
     empty = asyncio.Event()
     remaining = set(left)
 
@@ -142,7 +143,7 @@ async def _end_adrift(left: dict[str, adrift.Found]) -> int:
         if not remaining:
             empty.set()
 
-    watched = adrift.Adrift(ended)
+    watched = pidfd_watcher.Adrift(ended)
     for container_id, found in left.items():
         watched.add(container_id, found)
         watched.signal(container_id, SIGKILL)

@@ -16,8 +16,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from agent.core.journal import LASTING, Change, Kind
 from agent.core.recovery import Record
+from agent.core.state.journal import LASTING, Change, Kind
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
 

@@ -9,13 +9,13 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
-from agent.checks.words import ending
-from agent.containers.processes import MARKER, marked_container
-from agent.containers.spawn import StartRequest
-from agent.core.effects import Signal
-from agent.core.health import Outcome
-from agent.core.launch import argv_of
-from agent.core.records import Exit
+from agent.checks.failure_messages import ending
+from agent.containers.os_level.processes import MARKER, marked_container
+from agent.containers.os_level.spawn import StartRequest
+from agent.core.state.check_state import Outcome
+from agent.core.state.effects import Signal
+from agent.core.state.records import Exit
+from agent.core.tasks.launch import argv_of
 from mesos_py.v1 import types_pb2 as pb
 
 # The core stops a probe that takes too long; should the agent be gone, the warden does.

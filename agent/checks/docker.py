@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from agent.checks.failure_messages import ending
 from agent.checks.prober import ProbeEvents, ended
-from agent.checks.words import ending
-from agent.core.health import Outcome
-from agent.core.launch import argv_of
-from agent.core.records import Exit
+from agent.core.state.check_state import Outcome
+from agent.core.state.records import Exit
+from agent.core.tasks.launch import argv_of
 from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:

@@ -12,14 +12,14 @@ from typing import Final, Protocol
 
 from agent.checks.command import CommandProbes
 from agent.checks.prober import ProbeEvents, ended
-from agent.containers.isolating import Isolating
-from agent.containers.spawn import StartRequest
-from agent.containers.users import User, Users
-from agent.core import environment, probing
-from agent.core.health import Outcome
-from agent.core.records import Executor, Task
-from agent.core.state import AgentState
+from agent.containers.os_level.spawn import StartRequest
+from agent.containers.os_level.users import User, Users
+from agent.core.state.agent_state import AgentState
+from agent.core.state.check_state import Outcome
+from agent.core.state.records import Executor, Task
+from agent.core.tasks import check_schedule, environment
 from agent.default_executor import description
+from agent.isolation.runner import Isolating
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
@@ -100,7 +100,7 @@ class GroupProbes:
     async def _like_its_task(self, container_id: str, kind: str, timeout_s: float) -> StartRequest:
         """How the task was started whose check this is, as far as a probe is like it."""
         executor = self._s.containers[container_id]
-        found = probing.task_of(executor, kind)
+        found = check_schedule.task_of(executor, kind)
         if found is None:
             raise Unavailable("its task has ended")
         task, _ = found

@@ -11,7 +11,7 @@ from yarl import URL
 
 from agent.checks.dial import open_socket
 from agent.checks.tcp import why
-from agent.core.health import Outcome
+from agent.core.state.check_state import Outcome
 from mesos_py.errors import shortened
 from mesos_py.model.check_specs import HttpProbe
 from mesos_py.version import VERSION

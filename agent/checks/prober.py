@@ -9,8 +9,8 @@ from typing import Any, Final, Protocol
 
 from agent.checks import tcp
 from agent.checks.dial import CannotLook, network_of
-from agent.core.effects import StartProbe, StopProbe
-from agent.core.health import Outcome
+from agent.core.state.check_state import Outcome
+from agent.core.state.effects import StartProbe, StopProbe
 from mesos_py.model.check_specs import CommandProbe, TcpProbe
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb

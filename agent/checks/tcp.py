@@ -8,7 +8,7 @@ import socket
 from collections.abc import Sequence
 
 from agent.checks.dial import open_socket
-from agent.core.health import Outcome
+from agent.core.state.check_state import Outcome
 from mesos_py.model.check_specs import TcpProbe
 
 

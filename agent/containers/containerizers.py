@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from agent.containers.docker.settings import docker_settings
 from agent.core.recovery import SavedContainer
-from agent.core.state import Settings
+from agent.core.state.agent_state import Settings
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:
     from agent.containers.docker.launcher import DockerLauncher
-    from agent.containers.docker.starting import Fetching
+    from agent.containers.docker.startup import Fetching
     from agent.containers.events import ContainerEvents
 
 POSIX: Final = "posix"

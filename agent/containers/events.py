@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from agent.core.health import Outcome
-from agent.core.records import Exit
+from agent.core.state.check_state import Outcome
+from agent.core.state.records import Exit
 from agent.isolation.base import Limitation
 
 

@@ -24,26 +24,28 @@ from pathlib import Path
 from typing import Any
 
 from agent.checks.command import CommandProbes, end_leftovers
-from agent.containers import adrift, sandbox, settling, volume_links, wire
 from agent.containers.events import ProbedContainerEvents
-from agent.containers.held import Held, Phase
-from agent.containers.isolating import Isolating, described
-from agent.containers.processes import become_subreaper, start_ticks
-from agent.containers.settling import LOST_AT_START, UNSEEN
-from agent.containers.spawn import StartRequest
-from agent.containers.strays import Strays, just_started
-from agent.containers.users import User, Users
-from agent.containers.volume_links import Place
-from agent.containers.warden import OnAgentLoss
-from agent.containers.warden_client import WardenClient, attach, forget_word
-from agent.containers.within import Within
-from agent.core.effects import ContainerSpec, Signal
-from agent.core.nested import is_mark, size_of
-from agent.core.records import Exit
+from agent.containers.nested.nested_processes import Within
+from agent.containers.os_level import sandbox, volume_links
+from agent.containers.os_level.processes import become_subreaper, start_ticks
+from agent.containers.os_level.spawn import StartRequest
+from agent.containers.os_level.users import User, Users
+from agent.containers.os_level.volume_links import Place
+from agent.containers.records import Held, Phase
+from agent.containers.recovery import pidfd_watcher, reconcile
+from agent.containers.recovery.orphans import Strays, just_started
+from agent.containers.recovery.reconcile import LOST_AT_START, UNSEEN
+from agent.containers.warden import protocol
+from agent.containers.warden.client import WardenClient, attach, forget_word
+from agent.containers.warden.server import OnAgentLoss
 from agent.core.recovery import SavedContainer
-from agent.core.sandbox_paths import links_of, named_volumes_of
+from agent.core.resources.sandbox_paths import links_of, named_volumes_of
+from agent.core.state.effects import ContainerSpec, Signal
+from agent.core.state.records import Exit
+from agent.core.tasks.nested import is_mark, size_of
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import NOTHING, Limitation, Preparation
+from agent.isolation.runner import Isolating, described
 from agent.volumes.links import VolumeLinks
 from agent.volumes.named import link_named_volumes
 from mesos_py.errors import MesosPyError, Refused
@@ -87,7 +89,7 @@ class Launcher:
         self._held: list[list[Any]] = []
         # Whether the warden was started by an earlier run of this agent.
         self._inherited = False
-        self._warden_version = wire.VERSION
+        self._warden_version = protocol.VERSION
         self._strays = Strays(self._ended, self._events.containers_told)
         self._losses_s: deque[float] = deque(maxlen=QUICK_RESTARTS)
         self._restart: asyncio.Task[None] | None = None
@@ -111,13 +113,13 @@ class Launcher:
         attached = await asyncio.to_thread(attach, self._work_dir)
         since: list[list[Any]] = []
         if attached is None:
-            known = await asyncio.to_thread(settling.read, self._work_dir)
+            known = await asyncio.to_thread(reconcile.read, self._work_dir)
             self._left_word = set(known.results)
             await asyncio.to_thread(end_leftovers, {each.container_id for each in saved})
         else:
-            known, since = settling.asked(attached)
-        outcomes = await asyncio.to_thread(settling.settle, saved, known, self._has_begun)
-        recovered = settling.recovered(saved, outcomes)
+            known, since = reconcile.asked(attached)
+        outcomes = await asyncio.to_thread(reconcile.settle, saved, known, self._has_begun)
+        recovered = reconcile.recovered(saved, outcomes)
         await asyncio.to_thread(self.isolating.recover, recovered)
         for each in saved:
             self._take_up(each, outcomes[each.container_id])
@@ -128,22 +130,22 @@ class Launcher:
         else:
             warden = WardenClient(self)
             await warden.take_over(attached)
-            self.within.possible = attached.version >= wire.WITHIN
+            self.within.possible = attached.version >= protocol.WITHIN
             self._warden_version = attached.version
             warden.send(["on_agent_loss", self._on_agent_loss.value, self._recovery_timeout_s])
             self._inherited = True
             self._use(warden)
         self.warden_said(since)
 
-    def _take_up(self, saved: SavedContainer, outcome: settling.Outcome) -> None:
+    def _take_up(self, saved: SavedContainer, outcome: reconcile.Outcome) -> None:
         container_id = saved.container_id
         container = self._containers[container_id]
         container.phase = Phase.RUNNING
-        if isinstance(outcome, settling.Told):
+        if isinstance(outcome, reconcile.Told):
             self._told(outcome.message)
-        elif isinstance(outcome, settling.Failed):
+        elif isinstance(outcome, reconcile.Failed):
             self._fail(container_id, outcome.text)
-        elif isinstance(outcome, settling.EndedUnseen):
+        elif isinstance(outcome, reconcile.EndedUnseen):
             self._ended(container_id, Exit(None, UNSEEN))
         else:
             log.info("container goes on", container=container_id, pid=outcome.pid)
@@ -158,7 +160,7 @@ class Launcher:
             if container.signal is not None:
                 self.kill(container_id, container.signal)
 
-    def _disown(self, ours: set[str], known: settling.Knowledge) -> None:
+    def _disown(self, ours: set[str], known: reconcile.Knowledge) -> None:
         """What the warden has beyond what the agent knows: a record was damaged."""
         for container_id in (known.alive or {}).keys() - ours:
             log.warning("container of nobody is ended", container=container_id)
@@ -273,7 +275,7 @@ class Launcher:
         user = self.users.find(spec.user)
         info = spec.container or pb.ContainerInfo()
         size_of("container.tty_info", info.tty_info)  # validates
-        if info.HasField("tty_info") and self._warden_version < wire.RELAY:
+        if info.HasField("tty_info") and self._warden_version < protocol.RELAY:
             raise Refused("container.tty_info: the warden is too old; drain and restart the agent")
         if not self.isolating.active and not info.volumes and not spec.volumes:
             return user, NOTHING
@@ -338,7 +340,7 @@ class Launcher:
             request["tty"] = (size.rows, size.columns)
         elif any(label.key == PIPED_LABEL for each in spec.holders for label in each.labels.labels):
             request["piped"] = True
-            if self._warden_version < wire.RELAY:
+            if self._warden_version < protocol.RELAY:
                 log.warning("warden is too old for piped output", container=spec.container_id)
         container.request = request
         self.probes.about_to_start(request, spec.holders)
@@ -482,7 +484,7 @@ class Launcher:
         container_id = container.container_id
         if not self._inherited:
             self._strays.add_child(container_id, container.pid)
-        elif found := adrift.find(container_id, container.pid, container.start_ticks):
+        elif found := pidfd_watcher.find(container_id, container.pid, container.start_ticks):
             self._strays.add_adrift(container_id, found)
         else:
             self._ended(container_id, Exit(None, UNSEEN))
@@ -506,7 +508,7 @@ class Launcher:
         warden = WardenClient(self)
         await warden.start(self._work_dir, self._on_agent_loss, self._recovery_timeout_s)
         self.within.possible = True
-        self._warden_version = wire.VERSION
+        self._warden_version = protocol.VERSION
         self._use(warden)
 
     def _use(self, warden: WardenClient) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from agent.core.effects import ContainerSpec, Signal
+from agent.core.state.effects import ContainerSpec, Signal
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 

@@ -6,27 +6,33 @@ Every method takes the moment at which it happens and leaves what is to be done 
 
 from __future__ import annotations
 
-from agent.core import (
-    checks,
-    commands,
-    containers,
-    draining,
+from agent.core import draining, recovery, registration
+from agent.core.recovery import Record, Restored, SavedContainer
+from agent.core.resources import operations
+from agent.core.resources.volumes import NOWHERE, Directories
+from agent.core.state.agent_state import AgentState, Ids, Settings
+from agent.core.state.check_state import Outcome
+from agent.core.state.effects import (
+    Effect,
+    ExecutorKey,
+    LinkVolumes,
+    SentAway,
+    Signal,
+    Stop,
+    TaskKey,
+)
+from agent.core.state.journal import Change, Kind
+from agent.core.state.records import Exit, KillCause, Place, Reason
+from agent.core.state.status_streams import Ack
+from agent.core.state.volume_mounts import VolumeKey, keys_of
+from agent.core.tasks import (
+    check_results,
+    check_schedule,
+    command_tasks,
+    container_events,
     executors,
     launch,
-    operations,
-    probing,
-    recovery,
-    registration,
 )
-from agent.core.effects import Effect, ExecutorKey, LinkVolumes, SentAway, Signal, Stop, TaskKey
-from agent.core.health import Outcome
-from agent.core.journal import Change, Kind
-from agent.core.records import Exit, KillCause, Place, Reason
-from agent.core.recovery import Record, Restored, SavedContainer
-from agent.core.state import AgentState, Ids, Settings
-from agent.core.updates import Ack
-from agent.core.volume_uses import VolumeKey, keys_of
-from agent.core.volumes import NOWHERE, Directories
 from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -77,7 +83,7 @@ class AgentCore:
         planned_s = self.next_deadline_s()
         if planned_s is not None and now.monotonic_s - planned_s > STALL_S:
             executors.wait_anew(s, now)
-            checks.look_anew(s, now.monotonic_s - planned_s, now)
+            check_results.look_anew(s, now.monotonic_s - planned_s, now)
         for kind, container_id, *of_task in s.timers.due(now.monotonic_s):
             executor = s.containers[container_id]  # forgetting it cancels its timers
             if s.blocked_since_s is not None and kind not in _KILLS:
@@ -87,15 +93,15 @@ class AgentCore:
             elif kind == "force":
                 s.force(executor)
             elif kind == "completion":
-                commands.out_of_time(s, executor, now)
+                command_tasks.out_of_time(s, executor, now)
             elif kind == "overtime":
                 executors.overdue(s, executor, of_task[0], now)
             elif kind == "overtime end":
                 executors.outlived(s, executor, of_task[0], now)
             elif kind == "drain":
                 draining.out_of_time(s, executor, now)
-            elif kind in probing.DUE or kind in probing.LIMIT:
-                checks.on_timer(s, executor, kind, of_task[0], now)
+            elif kind in check_schedule.DUE or kind in check_schedule.LIMIT:
+                check_results.on_timer(s, executor, kind, of_task[0], now)
             else:
                 executors.out_of_time(s, executor, now)
         s.updates.repeat(now)
@@ -110,7 +116,7 @@ class AgentCore:
             lost_s = now.monotonic_s - s.blocked_since_s
             s.blocked_since_s = None
             executors.wait_anew(s, now)
-            checks.look_anew(s, lost_s, now)
+            check_results.look_anew(s, lost_s, now)
 
     # ---- The earlier run of this agent ----------------------------------------------
 
@@ -138,7 +144,7 @@ class AgentCore:
     def on_rebooted(self, now: Now) -> None:
         """After `restore`: the kernel is another one, so none of them is."""
         for container_id, exit in recovery.rebooted(self.state, now):
-            containers.ended(self.state, container_id, exit, now)
+            container_events.ended(self.state, container_id, exit, now)
 
     # ---- The master ---------------------------------------------------------------
 
@@ -190,7 +196,7 @@ class AgentCore:
         if result is Ack.ENDED:
             s.forget_task(key)
         elif result is Ack.NEXT:
-            checks.acknowledged(s, key, now)
+            check_results.acknowledged(s, key, now)
         else:
             s.drop(result.value, framework=key[0], task=key[1])
 
@@ -218,7 +224,7 @@ class AgentCore:
         if task.executor.custom:
             executors.kill(s, task, policy, now)
         else:
-            commands.kill(s, task, policy, now)
+            command_tasks.kill(s, task, policy, now)
 
     def _shut_down_executor(self, key: ExecutorKey, now: Now) -> None:
         s = self.state
@@ -228,7 +234,7 @@ class AgentCore:
         elif executor.custom:
             executors.shut_down(s, executor, now)
         else:
-            commands.shut_down(s, executor, now)
+            command_tasks.shut_down(s, executor, now)
 
     def _shut_down_framework(self, framework_id: str, now: Now) -> None:
         """The framework is gone for good: its tasks end, its updates interest nobody."""
@@ -300,21 +306,21 @@ class AgentCore:
 
     def on_container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         """It has a network of its own, with these IP addresses."""
-        containers.addressed(self.state, container_id, addresses)
+        container_events.addressed(self.state, container_id, addresses)
 
     def on_container_started(
         self, container_id: str, pid: int, now: Now, start_ticks: int = 0
     ) -> None:
         """`start_ticks`: when the process began, as its stat says; 0 if it is unknown."""
-        containers.started(self.state, container_id, pid, start_ticks, now)
+        container_events.started(self.state, container_id, pid, start_ticks, now)
 
     def on_container_failed(self, container_id: str, message: str, now: Now) -> None:
         """Its first process could not be started; nothing of it runs."""
-        containers.failed(self.state, container_id, message, now)
+        container_events.failed(self.state, container_id, message, now)
 
     def on_container_ended(self, container_id: str, exit: Exit, now: Now) -> None:
         """All its processes are gone."""
-        containers.ended(self.state, container_id, exit, now)
+        container_events.ended(self.state, container_id, exit, now)
 
     def on_container_limited(
         self,
@@ -327,17 +333,17 @@ class AgentCore:
         fatal: bool = True,
     ) -> None:
         """It took more than it was given (isolators).  Not `fatal`: and goes on."""
-        note = containers.over_limit if fatal else containers.hurt
+        note = container_events.over_limit if fatal else container_events.hurt
         note(self.state, container_id, reason, message, limitation, now)
 
     def on_container_unwanted(self, container_id: str, signal: Signal, now: Now) -> None:
-        containers.unwanted(self.state, container_id, signal, now)
+        container_events.unwanted(self.state, container_id, signal, now)
 
     def on_probe_ended(
         self, container_id: str, check: str, number: int, outcome: Outcome, now: Now
     ) -> None:
         """What a StartProbe has found out."""
-        checks.probe_ended(self.state, container_id, check, number, outcome, now)
+        check_results.probe_ended(self.state, container_id, check, number, outcome, now)
 
     # ---- The operator -------------------------------------------------------------
 
@@ -356,7 +362,7 @@ class AgentCore:
         s.stop, s.stopped = then, False
         for key in list(s.executors):
             self._shut_down_executor(key, now)
-        containers.say_if_stopped(s)
+        container_events.say_if_stopped(s)
 
     def on_stop_at_once(self, now: Now) -> None:
         """The same without grace."""
@@ -365,7 +371,7 @@ class AgentCore:
         for executor in s.executors.values():
             executor.killed = True
             s.end(executor, 0.0, now)
-        containers.say_if_stopped(s)
+        container_events.say_if_stopped(s)
 
     # ---- Reading ------------------------------------------------------------------
 

@@ -6,11 +6,11 @@ agent that is started again in the middle goes on by itself.
 
 from __future__ import annotations
 
-from agent.core import commands, executors
-from agent.core.effects import ExecutorKey
-from agent.core.environment import shutdown_grace_s
-from agent.core.records import Executor, Task
-from agent.core.state import AgentState
+from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import ExecutorKey
+from agent.core.state.records import Executor, Task
+from agent.core.tasks import command_tasks, executors
+from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -39,7 +39,7 @@ def go_on(s: AgentState, now: Now) -> None:
             if executor.custom:
                 executors.kill(s, task, _policy(s, task), now)
             else:
-                commands.kill(s, task, _policy(s, task), now)
+                command_tasks.kill(s, task, _policy(s, task), now)
         if not executor.custom:
             continue
         timer = ("drain", executor.container_id)

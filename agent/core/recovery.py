@@ -16,12 +16,12 @@ from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from agent.core import overtime, probing
-from agent.core.effects import TaskKey, sum_of
-from agent.core.journal import Kind, RecordKey
-from agent.core.past import note_end, note_status
-from agent.core.records import Cause, Executor, Exit, Framework, KillCause, Task
-from agent.core.state import AgentState
+from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import TaskKey, sum_of
+from agent.core.state.history import note_end, note_status
+from agent.core.state.journal import Kind, RecordKey
+from agent.core.state.records import Cause, Executor, Exit, Framework, KillCause, Task
+from agent.core.tasks import check_schedule, completion_deadline
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -281,7 +281,7 @@ class _Restoring:
             task.resources = Resources.from_proto("resources", saved.info.resources)
             executor.resources = executor.resources + task.resources
         if executor.default or not executor.custom:
-            task.checks = probing.of(task)
+            task.checks = check_schedule.of(task)
 
     def _gone(self, key: TaskKey, saved: checkpoint_pb2.Task) -> Executor:
         """The container of a task that has ended; or one whose own record is damaged."""
@@ -372,10 +372,10 @@ class _Restoring:
         for task in executor.tasks.values():
             if executor.pid is not None and (not executor.custom or task.state == pb.TASK_RUNNING):
                 # Anew: what they had found is not remembered.
-                probing.start(s, task, now)
-            most_s = overtime.limit_s(task.info)
+                check_schedule.start(s, task, now)
+            most_s = completion_deadline.limit_s(task.info)
             if executor.custom and task.delivered:
-                overtime.watch(s, task, task.launched.monotonic_s, now)
+                completion_deadline.watch(s, task, task.launched.monotonic_s, now)
             elif not executor.custom and most_s is not None:
                 until_s = max(now.monotonic_s, task.launched.monotonic_s + most_s)
                 s.timers.set(("completion", executor.container_id), until_s)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.core.effects import Stop
-from agent.core.records import task_message
-from agent.core.state import AgentState
+from agent.core.state.agent_state import AgentState
+from agent.core.state.effects import Stop
+from agent.core.state.records import task_message
 from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from agent.core import environment, sandbox_paths
-from agent.core.launch import argv_of
-from agent.core.records import TASKS
-from agent.core.sandbox_paths import Link
+from agent.core.resources import sandbox_paths
+from agent.core.resources.sandbox_paths import Link
+from agent.core.state.records import TASKS
+from agent.core.tasks import environment
+from agent.core.tasks.launch import argv_of
 from mesos_py.v1 import types_pb2 as pb
 
 # By this variable a process is known that has left its task's process group.

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from agent.core.records import Exit, Reason, State
+from agent.core.state.records import Exit, Reason, State
 from agent.default_executor import description
 from agent.default_executor.fetching import Fetching
 from agent.default_executor.groups import GRACE_S, Cancel, Groups

@@ -3,8 +3,8 @@ cache."""
 
 from __future__ import annotations
 
-from agent.containers.users import Users
-from agent.core.effects import ContainerSpec
+from agent.containers.os_level.users import Users
+from agent.core.state.effects import ContainerSpec
 from agent.default_executor import description
 from agent.fetcher.fetcher import Fetcher, Limits
 from mesos_py.telemetry.metrics import Metrics

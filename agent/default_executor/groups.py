@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from agent.core.records import Exit, Reason, State
+from agent.core.state.records import Exit, Reason, State
 from mesos_py.v1 import types_pb2 as pb
 
 # Mesos: the default executor's own.

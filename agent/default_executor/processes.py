@@ -10,18 +10,18 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from agent.containers import sandbox, volume_links
-from agent.containers.processes import (
+from agent.containers.os_level import sandbox, volume_links
+from agent.containers.os_level.processes import (
     UNSURE_RETRY_S,
     Processes,
     become_subreaper,
     leads_session,
 )
-from agent.containers.spawn import Spawner, StartError, StartRequest
-from agent.containers.users import User, Users
-from agent.containers.volume_links import Place
-from agent.core.records import Exit
-from agent.core.volume_uses import uses_in
+from agent.containers.os_level.spawn import Spawner, StartError, StartRequest
+from agent.containers.os_level.users import User, Users
+from agent.containers.os_level.volume_links import Place
+from agent.core.state.records import Exit
+from agent.core.state.volume_mounts import uses_in
 from agent.default_executor import description
 from agent.default_executor.fetching import Fetching
 from agent.volumes.links import VolumeLinks

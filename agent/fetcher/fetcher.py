@@ -19,9 +19,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final
 
-from agent.containers import sandbox
-from agent.containers.users import User
-from agent.core.effects import ContainerSpec
+from agent.containers.os_level import sandbox
+from agent.containers.os_level.users import User
+from agent.core.state.effects import ContainerSpec
 from agent.fetcher.cache import Cache, Growing, Key, Lease, NoRoom
 from agent.fetcher.job import Item, Job
 from agent.fetcher.uris import item_of

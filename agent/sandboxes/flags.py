@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agent.fetcher import fetcher
-from agent.sandboxes import collector, keeper, rotation
+from agent.sandboxes import collector, manager, rotation
 from agent.sandboxes.logfile import MAX_PARTS
 from mesos_py.config import flags
 from mesos_py.config.flags import at_least, between, flag
@@ -79,8 +79,8 @@ class SandboxFlags:
         "up to this size per log",
     )
 
-    def sandbox_limits(self) -> keeper.Limits:
-        return keeper.Limits(
+    def sandbox_limits(self) -> manager.Limits:
+        return manager.Limits(
             collector=collector.Limits(
                 gc_delay_s=self.gc_delay_s,
                 headroom=self.gc_disk_headroom,

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from agent.containers import sandbox
+from agent.containers.os_level import sandbox
 
 # More parts than anybody keeps.
 MAX_PARTS: Final = 100

@@ -24,7 +24,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from agent.containers import sandbox
+from agent.containers.os_level import sandbox
 from agent.sandboxes.logfile import START, Cuts, Extent, cuts_on_disk, part_name
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics

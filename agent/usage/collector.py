@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final, TypeAlias
 
-from agent.core import listing
-from agent.core.listing import Container
-from agent.core.state import AgentState
+from agent.core import operator_views
+from agent.core.operator_views import Container
+from agent.core.state.agent_state import AgentState
 from agent.usage import processes
 from agent.usage.statistics import note_asked, statistics
 from mesos_py.base.clock import Clock
@@ -59,7 +59,7 @@ class UsageCollector:
         self._running = None
 
     async def _collect(self) -> list[Container]:
-        found = listing.containers(self._state)
+        found = operator_views.containers(self._state)
         ids = [each.container_id.value for each in found]
         numbers = await self._counted(ids)
         lacking = {

@@ -12,7 +12,7 @@ from typing import Final
 
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from agent.core.listing import Container
+from agent.core.operator_views import Container
 from agent.usage.statistics import NUMBERS, Kind, numbers_of
 
 PREFIX: Final = "mesos_py_container_"

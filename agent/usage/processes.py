@@ -14,7 +14,7 @@ from typing import Final
 
 import psutil
 
-from agent.containers.processes import marked_container
+from agent.containers.os_level.processes import marked_container
 
 # What there is of every container that has a process.
 BASICS: Final = frozenset({"cpu_user_seconds", "cpu_system_seconds", "memory_rss_bytes", "pids"})

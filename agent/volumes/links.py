@@ -6,10 +6,10 @@ import contextlib
 import os
 from collections.abc import Iterable
 
-from agent.containers.sandbox import closing, open_directory, opened
-from agent.containers.volume_links import Place, leads_to, link_volume
-from agent.core.sandbox_paths import names_of_link
-from agent.core.volume_uses import PATH_FIELD, VolumeUse
+from agent.containers.os_level.sandbox import closing, open_directory, opened
+from agent.containers.os_level.volume_links import Place, leads_to, link_volume
+from agent.core.resources.sandbox_paths import names_of_link
+from agent.core.state.volume_mounts import PATH_FIELD, VolumeUse
 from agent.volumes.store import VolumeStore
 from mesos_py.errors import MesosPyError, Unavailable
 

@@ -7,9 +7,9 @@ import os
 from collections.abc import Iterable
 from typing import Final
 
-from agent.containers import sandbox
-from agent.containers.volume_links import Place, link_volume, make_source
-from agent.core.sandbox_paths import NamedVolume
+from agent.containers.os_level import sandbox
+from agent.containers.os_level.volume_links import Place, link_volume, make_source
+from agent.core.resources.sandbox_paths import NamedVolume
 
 DIRECTORY: Final = "named-volumes"
 

@@ -23,9 +23,15 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agent.containers.sandbox import check_part, closing, new_directory, open_directory, opened
-from agent.core.volume_uses import VolumeKey
-from agent.sandboxes.erasing import Trash, mounted_beneath, soften
+from agent.containers.os_level.sandbox import (
+    check_part,
+    closing,
+    new_directory,
+    open_directory,
+    opened,
+)
+from agent.core.state.volume_mounts import VolumeKey
+from agent.sandboxes.tree_removal import Trash, mounted_beneath, soften
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.telemetry import logs
 

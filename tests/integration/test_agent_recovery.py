@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from agent.checkpoint import store
-from agent.core.journal import Change, Kind
+from agent.core.state.journal import Change, Kind
 from mesos_py.builders.tasks import health_command
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb

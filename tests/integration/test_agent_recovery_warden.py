@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.containers import warden_client
+from agent.containers.warden import client
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import command
 from tests.kit.agent_host import Host, warden_of
@@ -81,8 +81,8 @@ async def test_a_warden_that_hangs_is_ended_and_its_tasks_go_on(master, host, mo
     warden = warden_of(agent)
     await host.kill()
     os.kill(warden, signal.SIGSTOP)
-    monkeypatch.setattr(warden_client, "_ANSWER_S", 0.2)
-    assert await asyncio.to_thread(warden_client.attach, str(host.work_dir)) is None
+    monkeypatch.setattr(client, "_ANSWER_S", 0.2)
+    assert await asyncio.to_thread(client.attach, str(host.work_dir)) is None
     await until_gone(warden)
     await host.start()
     assert processes_of("t") == [pid]
@@ -92,7 +92,7 @@ async def test_a_warden_that_ends_just_then_is_none(tmp_path):
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(tmp_path / "warden.sock"))
     listener.listen()
-    found = asyncio.create_task(asyncio.to_thread(warden_client.attach, str(tmp_path)))
+    found = asyncio.create_task(asyncio.to_thread(client.attach, str(tmp_path)))
     await eventually(lambda: select.select([listener], [], [], 0)[0])
     listener.close()
     assert await found is None

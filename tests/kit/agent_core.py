@@ -15,7 +15,11 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from agent.core.agent import AgentCore
-from agent.core.effects import (
+from agent.core.recovery import Record, Restored
+from agent.core.resources.volumes import NOWHERE, Directories
+from agent.core.state.agent_state import Settings
+from agent.core.state.check_state import Outcome
+from agent.core.state.effects import (
     ContainerSpec,
     Drop,
     Effect,
@@ -29,12 +33,8 @@ from agent.core.effects import (
     TaskEnded,
     UpdateContainer,
 )
-from agent.core.health import Outcome
-from agent.core.journal import Kind, RecordKey
-from agent.core.records import Exit
-from agent.core.recovery import Record, Restored
-from agent.core.state import Settings
-from agent.core.volumes import NOWHERE, Directories
+from agent.core.state.journal import Kind, RecordKey
+from agent.core.state.records import Exit
 from mesos_py.base.clock import ManualClock
 from mesos_py.model.task_states import short_name
 from mesos_py.resources import Resources

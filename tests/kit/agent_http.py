@@ -15,8 +15,8 @@ from typing import Any, Final
 from agent.api.http.flags import HttpFlags
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
-from agent.api.older.pages import About, Pages
 from agent.api.operator import AgentOperator
+from agent.api.v0.pages import About, Pages
 from agent.api.virtual_files import VirtualFiles
 from agent.sandboxes.logfile import Cuts
 from agent.sandboxes.removals import Removals

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypeVar
 
-from agent.core.volume_uses import VolumeKey
-from agent.core.volumes import Directories
+from agent.core.resources.volumes import Directories
+from agent.core.state.volume_mounts import VolumeKey
 from mesos_py.errors import Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2

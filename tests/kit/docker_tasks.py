@@ -10,10 +10,10 @@ from typing import Any, Final
 
 from agent.containers.docker.launcher import DockerLauncher
 from agent.containers.docker.settings import DockerSettings
-from agent.containers.users import User
-from agent.core.effects import ContainerSpec
-from agent.core.records import Exit
+from agent.containers.os_level.users import User
 from agent.core.recovery import SavedContainer
+from agent.core.state.effects import ContainerSpec
+from agent.core.state.records import Exit
 from agent.isolation.base import Limitation
 from mesos_py.resources import Resources
 from mesos_py.telemetry.metrics import Metrics

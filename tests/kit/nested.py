@@ -15,14 +15,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from agent.containers.isolating import Isolating
-from agent.containers.nested import START_LIMIT_S, Nested
-from agent.containers.session import Session
-from agent.containers.users import Users
-from agent.containers.within import Within
-from agent.core.effects import Signal
-from agent.core.nested import Allowed, Wanted
-from agent.core.records import Exit
+from agent.containers.nested.manager import START_LIMIT_S, Nested
+from agent.containers.nested.nested_processes import Within
+from agent.containers.nested.session import Session
+from agent.containers.os_level.users import Users
+from agent.core.state.effects import Signal
+from agent.core.state.records import Exit
+from agent.core.tasks.nested import Allowed, Wanted
+from agent.isolation.runner import Isolating
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import AgentWorld, command
 

@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from agent.containers import wire
-from agent.containers.spawn import StartRequest
+from agent.containers.os_level.spawn import StartRequest
+from agent.containers.warden import protocol
 
 ROOT = Path(__file__).parents[2]
 LIMIT_S = 90.0
@@ -28,7 +28,7 @@ class Warden:
         with theirs:
             self.process = subprocess.Popen(
                 [
-                    *(sys.executable, "-S", "-X", "utf8", "-m", "agent.containers.warden"),
+                    *(sys.executable, "-S", "-X", "utf8", "-m", "agent.containers.warden.server"),
                     *(str(theirs.fileno()), str(work_dir)),
                     *(on_agent_loss, str(recovery_timeout_s)),
                 ],
@@ -37,7 +37,7 @@ class Warden:
                 pass_fds=[theirs.fileno()],
                 start_new_session=True,
             )
-        self._unpacker = wire.Unpacker()
+        self._unpacker = protocol.Unpacker()
         self._heard: list[list[Any]] = []
 
     def start(self, name: str, *argv: str, **request: Any) -> None:
@@ -47,7 +47,7 @@ class Warden:
         self.send(["signal", name, number])
 
     def send(self, *messages: list[Any]) -> None:
-        self.link.sendall(wire.pack(messages))
+        self.link.sendall(protocol.pack(messages))
 
     def hear(self, what: str, name: str) -> Any:
         """Wait for a message about a container; its detail."""

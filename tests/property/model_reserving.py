@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from agent.core.effects import Effect, SendMaster
+from agent.core.state.effects import Effect, SendMaster
 from mesos_py.errors import MesosPyError
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.conversions import conversion_of, with_reserved

@@ -11,8 +11,8 @@ import itertools
 import random
 from collections.abc import Callable, Sequence
 
-from agent.core.effects import Effect, SendMaster
-from agent.core.volume_uses import VolumeKey, keys_of
+from agent.core.state.effects import Effect, SendMaster
+from agent.core.state.volume_mounts import VolumeKey, keys_of
 from mesos_py.errors import Conflict, MesosPyError
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.conversions import conversion_of

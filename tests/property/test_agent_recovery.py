@@ -14,9 +14,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, invariant, rule
 
-from agent.core.effects import ForgetContainer, KillContainer, LaunchContainer, SendMaster
-from agent.core.journal import Kind
-from agent.core.records import Exit, State
+from agent.core.state.effects import ForgetContainer, KillContainer, LaunchContainer, SendMaster
+from agent.core.state.journal import Kind
+from agent.core.state.records import Exit, State
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from agent.isolation.cgroups.io import parse_limits, tightened
 from agent.isolation.cgroups.mounts import best, mounts_of, own_groups
-from agent.isolation.cgroups.numbers import blkio, cpu_list, cpu_text, io_stat, keyed, number
+from agent.isolation.cgroups.stat_parsing import blkio, cpu_list, cpu_text, io_stat, keyed, number
 from mesos_py.errors import InvalidValue
 
 words = st.sampled_from(

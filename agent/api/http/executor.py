@@ -13,8 +13,8 @@ from aiohttp import web
 
 from agent.api.executor_streams import INTERNAL, ExecutorStreams
 from agent.api.http import calls
-from agent.core.effects import ExecutorKey
-from agent.core.executors import Standing
+from agent.core.state.effects import ExecutorKey
+from agent.core.tasks.executors import Standing
 from mesos_py.errors import Unavailable
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media, accepted_media, content_media

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from agent.api.http.sandboxes import file_headers, send
 from agent.api.virtual_files import VirtualFiles
-from agent.core.state import AgentState
+from agent.core.state.agent_state import AgentState
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http.file_queries import number_of, path_of, shape_of
 from mesos_py.http.pages import callback_of, json_answer

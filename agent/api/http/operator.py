@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from agent.api.http.sessions import STREAMED, Records, Sessions, within_time
 from agent.api.operator import AgentOperator
-from agent.core.nested import check_name
+from agent.core.tasks.nested import check_name
 from agent.usage.statistics import as_mesos
 from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import InvalidValue, Unavailable

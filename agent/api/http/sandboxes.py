@@ -24,8 +24,8 @@ from aiohttp import web
 
 from agent.api.http_paths import LATEST, Location, location_of, offset_of
 from agent.api.inotify import Changes
-from agent.api.opening import opened
-from agent.containers import sandbox
+from agent.api.threaded_open import opened
+from agent.containers.os_level import sandbox
 from agent.sandboxes.logfile import Cuts, LogFile
 from agent.sandboxes.removals import Removals
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused

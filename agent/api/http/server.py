@@ -10,9 +10,9 @@ from agent.api.http import executor, operator
 from agent.api.http.executor import ExecutorApi
 from agent.api.http.files import FilesEndpoints
 from agent.api.http.flags import HttpFlags
-from agent.api.http.older import OlderEndpoints
 from agent.api.http.operator import OperatorApi
 from agent.api.http.sandboxes import SandboxFiles
+from agent.api.http.v0_routes import OlderEndpoints
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.config import mesos_compat
 from mesos_py.errors import PortInUse

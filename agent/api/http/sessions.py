@@ -13,9 +13,9 @@ from aiohttp import web
 from aiohttp.http import HttpVersion11
 from aiohttp.http_exceptions import HttpProcessingError
 
-from agent.containers.nested import Nested
-from agent.containers.session import Kind, Session
-from agent.core.nested import size_of, wanted
+from agent.containers.nested.manager import Nested
+from agent.containers.nested.session import Kind, Session
+from agent.core.tasks.nested import size_of, wanted
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.http.error_responses import HttpRefusal

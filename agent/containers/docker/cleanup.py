@@ -7,9 +7,9 @@ import functools
 import os
 from pathlib import Path
 
-from agent.containers.docker.asking import Removing, answered
 from agent.containers.docker.cgroups import remove_parent
 from agent.containers.docker.engine import Engine
+from agent.containers.docker.retries import Removing, answered
 from agent.containers.docker.settings import DockerSettings, cgroup_parent
 
 

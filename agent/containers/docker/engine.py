@@ -24,7 +24,7 @@ from docker import errors as docker_errors
 from docker import types as docker_types
 from docker.utils import parse_repository_tag
 
-from agent.containers.docker.ending import Standing, standing_of
+from agent.containers.docker.exit_status import Standing, standing_of
 from agent.containers.docker.request import CreateRequest, MountPoint
 from agent.containers.docker.settings import (
     LABEL_CONTAINER,

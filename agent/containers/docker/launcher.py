@@ -20,26 +20,26 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
-from agent.containers.docker.asking import Pauses, Removing, answered
 from agent.containers.docker.cgroups import remove_parent
-from agent.containers.docker.changing import Changing
 from agent.containers.docker.cleanup import known_agents
-from agent.containers.docker.copying import Copying
-from agent.containers.docker.ending import Standing
+from agent.containers.docker.control import Changing
 from agent.containers.docker.engine import Engine, EngineError
 from agent.containers.docker.execs import Execs, Ran
+from agent.containers.docker.exit_status import Standing
 from agent.containers.docker.limits import limits_of
+from agent.containers.docker.log_copier import Copying
 from agent.containers.docker.logs import OutputFiles
 from agent.containers.docker.records import Container, NotStarted, Phase
+from agent.containers.docker.retries import Pauses, Removing, answered
 from agent.containers.docker.settings import DockerSettings, cgroup_parent
-from agent.containers.docker.starting import Fetching, Starting, unless_asked
+from agent.containers.docker.startup import Fetching, Starting, unless_asked
 from agent.containers.docker.statistics import usage_of
 from agent.containers.events import ContainerEvents
-from agent.containers.processes import start_ticks
-from agent.core.effects import ContainerSpec, Signal
-from agent.core.records import Exit
+from agent.containers.os_level.processes import start_ticks
 from agent.core.recovery import SavedContainer
-from agent.core.volume_uses import without_volumes
+from agent.core.state.effects import ContainerSpec, Signal
+from agent.core.state.records import Exit
+from agent.core.state.volume_mounts import without_volumes
 from agent.isolation.base import Limitation
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.resources import Resources

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from agent.containers import sandbox
+from agent.containers.os_level import sandbox
 
 STREAMS: Final = (sandbox.STDOUT, sandbox.STDERR)
 # dockerd writes times in UTC, with all digits, so that they compare as texts.

@@ -6,9 +6,9 @@ import asyncio
 import enum
 from dataclasses import dataclass, field
 
-from agent.containers.docker.copying import Copying
 from agent.containers.docker.limits import Limits
-from agent.core.effects import Signal
+from agent.containers.docker.log_copier import Copying
+from agent.core.state.effects import Signal
 from mesos_py.resources import Resources
 
 

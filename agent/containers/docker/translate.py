@@ -17,9 +17,9 @@ from agent.containers.docker import settings as known
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.request import CreateRequest, MountPoint, Ulimit
 from agent.containers.docker.settings import Dockerd, DockerSettings
-from agent.core.effects import ContainerSpec
-from agent.core.nested import size_of
-from agent.core.volume_uses import PATH_FIELD, VolumeUse
+from agent.core.state.effects import ContainerSpec
+from agent.core.state.volume_mounts import PATH_FIELD, VolumeUse
+from agent.core.tasks.nested import size_of
 from agent.volumes.store import path_of
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue

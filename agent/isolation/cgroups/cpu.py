@@ -8,8 +8,8 @@ from typing import Final
 from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.files import Group
 from agent.isolation.cgroups.layout import Place
-from agent.isolation.cgroups.numbers import keyed, number
 from agent.isolation.cgroups.options import Options
+from agent.isolation.cgroups.stat_parsing import keyed, number
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 

@@ -6,7 +6,7 @@ import os
 from typing import Final
 
 from agent.isolation.cgroups.controller import Controller
-from agent.isolation.cgroups.numbers import keyed, number
+from agent.isolation.cgroups.stat_parsing import keyed, number
 
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 

@@ -14,8 +14,8 @@ from agent.isolation.base import Container
 from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.files import CgroupError, Group
 from agent.isolation.cgroups.layout import SHARED, Place
-from agent.isolation.cgroups.numbers import cpu_list, cpu_text
 from agent.isolation.cgroups.options import Options
+from agent.isolation.cgroups.stat_parsing import cpu_list, cpu_text
 from mesos_py.errors import InsufficientResources, InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI, milli_text

@@ -9,7 +9,7 @@ from typing import Final
 from agent.isolation.base import Container
 from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.files import Group, device_beneath
-from agent.isolation.cgroups.numbers import blkio, io_stat
+from agent.isolation.cgroups.stat_parsing import blkio, io_stat
 from mesos_py.errors import InvalidValue
 
 WEIGHT_LABEL: Final = "mesos_py.io_weight"

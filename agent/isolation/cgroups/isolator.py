@@ -27,7 +27,6 @@ from agent.isolation.cgroups.cpu import Cpu
 from agent.isolation.cgroups.cpuacct import CpuAccounting
 from agent.isolation.cgroups.cpuset import LABEL as CORES_LABEL
 from agent.isolation.cgroups.cpuset import Cpuset, wanted_cores
-from agent.isolation.cgroups.ending import Ending, remove
 from agent.isolation.cgroups.files import (
     MOUNTINFO,
     OWN,
@@ -42,6 +41,7 @@ from agent.isolation.cgroups.memory import Memory
 from agent.isolation.cgroups.oom import OomWatch
 from agent.isolation.cgroups.options import Options, check_name
 from agent.isolation.cgroups.pids import Pids
+from agent.isolation.cgroups.teardown import Ending, remove
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs

@@ -14,7 +14,7 @@ from agent.isolation.cgroups.files import (
     notice_by_eventfd,
     notice_by_poll,
 )
-from agent.isolation.cgroups.numbers import MIB, keyed, number
+from agent.isolation.cgroups.stat_parsing import MIB, keyed, number
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.isolation.base import Container
 from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.files import Group
-from agent.isolation.cgroups.numbers import number
+from agent.isolation.cgroups.stat_parsing import number
 
 
 class Pids(Controller):

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from agent.containers import sandbox
+from agent.containers.os_level import sandbox
 from agent.isolation.base import (
     NOTHING,
     AgentFacts,
@@ -22,8 +22,8 @@ from agent.isolation.base import (
     Recovered,
     Usage,
 )
-from agent.isolation.disk.pace import next_look_s
-from agent.isolation.disk.rounds import Rounds
+from agent.isolation.disk.periodic import Rounds
+from agent.isolation.disk.poll_interval import next_look_s
 from agent.isolation.disk.walk import Stopped, Used, used_beneath
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI

@@ -33,9 +33,10 @@ from agent.isolation.base import (
     Recovered,
     Usage,
 )
-from agent.isolation.network import addresses, asked, links, names, namespaces, rules
-from agent.isolation.network.asked import Asked, Kind, PortMapping
+from agent.isolation.network import addresses, links, names, namespaces, rules
+from agent.isolation.network import requests as asked
 from agent.isolation.network.nat import Nat, forget
+from agent.isolation.network.requests import Asked, Kind, PortMapping
 from agent.isolation.network.rules import Entry
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.resources import Resources, ranges

@@ -39,7 +39,7 @@ from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES, nfgen_msg
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 from pyroute2.nftables.expressions import genex
 
-from agent.isolation.network.asked import PortMapping
+from agent.isolation.network.requests import PortMapping
 
 MAP: Final = "ports"
 # What goes into one message: an attribute of netlink ends at 64 KB.

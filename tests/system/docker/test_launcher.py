@@ -7,8 +7,8 @@ import pytest
 
 from agent.containers.docker.launcher import GONE
 from agent.containers.launcher import STOPPED
-from agent.core.effects import Signal
-from agent.core.records import Exit
+from agent.core.state.effects import Signal
+from agent.core.state.records import Exit
 from mesos_py.errors import Refused, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb

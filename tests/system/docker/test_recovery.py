@@ -7,8 +7,8 @@ import threading
 import pytest
 
 from agent.containers.docker.launcher import GONE, NOT_MADE
-from agent.core.effects import Signal
-from agent.core.records import Exit
+from agent.core.state.effects import Signal
+from agent.core.state.records import Exit
 from mesos_py.resources import Resources
 from tests.kit.agent_master import eventually
 from tests.kit.docker_tasks import Rig, container_spec, rig, saved_container

@@ -6,7 +6,7 @@ import pytest
 
 from agent.api import files
 from agent.api.files import ON_ITS_WAY_LOOKS, FileService
-from agent.core.records import Place
+from agent.core.state.records import Place
 from agent.sandboxes.logfile import Cuts
 from agent.sandboxes.removals import Removals
 from mesos_py.errors import NotFound

@@ -11,9 +11,9 @@ from agent.api import shell as shells
 from agent.api.shell import Shell
 from agent.checkpoint.store import CheckpointUnwritable
 from agent.core.agent import AgentCore
-from agent.core.effects import LinkVolumes, Signal
-from agent.core.state import Settings
-from agent.core.volume_uses import VolumeKey, VolumeUse
+from agent.core.state.agent_state import Settings
+from agent.core.state.effects import LinkVolumes, Signal
+from agent.core.state.volume_mounts import VolumeKey, VolumeUse
 from mesos_py.base.clock import SystemClock
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import agent_pb2, executor_pb2

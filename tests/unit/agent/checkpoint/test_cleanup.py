@@ -4,8 +4,8 @@ import pytest
 
 from agent.checkpoint import cleanup, store
 from agent.checkpoint.store import Checkpoint
-from agent.core.journal import RESERVED_KEY, VOLUMES_KEY, Change, Kind
 from agent.core.recovery import Record
+from agent.core.state.journal import RESERVED_KEY, VOLUMES_KEY, Change, Kind
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb

@@ -9,7 +9,7 @@ import pytest
 
 from agent.checks.docker import DockerProbes
 from agent.containers.docker.execs import Ran
-from agent.core.health import Outcome
+from agent.core.state.check_state import Outcome
 from mesos_py.v1 import types_pb2 as pb
 
 

@@ -12,8 +12,8 @@ import pytest
 
 from agent.checks import dial, tcp
 from agent.checks.prober import Prober
-from agent.core.effects import StartProbe, StopProbe
-from agent.core.health import Outcome
+from agent.core.state.check_state import Outcome
+from agent.core.state.effects import StartProbe, StopProbe
 from mesos_py.model.check_specs import CommandProbe, HttpProbe, Probe, TcpProbe
 from mesos_py.v1 import types_pb2 as pb
 

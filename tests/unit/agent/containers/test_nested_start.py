@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from agent.core.records import Exit
+from agent.core.state.records import Exit
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
 from tests.kit.nested import WANTED, NestedScene
 

@@ -1,7 +1,7 @@
 """Containers go to whom their type says, and orders to whoever has them."""
 
 from agent.containers.router import Router
-from agent.core.effects import Signal
+from agent.core.state.effects import Signal
 from mesos_py.resources import Resources
 from tests.kit.docker_tasks import container_spec
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from agent.core.records import Exit
+from agent.core.state.records import Exit
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import AgentWorld, command
-from tests.unit.agent.core.test_commands import TERM_THEN_KILL, running, signals
+from tests.unit.agent.core.tasks.test_command_tasks import TERM_THEN_KILL, running, signals
 
 
 def test_max_completion_time_kills_without_grace_and_fails_the_task():

@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
-from agent.core import probing
-from agent.core.effects import StartProbe
-from agent.core.journal import Kind
+from agent.core.state.effects import StartProbe
+from agent.core.state.journal import Kind
+from agent.core.tasks import check_schedule
 from mesos_py.builders.tasks import health_command, health_tcp
 from mesos_py.v1 import checkpoint_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -306,7 +306,7 @@ def test_the_name_of_a_check_is_a_short_word_whatever_the_task_is_called(world):
     assert len(found) < 30
     assert found.replace("-", "").isalnum()
     (executor,) = world.core.state.executors.values()
-    whose = probing.task_of(executor, found)
+    whose = check_schedule.task_of(executor, found)
     assert whose is not None
     task, check = whose
     assert (task.key[1], check.kind) == (long, "health")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from agent.core.effects import KillContainer
-from agent.core.journal import Kind
+from agent.core.state.effects import KillContainer
+from agent.core.state.journal import Kind
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent_core import (

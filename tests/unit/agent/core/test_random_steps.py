@@ -14,7 +14,8 @@ from hypothesis.stateful import (
     rule,
 )
 
-from agent.core.effects import (
+from agent.core.state.check_state import Outcome
+from agent.core.state.effects import (
     KillContainer,
     LaunchContainer,
     SendExecutor,
@@ -23,7 +24,6 @@ from agent.core.effects import (
     StartProbe,
     StopProbe,
 )
-from agent.core.health import Outcome
 from mesos_py.builders.tasks import health_tcp
 from mesos_py.model.task_states import is_terminal
 from mesos_py.v1 import agent_pb2, executor_pb2
@@ -249,7 +249,7 @@ class AgentRuns(RuleBasedStateMachine):
             self._end(data.draw(st.sampled_from(up)), code)
 
     def _end(self, cid: str, code: int | None) -> None:
-        from agent.core.records import Exit
+        from agent.core.state.records import Exit
 
         self._gone(cid)
         self.world.core.on_container_ended(cid, Exit(code, "lost"), self.world.clock.now())

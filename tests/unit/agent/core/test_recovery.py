@@ -2,8 +2,8 @@
 
 import pytest
 
-from agent.core.journal import AGENT_KEY, Kind
 from agent.core.recovery import Record, agent_record, require_compatible
+from agent.core.state.journal import AGENT_KEY, Kind
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2

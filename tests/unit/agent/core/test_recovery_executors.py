@@ -2,8 +2,8 @@
 
 import pytest
 
-from agent.core.journal import Kind
-from agent.core.updates import MAX_REMEMBERED
+from agent.core.state.journal import Kind
+from agent.core.state.status_streams import MAX_REMEMBERED
 from mesos_py.resources import Resources
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb

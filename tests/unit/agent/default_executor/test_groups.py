@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from agent.core.records import Exit
+from agent.core.state.records import Exit
 from agent.default_executor.groups import Groups
 from mesos_py.model.task_states import short_name
 from mesos_py.v1 import types_pb2 as pb

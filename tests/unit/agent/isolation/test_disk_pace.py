@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.isolation.disk.pace import HASTE, SPARE, next_look_s
+from agent.isolation.disk.poll_interval import HASTE, SPARE, next_look_s
 
 MB = 1 << 20
 

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from agent.isolation.disk.rounds import Rounds
+from agent.isolation.disk.periodic import Rounds
 from tests.kit.waiting import until
 
 LIMIT_S = 10.0

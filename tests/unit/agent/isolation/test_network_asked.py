@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.isolation.network.asked import (
+from agent.isolation.network.requests import (
     HOST,
     Asked,
     Kind,

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 
 from agent.isolation.network import rules
-from agent.isolation.network.asked import PortMapping
+from agent.isolation.network.requests import PortMapping
 from agent.isolation.network.rules import Entry
 
 ADDRESS = IPv4Address("10.213.0.2")

@@ -4,7 +4,7 @@ from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from agent.core.listing import Container
+from agent.core.operator_views import Container
 from agent.usage.exporter import families
 from agent.usage.statistics import statistics
 from mesos_py.telemetry.metrics import rendered

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from agent.core.volume_uses import VolumeKey
+from agent.core.state.volume_mounts import VolumeKey
 from agent.volumes import store as volume_store
 from agent.volumes.eraser import Eraser
 from agent.volumes.store import VolumeStore

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.isolation.network.asked import Asked, Kind, PortMapping, parse
+from agent.isolation.network.requests import Asked, Kind, PortMapping, parse
 from mesos_py.builders.plain_containers import parse_rlimit, plain_container, rlimit_info
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import ContainerInfo, RLimitInfo

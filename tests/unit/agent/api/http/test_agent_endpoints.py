@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from agent.api.executor_streams import ExecutorStreams
-from agent.core.effects import ExecutorKey
-from agent.core.executors import Standing
+from agent.core.state.effects import ExecutorKey
+from agent.core.tasks.executors import Standing
 from mesos_py.http.media import Media
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb

@@ -12,8 +12,8 @@ from agent.api.executor_streams import INTERNAL, ExecutorStreams
 from agent.api.http.flags import HttpFlags
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
-from agent.core.effects import ExecutorKey
-from agent.core.executors import Standing
+from agent.core.state.effects import ExecutorKey
+from agent.core.tasks.executors import Standing
 from agent.sandboxes.logfile import Cuts
 from agent.sandboxes.removals import Removals
 from mesos_py.telemetry.metrics import Metrics

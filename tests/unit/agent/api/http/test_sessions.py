@@ -18,7 +18,7 @@ import pytest
 from aiohttp import web
 
 from agent.api.http import sessions
-from agent.containers.session import Session
+from agent.containers.nested.session import Session
 from mesos_py.http.binary import dumps as to_binary
 from mesos_py.http.binary import loads as from_binary
 from mesos_py.http.media import Media

@@ -5,7 +5,7 @@ import pytest
 from agent.containers.docker.request import CreateRequest, MountPoint, Ulimit
 from agent.containers.docker.settings import Dockerd, DockerSettings
 from agent.containers.docker.translate import Place, create_request, sandbox_directories
-from agent.core.volume_uses import VolumeKey, VolumeUse
+from agent.core.state.volume_mounts import VolumeKey, VolumeUse
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb

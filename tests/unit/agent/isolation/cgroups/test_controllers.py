@@ -14,9 +14,9 @@ from agent.isolation.cgroups.cpuset import Cpuset
 from agent.isolation.cgroups.files import CgroupError
 from agent.isolation.cgroups.io import Io, parse_limits
 from agent.isolation.cgroups.memory import Memory
-from agent.isolation.cgroups.numbers import MIB
 from agent.isolation.cgroups.options import Options
 from agent.isolation.cgroups.pids import Pids
+from agent.isolation.cgroups.stat_parsing import MIB
 from mesos_py.errors import InsufficientResources, InvalidValue
 from mesos_py.resources import Resources
 from tests.kit.cgroup_tree import FakeTree, container

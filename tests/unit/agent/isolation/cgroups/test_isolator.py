@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from agent.isolation.base import Recovered
-from agent.isolation.cgroups.ending import Ending
 from agent.isolation.cgroups.isolator import CgroupIsolator
+from agent.isolation.cgroups.teardown import Ending
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb

@@ -7,7 +7,7 @@ import pytest
 
 from agent.api import output
 from agent.api.files import FileService
-from agent.core.records import Place
+from agent.core.state.records import Place
 from agent.sandboxes.logfile import Cuts
 from agent.sandboxes.removals import Removals
 from mesos_py.cli.running import multiplexer
