@@ -19,16 +19,16 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from frameworks.rdd.accumulators import Accumulator, AccumulatorParam
+    from frameworks.rdd.api.context import SparkContext
+    from frameworks.rdd.api.rdd import RDD
+    from frameworks.rdd.api.status import SparkJobInfo, SparkStageInfo, StatusTracker
+    from frameworks.rdd.api.threads import InheritableThread
     from frameworks.rdd.broadcasts import Broadcast
     from frameworks.rdd.conf import SparkConf
-    from frameworks.rdd.context import SparkContext
-    from frameworks.rdd.rdd import RDD
     from frameworks.rdd.sparkfiles import SparkFiles
     from frameworks.rdd.statcounter import StatCounter
-    from frameworks.rdd.status import SparkJobInfo, SparkStageInfo, StatusTracker
     from frameworks.rdd.storage import StorageLevel
     from frameworks.rdd.taskcontext import TaskContext
-    from frameworks.rdd.threads import InheritableThread
 
 _HOMES = {
     "Accumulator": "accumulators",

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 if TYPE_CHECKING:
-    from frameworks.rdd.runner import Runner
+    from frameworks.rdd.core.runner import Runner
 
 T = TypeVar("T")
 

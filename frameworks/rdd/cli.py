@@ -181,7 +181,9 @@ def _settings(options: dict[str, Any]) -> dict[str, str]:
     """Merge and check the properties of files, options and --conf.  Raises MesosPyError."""
     if importlib.util.find_spec("cloudpickle") is None:
         raise MesosPyError("cloudpickle is not installed: pip install 'mesos-py[rdd]'")
-    from frameworks.rdd import masters, ruling, submission
+    from frameworks.rdd import submission
+    from frameworks.rdd.api import master_url
+    from frameworks.rdd.driver import scheduler_config
 
     conf = _spark_defaults(options["load_spark_defaults"])
     if options["properties_file"] is not None:
@@ -196,8 +198,8 @@ def _settings(options: dict[str, Any]) -> dict[str, str]:
         if paths := _paths(option, options[_key(option)]):
             conf[name] = ",".join(paths)
     submission.checked(conf)
-    masters.check(conf.get("spark.master", "local"))
-    ruling.rules_of(conf)
+    master_url.check(conf.get("spark.master", "local"))
+    scheduler_config.rules_of(conf)
     for variable in ("PYSPARK_PYTHON", "PYSPARK_DRIVER_PYTHON"):
         if os.environ.get(variable, sys.executable) != sys.executable:
             _warn(f"{variable} has no effect; --python selects the interpreter on agents")

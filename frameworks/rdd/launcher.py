@@ -23,7 +23,7 @@ _PRELOAD: Final = (
     "encodings.idna",
     "frameworks.rdd.compat.session",
     "frameworks.rdd.backends.mesos",
-    "frameworks.rdd.bars",
+    "frameworks.rdd.ui.progress",
     "fsspec.implementations.local",
 )
 

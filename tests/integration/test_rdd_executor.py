@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from frameworks.rdd.messages import Raised, StageWork
-from frameworks.rdd.nodes import Aggregator, Ordering, Shuffled
+from frameworks.rdd.compute.lineage import Aggregator, Ordering, Shuffled
+from frameworks.rdd.protocol.messages import Raised, StageWork
 from tests.kit.rdd_drivers import Driver, dependency, mapped, payloads, slices
 
 

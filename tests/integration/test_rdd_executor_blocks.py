@@ -8,10 +8,10 @@ from pathlib import Path
 import numpy
 import pytest
 
-from frameworks.rdd.backend import CHUNK_BYTES, cut
 from frameworks.rdd.broadcasts import _in_task
-from frameworks.rdd.executor import frames
-from frameworks.rdd.messages import AddFiles, Forget, Raised, StageWork, Succeeded
+from frameworks.rdd.driver.backend import CHUNK_BYTES, cut
+from frameworks.rdd.executor.blocks import frames
+from frameworks.rdd.protocol.messages import AddFiles, Forget, Raised, StageWork, Succeeded
 from frameworks.rdd.sparkfiles import SparkFiles
 from frameworks.rdd.storage import StorageLevel
 from tests.kit.rdd_drivers import PATIENCE_S, Driver, dependency, mapped, payloads, slices

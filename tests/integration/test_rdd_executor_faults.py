@@ -14,8 +14,9 @@ from pathlib import Path
 import psutil
 import pytest
 
+from frameworks.rdd.compute.lineage import Shuffled
 from frameworks.rdd.errors import FetchFailed
-from frameworks.rdd.messages import (
+from frameworks.rdd.protocol.messages import (
     CancelTask,
     Died,
     FetchLost,
@@ -25,7 +26,6 @@ from frameworks.rdd.messages import (
     StageWork,
     Succeeded,
 )
-from frameworks.rdd.nodes import Shuffled
 from tests.kit.rdd_drivers import PATIENCE_S, Driver, dependency, mapped, payloads, slices
 from tests.kit.waiting import until
 

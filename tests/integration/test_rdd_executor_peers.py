@@ -16,13 +16,13 @@ import grpc
 import numpy
 import pytest
 
-from frameworks.rdd import wire
-from frameworks.rdd.backend import cut
 from frameworks.rdd.broadcasts import _in_task
-from frameworks.rdd.executor import frames
+from frameworks.rdd.driver.backend import cut
+from frameworks.rdd.driver.executor_links import Link
+from frameworks.rdd.executor.blocks import frames
 from frameworks.rdd.executor.settings import Settings
-from frameworks.rdd.link import Link
-from frameworks.rdd.messages import (
+from frameworks.rdd.protocol import wire
+from frameworks.rdd.protocol.messages import (
     Beat,
     DefineStage,
     Forget,

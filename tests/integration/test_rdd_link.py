@@ -6,7 +6,7 @@ from tests.kit.local import LIMIT_S
 # A gRPC operation outlives its loop, as the scheduler driver's can when a context stops.
 PROGRAM = """
 import asyncio, time
-from frameworks.rdd.link import Link
+from frameworks.rdd.driver.executor_links import Link
 from mesos_py import rpc
 
 async def abandon():

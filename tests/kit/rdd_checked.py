@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 
+from frameworks.rdd.compute.lineage import Node
 from frameworks.rdd.core.effects import Send
-from frameworks.rdd.core.rules import Rules
+from frameworks.rdd.core.options import Rules
 from frameworks.rdd.core.state import Attempt, Stage
-from frameworks.rdd.messages import (
+from frameworks.rdd.protocol.messages import (
     PAYLOAD,
     Died,
     FetchLost,
@@ -20,7 +21,6 @@ from frameworks.rdd.messages import (
     Succeeded,
     TaskEnded,
 )
-from frameworks.rdd.nodes import Node
 from tests.kit.rdd_world import World
 
 

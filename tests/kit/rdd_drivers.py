@@ -11,9 +11,11 @@ from typing import Any
 
 import cloudpickle
 
-from frameworks.rdd import nodes
 from frameworks.rdd.backends.local import LocalBackend
-from frameworks.rdd.messages import (
+from frameworks.rdd.compute import lineage
+from frameworks.rdd.compute.lineage import Mapped, Node, ShuffleDependency, Slices
+from frameworks.rdd.compute.partitioners import Partitioner
+from frameworks.rdd.protocol.messages import (
     BlockId,
     DefineStage,
     Forget,
@@ -29,8 +31,6 @@ from frameworks.rdd.messages import (
     TaskEnded,
     WhereIs,
 )
-from frameworks.rdd.nodes import Mapped, Node, ShuffleDependency, Slices
-from frameworks.rdd.partitioners import Partitioner
 
 PATIENCE_S = 90.0
 
@@ -206,7 +206,7 @@ def payloads(node: Node, split: int) -> dict[int, dict[int, Any]]:
 
 
 def dependency(
-    parent: Node, number: int = 1, partitioner: nodes.Partitioner | None = None, **how: Any
+    parent: Node, number: int = 1, partitioner: lineage.Partitioner | None = None, **how: Any
 ) -> ShuffleDependency:
     placed = partitioner or Partitioner(3)
     return ShuffleDependency(number, parent, placed, maps=parent.partitions, **how)

@@ -13,9 +13,10 @@ from typing import Any
 
 import cloudpickle
 
-from frameworks.rdd.backend import Listener
+from frameworks.rdd.compute.lineage import Node, ShuffleDependency
+from frameworks.rdd.driver.backend import Listener
 from frameworks.rdd.errors import FetchFailed
-from frameworks.rdd.messages import (
+from frameworks.rdd.protocol.messages import (
     BlockId,
     CancelTask,
     DefineStage,
@@ -33,7 +34,6 @@ from frameworks.rdd.messages import (
     Succeeded,
     TaskEnded,
 )
-from frameworks.rdd.nodes import Node, ShuffleDependency
 from mesos_py.errors import Unavailable
 
 PYTHON = (3, 11, 0)

@@ -5,11 +5,12 @@ from __future__ import annotations
 import mmap
 from pathlib import Path
 
-from frameworks.rdd.executor import page, shuffle_out
+from frameworks.rdd.executor import shared_counters
 from frameworks.rdd.executor.environment import TaskEnvironment
 from frameworks.rdd.executor.settings import Settings
+from frameworks.rdd.executor.shuffle import writer
 from frameworks.rdd.executor.state import WorkerState
-from frameworks.rdd.messages import MapOutput, RunTask
+from frameworks.rdd.protocol.messages import MapOutput, RunTask
 
 MEMORY = "spark.python.worker.memory"
 
@@ -20,8 +21,8 @@ class Place:
     def __init__(self, path: Path) -> None:
         self.path = path
         settings = Settings("executor-1", "", str(path), 1, 0, "here", "127.0.0.1")
-        self._shared = mmap.mmap(-1, page.SIZE)
-        self.page = page.Page(self._shared)
+        self._shared = mmap.mmap(-1, shared_counters.SIZE)
+        self.page = shared_counters.Page(self._shared)
         self.state = WorkerState(settings, self._never, self._never, self.page)
         self.tasks = 0
 
@@ -35,7 +36,7 @@ class Place:
 
     def write(self, needs, parts, limit="512m") -> list[MapOutput]:
         return [
-            shuffle_out.write(self.task(split, limit), needs, iter(part))
+            writer.write(self.task(split, limit), needs, iter(part))
             for split, part in enumerate(parts)
         ]
 

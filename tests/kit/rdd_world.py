@@ -12,12 +12,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from frameworks.rdd.core.core import Core
+from frameworks.rdd.compute.lineage import (
+    Coalesced,
+    Mapped,
+    Node,
+    Shuffled,
+    ShuffleDependency,
+    Slices,
+    Union,
+)
 from frameworks.rdd.core.effects import Added, Deliver, Drop, Ended, Failure, Fetch, Send, Want
-from frameworks.rdd.core.hearing import MOST_FETCHES
-from frameworks.rdd.core.rules import Rules
+from frameworks.rdd.core.options import Rules
+from frameworks.rdd.core.runner import Job
+from frameworks.rdd.core.scheduler import Core
 from frameworks.rdd.core.stages import Plan
-from frameworks.rdd.messages import (
+from frameworks.rdd.core.task_results import MOST_FETCHES
+from frameworks.rdd.protocol.messages import (
     PAYLOAD,
     CancelTask,
     DefineStage,
@@ -35,16 +45,6 @@ from frameworks.rdd.messages import (
     Succeeded,
     TaskEnded,
 )
-from frameworks.rdd.nodes import (
-    Coalesced,
-    Mapped,
-    Node,
-    Shuffled,
-    ShuffleDependency,
-    Slices,
-    Union,
-)
-from frameworks.rdd.runner import Job
 from frameworks.rdd.storage import NONE, StorageLevel
 
 # So large that what is kept elsewhere is left out of tasks.

@@ -13,8 +13,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from frameworks.rdd.core.rules import Rules
-from frameworks.rdd.messages import Beat, Died, FetchLost, Kept, TaskEnded, WhereIs
+from frameworks.rdd.core.options import Rules
+from frameworks.rdd.protocol.messages import Beat, Died, FetchLost, Kept, TaskEnded, WhereIs
 from tests.kit.rdd_checked import CheckedWorld
 from tests.kit.rdd_world import raised
 

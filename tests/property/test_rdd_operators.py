@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from frameworks.rdd import SparkContext
-from frameworks.rdd.hashing import NAN
+from frameworks.rdd.compute.hashing import NAN
 from tests.kit.rdd.plain import PlainRunner
 
 pytestmark = pytest.mark.long

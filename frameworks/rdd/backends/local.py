@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.rdd import properties
-from frameworks.rdd.backend import BlockServer, Listener
 from frameworks.rdd.compat import importer
+from frameworks.rdd.driver.backend import BlockServer, Listener
+from frameworks.rdd.driver.executor_links import Link
 from frameworks.rdd.executor.settings import HASHES, Settings
-from frameworks.rdd.link import Link
-from frameworks.rdd.messages import FromDriver, FromExecutor, Hello, Leave
+from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Leave
 from frameworks.runtime import exits
 from mesos_py.errors import MesosPyError, shortened
 from mesos_py.telemetry import logs

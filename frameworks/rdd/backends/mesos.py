@@ -18,12 +18,12 @@ from typing import Final
 
 from frameworks.common.pool import PoolRules
 from frameworks.rdd import properties
-from frameworks.rdd.backend import BlockServer, Listener
 from frameworks.rdd.compat import importer
-from frameworks.rdd.core.fleet import REFUSE_S, Fleet, Orders, Shape, Start
+from frameworks.rdd.core.executor_pool import REFUSE_S, Fleet, Orders, Shape, Start
+from frameworks.rdd.driver.backend import BlockServer, Listener
+from frameworks.rdd.driver.executor_links import Link
 from frameworks.rdd.executor.settings import HASHES, Settings
-from frameworks.rdd.link import Link
-from frameworks.rdd.messages import FromDriver, FromExecutor, Hello, Leave
+from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Leave
 from frameworks.runtime.addresses import address_of, own_address
 from frameworks.runtime.rounds import Rounds
 from mesos_py import (

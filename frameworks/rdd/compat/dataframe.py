@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from frameworks.rdd import paths, reading
 from frameworks.rdd.compat.row import Row, named_row
+from frameworks.rdd.compute import file_input, paths
 from frameworks.rdd.errors import Unsupported, unsupported
 from frameworks.rdd.properties import Property
 from mesos_py.config import types
 
 if TYPE_CHECKING:
-    from frameworks.rdd.context import SparkContext
-    from frameworks.rdd.rdd import RDD
+    from frameworks.rdd.api.context import SparkContext
+    from frameworks.rdd.api.rdd import RDD
 
 _COLUMNS: Final = ["value"]
 _WHOLETEXT: Final = Property("wholetext", types.boolean, False, "One row per file")
@@ -103,7 +103,9 @@ class DataFrameReader(PartialApi):
         return DataFrame(self._context._pieces(pieces, _file_rows if self._whole else _line_rows))
 
 
-def _partitions(files: Sequence[paths.File], slots: int, whole: bool) -> list[list[reading.Piece]]:
+def _partitions(
+    files: Sequence[paths.File], slots: int, whole: bool
+) -> list[list[file_input.Piece]]:
     """Split large files and pack small ones, largest first, so that rows have Spark's order."""
     per_slot = sum(file.size + _OPEN_COST_BYTES for file in files) // slots
     limit = min(max(per_slot, _OPEN_COST_BYTES), _MAX_PARTITION_BYTES)
@@ -111,8 +113,8 @@ def _partitions(files: Sequence[paths.File], slots: int, whole: bool) -> list[li
     for file in files:
         step = file.size if whole or paths.is_packed(file.url) else limit
         for begin in range(0, file.size, step):
-            pieces.append(reading.Piece(file.url, begin, min(begin + step, file.size)))
-    partitions: list[list[reading.Piece]] = []
+            pieces.append(file_input.Piece(file.url, begin, min(begin + step, file.size)))
+    partitions: list[list[file_input.Piece]] = []
     free = 0
     for piece in sorted(pieces, key=lambda each: each.begin - each.end):
         if piece.end - piece.begin > free:
@@ -123,9 +125,9 @@ def _partitions(files: Sequence[paths.File], slots: int, whole: bool) -> list[li
     return partitions
 
 
-def _line_rows(piece: reading.Piece) -> Iterator[Row]:
-    return (named_row(_COLUMNS, (line,)) for line in reading.text(piece))
+def _line_rows(piece: file_input.Piece) -> Iterator[Row]:
+    return (named_row(_COLUMNS, (line,)) for line in file_input.text(piece))
 
 
-def _file_rows(piece: reading.Piece) -> Iterator[Row]:
-    return (named_row(_COLUMNS, (text,)) for _, text in reading.whole_text(piece))
+def _file_rows(piece: file_input.Piece) -> Iterator[Row]:
+    return (named_row(_COLUMNS, (text,)) for _, text in file_input.whole_text(piece))

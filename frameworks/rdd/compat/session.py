@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Final
 
 from frameworks.rdd import properties, validation
+from frameworks.rdd.api.context import SparkContext
 from frameworks.rdd.compat.dataframe import DataFrameReader, PartialApi
 from frameworks.rdd.conf import SparkConf
-from frameworks.rdd.context import SparkContext
 from mesos_py.errors import InvalidValue
 
 _REQUIRED: Final = object()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from frameworks.rdd.messages import BlockId, FromDriver
+from frameworks.rdd.protocol.messages import BlockId, FromDriver
 
 
 @dataclass(frozen=True, slots=True)

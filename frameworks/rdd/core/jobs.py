@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from frameworks.common.delay import Delay
+from frameworks.rdd.compute.lineage import ShuffleDependency
 from frameworks.rdd.core.effects import Ended, Failure
-from frameworks.rdd.core.showing import job_view, stage_view
 from frameworks.rdd.core.stages import Inputs, Plan
 from frameworks.rdd.core.state import JobState, Stage, State, pool_key
+from frameworks.rdd.core.view_builders import job_view, stage_view
 from frameworks.rdd.core.views import JobStatus, StageStatus
-from frameworks.rdd.messages import CancelTask, Forget
-from frameworks.rdd.nodes import ShuffleDependency
+from frameworks.rdd.protocol.messages import CancelTask, Forget
 from mesos_py.errors import MesosPyError, shortened
 
 # Looking at every map for every partition that reads it is worth it only for so many pairs.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from frameworks.rdd.messages import MapOutput
+from frameworks.rdd.protocol.messages import MapOutput
 
 
 @dataclass(slots=True)

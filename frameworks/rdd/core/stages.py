@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from frameworks.rdd.core.kept import Kept
-from frameworks.rdd.messages import LeftOut
-from frameworks.rdd.nodes import Node, ShuffleDependency
+from frameworks.rdd.compute.lineage import Node, ShuffleDependency
+from frameworks.rdd.core.cache_locations import Kept
+from frameworks.rdd.protocol.messages import LeftOut
 
 
 @dataclass(slots=True, eq=False)

@@ -10,15 +10,15 @@ from typing import Any, Final
 from frameworks.common.blame import Blame
 from frameworks.common.delay import Delay
 from frameworks.common.fairness import Turns
+from frameworks.rdd.compute.lineage import ShuffleDependency
+from frameworks.rdd.core.cache_locations import Kept
 from frameworks.rdd.core.effects import Effect, Failure, Send
-from frameworks.rdd.core.kept import Kept
+from frameworks.rdd.core.options import EVEN, Rules
 from frameworks.rdd.core.outputs import Outputs
 from frameworks.rdd.core.pending import Pending
-from frameworks.rdd.core.rules import EVEN, Rules
 from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.core.views import JobView, StageView
-from frameworks.rdd.messages import BlockId, FromDriver, Raised
-from frameworks.rdd.nodes import ShuffleDependency
+from frameworks.rdd.protocol.messages import BlockId, FromDriver, Raised
 
 # Of jobs and stages that have ended so many are remembered, for people.
 REMEMBERED: Final = 200

@@ -6,7 +6,7 @@ import resource
 import sys
 from functools import partial
 
-from frameworks.rdd.executor import forks, settings, worker
+from frameworks.rdd.executor import fork_server, settings, worker
 
 
 def main() -> int:
@@ -16,7 +16,7 @@ def main() -> int:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     # Before anything here starts a thread.
-    server = forks.ForkServer.start(partial(worker.run, given), partial(worker.load, given))
+    server = fork_server.ForkServer.start(partial(worker.run, given), partial(worker.load, given))
     from frameworks.rdd.executor import parent
 
     return parent.run(given, secret, server)

@@ -8,12 +8,15 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from frameworks.rdd import checkpoints, properties
+from frameworks.rdd import properties
+from frameworks.rdd.api import checkpoints
+from frameworks.rdd.compute.lineage import Node, ShuffleDependency
 from frameworks.rdd.errors import FetchFailed
-from frameworks.rdd.executor import frames, orders, packets, shuffle_in
+from frameworks.rdd.executor import packets, worker_messages
+from frameworks.rdd.executor.blocks import frames
+from frameworks.rdd.executor.shuffle import reader
 from frameworks.rdd.executor.state import WorkerState
-from frameworks.rdd.messages import PAYLOAD, BlockId, LeftOut, MapOutput, RunTask
-from frameworks.rdd.nodes import Node, ShuffleDependency
+from frameworks.rdd.protocol.messages import PAYLOAD, BlockId, LeftOut, MapOutput, RunTask
 from frameworks.rdd.storage import StorageLevel
 
 # Reserved at least at once: each reservation is a question to the parent.
@@ -65,7 +68,7 @@ class TaskEnvironment:
 
     def read_shuffle(self, dependency: ShuffleDependency, split: int) -> Iterator[Any]:
         outputs = self._outputs.get(dependency.shuffle_id, ())
-        return shuffle_in.read(self, dependency, outputs, split)
+        return reader.read(self, dependency, outputs, split)
 
 
 class _Within:
@@ -134,12 +137,12 @@ class _Maker:
                 self._sink.add(values)
             except _NoRoom:
                 if not self._level.useDisk:
-                    self._env.state.ask(orders.Reserve(self._block, 0))
+                    self._env.state.ask(worker_messages.Reserve(self._block, 0))
                     os.ftruncate(self._fd, self._sink.size)
                     return itertools.chain(values, elements)
                 self._to_disk()
                 self._sink.add(values)
-        keep = orders.Keep(
+        keep = worker_messages.Keep(
             block=self._block,
             size_bytes=self._sink.size,
             path=self._path,
@@ -165,7 +168,7 @@ class _Maker:
         if not self._path and end > self._reserved:
             wanted = max(end, self._reserved + max(_STEP_BYTES, self._reserved // 2))
             for size in (wanted, end):
-                granted, _ = self._env.state.ask(orders.Reserve(self._block, size))
+                granted, _ = self._env.state.ask(worker_messages.Reserve(self._block, size))
                 if granted:
                     self._reserved = size
                     break
@@ -181,7 +184,7 @@ class _Maker:
         fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         if self._fd >= 0:
             packets.copy(self._fd, fd, self._sink.size)
-            self._env.state.ask(orders.Reserve(self._block, 0))
+            self._env.state.ask(worker_messages.Reserve(self._block, 0))
             os.close(self._fd)
         self._fd = fd
         self._path = self._unfinished = str(path)

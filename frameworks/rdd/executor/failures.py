@@ -10,7 +10,7 @@ from typing import Final
 
 from frameworks.rdd import errors
 from frameworks.rdd.executor import pickling
-from frameworks.rdd.messages import FetchLost, Raised
+from frameworks.rdd.protocol.messages import FetchLost, Raised
 from mesos_py.errors import shortened
 
 _OURS: Final = str(Path(errors.__file__).parent)

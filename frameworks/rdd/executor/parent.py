@@ -15,15 +15,16 @@ from typing import Any, Final
 
 import grpc
 
-from frameworks.rdd import wire
-from frameworks.rdd.executor import keeping, orders, page, shared
-from frameworks.rdd.executor.added import Added
-from frameworks.rdd.executor.forks import ForkServer, Gone
+from frameworks.rdd.executor import shared_counters, worker_messages
+from frameworks.rdd.executor.blocks import broadcast, manager
+from frameworks.rdd.executor.driver_link import Peers, Uplink
+from frameworks.rdd.executor.fork_server import ForkServer, Gone
 from frameworks.rdd.executor.pool import Pool, Worker
 from frameworks.rdd.executor.settings import Settings
-from frameworks.rdd.executor.uplink import Peers, Uplink
+from frameworks.rdd.executor.user_files import Added
 from frameworks.rdd.executor.worker import UNPLUGGED
-from frameworks.rdd.messages import (
+from frameworks.rdd.protocol import wire
+from frameworks.rdd.protocol.messages import (
     AddFiles,
     Beat,
     BlockId,
@@ -107,9 +108,9 @@ class Executor:
         self._peers = Peers(secret)
         self._uplink = Uplink(self._peers.channel(settings.driver), settings.driver, secret)
         self._service = _Service(secret, self)
-        self._blocks = keeping.Keeper(settings, self._uplink, self._peers)
-        self._broadcasts = shared.Broadcasts(settings.driver, self._uplink, self._peers)
-        self._stages: dict[str, orders.Define] = {}
+        self._blocks = manager.Keeper(settings, self._uplink, self._peers)
+        self._broadcasts = broadcast.Broadcasts(settings.driver, self._uplink, self._peers)
+        self._stages: dict[str, worker_messages.Define] = {}
         self._waiting: deque[RunTask] = deque()
         self._files: asyncio.Task[None] | None = None
         self._added = Added(settings.place / "files", settings.driver, self._peers)
@@ -217,7 +218,7 @@ class Executor:
             beats += 1
             store = self._blocks.store
             running = {
-                worker.task.task_id: page.records(worker.shared)
+                worker.task.task_id: shared_counters.records(worker.shared)
                 for worker in self._pool.workers.values()
                 if worker.task is not None
             }
@@ -236,7 +237,9 @@ class Executor:
             self._waiting.append(message)
             self._dispatch()
         elif isinstance(message, DefineStage):
-            self._stages[message.key] = orders.Define(message.key, message.blob, message.outputs)
+            self._stages[message.key] = worker_messages.Define(
+                message.key, message.blob, message.outputs
+            )
         elif isinstance(message, CancelTask):
             self._cancel(message)
         elif isinstance(message, Forget):
@@ -268,7 +271,7 @@ class Executor:
         for shuffle in message.shuffles:
             directory = self._settings.outputs / "shuffle" / str(shuffle)
             self._begin(asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True))
-        drop = orders.Drop(message.stages, message.broadcasts, message.rdds)
+        drop = worker_messages.Drop(message.stages, message.broadcasts, message.rdds)
         for worker in self._pool.workers.values():
             worker.stages.difference_update(message.stages)
             self._pool.send(worker, drop)
@@ -313,7 +316,7 @@ class Executor:
             self._pool.send(worker, stage)
         worker.task = task
         worker.told = False
-        self._pool.send(worker, orders.Run(task))
+        self._pool.send(worker, worker_messages.Run(task))
 
     def _tell(self, task: RunTask, outcome: Outcome) -> None:
         self._uplink.send(TaskEnded(task.task_id, outcome))
@@ -331,23 +334,23 @@ class Executor:
 
     def _take(self, worker: Worker, record: Any, fds: list[int]) -> None:
         """Takes those out of `fds` that are kept."""
-        if isinstance(record, orders.Done):
+        if isinstance(record, worker_messages.Done):
             self._done(worker, record, fds)
-        elif isinstance(record, orders.Ready):
+        elif isinstance(record, worker_messages.Ready):
             worker.ready = True
             self._false_starts = 0
             self._pool.send(worker, self._added.paths)
             self._dispatch()
-        elif isinstance(record, orders.Keep):
+        elif isinstance(record, worker_messages.Keep):
             self._blocks.keep(worker.number, record, fds)
-        elif isinstance(record, orders.Reserve):
+        elif isinstance(record, worker_messages.Reserve):
             self._begin(self._answer(worker, self._blocks.reserve(worker.number, record)))
-        elif isinstance(record, orders.WantBlock):
+        elif isinstance(record, worker_messages.WantBlock):
             self._begin(self._give(worker, self._blocks.get(record.block)))
-        elif isinstance(record, orders.WantBroadcast):
+        elif isinstance(record, worker_messages.WantBroadcast):
             self._begin(self._broadcast(worker, record.id))
 
-    def _done(self, worker: Worker, record: orders.Done, fds: list[int]) -> None:
+    def _done(self, worker: Worker, record: worker_messages.Done, fds: list[int]) -> None:
         task = worker.task
         if task is None or task.task_id != record.task_id or worker.told:
             return
@@ -389,9 +392,9 @@ class Executor:
 
     async def _answer(self, worker: Worker, work: Coroutine[Any, Any, Any]) -> None:
         try:
-            answer = orders.Answer(await work)
+            answer = worker_messages.Answer(await work)
         except Exception as error:
-            answer = orders.Answer(None, Unavailable(str(error)))
+            answer = worker_messages.Answer(None, Unavailable(str(error)))
         if worker.number not in self._pool.workers:
             # It has died meanwhile, and what it had reserved is reserved for nobody.
             self._blocks.store.release(worker.number)
@@ -405,10 +408,10 @@ class Executor:
         except Exception as error:
             _log.warning("a block cannot be had", reason=str(error))
         if fd < 0:
-            self._pool.send(worker, orders.Answer(False))
+            self._pool.send(worker, worker_messages.Answer(False))
             return
         try:
-            self._pool.send(worker, orders.Answer(True), (fd,))
+            self._pool.send(worker, worker_messages.Answer(True), (fd,))
         finally:
             os.close(fd)
 
@@ -419,10 +422,10 @@ class Executor:
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
             reason = str(error) or "it was destroyed"
-            answer = orders.Answer(None, Unavailable(f"broadcast {number}: {reason}"))
+            answer = worker_messages.Answer(None, Unavailable(f"broadcast {number}: {reason}"))
             self._pool.send(worker, answer)
             return
-        self._pool.send(worker, orders.Answer(True), (fd,))
+        self._pool.send(worker, worker_messages.Answer(True), (fd,))
 
     def _begin(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         task = asyncio.ensure_future(work)

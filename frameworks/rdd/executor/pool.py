@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from frameworks.rdd.executor import orders, packets, page
-from frameworks.rdd.executor.forks import ForkServer, Gone
-from frameworks.rdd.messages import RunTask
+from frameworks.rdd.executor import packets, shared_counters, worker_messages
+from frameworks.rdd.executor.fork_server import ForkServer, Gone
+from frameworks.rdd.protocol.messages import RunTask
 from mesos_py.telemetry import logs
 
 # Between the word that a task is to end and the end of its process.
@@ -72,8 +72,8 @@ class Pool:
         fd = packets.memory_file("page")
         with theirs, contextlib.ExitStack() as stack:
             stack.callback(os.close, fd)
-            os.ftruncate(fd, page.SIZE)
-            shared = mmap.mmap(fd, page.SIZE)
+            os.ftruncate(fd, shared_counters.SIZE)
+            shared = mmap.mmap(fd, shared_counters.SIZE)
             try:
                 self._forks.fork(self._numbers, theirs, fd)
             except BaseException:
@@ -85,7 +85,9 @@ class Pool:
         self._loop.add_reader(ours, self._hear, worker)
         return worker
 
-    def send(self, worker: Worker, record: orders.ToWorker, fds: Sequence[int] = ()) -> None:
+    def send(
+        self, worker: Worker, record: worker_messages.ToWorker, fds: Sequence[int] = ()
+    ) -> None:
         """In order.  Nothing if the worker has ended.  The files stay the caller's."""
         packed = packets.Packed(record, fds)
         if worker.unsent:

@@ -9,13 +9,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from frameworks.rdd import broadcasts, usermodules
-from frameworks.rdd.executor import frames, orders
-from frameworks.rdd.executor.page import Page
+from frameworks.rdd.executor import worker_messages
+from frameworks.rdd.executor.blocks import frames
 from frameworks.rdd.executor.settings import Settings
+from frameworks.rdd.executor.shared_counters import Page
 from frameworks.rdd.sparkfiles import SparkFiles
 from frameworks.runtime.fetching import Fetcher
 
-Ask = Callable[[orders.FromWorker], tuple[Any, list[int]]]
+Ask = Callable[[worker_messages.FromWorker], tuple[Any, list[int]]]
 Tell = Callable[..., None]
 
 _MAX_BROADCASTS: Final = 256
@@ -39,7 +40,7 @@ class WorkerState:
     def broadcast(self, number: int) -> Any:
         """The value.  Big arrays in it are views of memory that all workers share."""
         if number not in self._broadcasts:
-            _, (fd,) = self.ask(orders.WantBroadcast(number))
+            _, (fd,) = self.ask(worker_messages.WantBroadcast(number))
             try:
                 value = frames.read_one(frames.mapped(fd))
             finally:
@@ -52,7 +53,7 @@ class WorkerState:
 
     def block(self, block: tuple[str, int, int]) -> memoryview | None:
         """A block of a data set, of this or another executor."""
-        found, fds = self.ask(orders.WantBlock(block))
+        found, fds = self.ask(worker_messages.WantBlock(block))
         if not found:
             return None
         try:
@@ -60,11 +61,11 @@ class WorkerState:
         finally:
             os.close(fds[0])
 
-    def forget(self, order: orders.Drop) -> None:
+    def forget(self, order: worker_messages.Drop) -> None:
         for number in order.broadcasts:
             self._broadcasts.pop(number, None)
 
-    def add_paths(self, order: orders.Paths) -> None:
+    def add_paths(self, order: worker_messages.Paths) -> None:
         SparkFiles.root = order.files
         added = []
         for path in (order.files, *order.paths):

@@ -8,12 +8,13 @@ from typing import Final
 
 from frameworks.rdd import accumulators
 from frameworks.rdd.errors import FetchFailed
-from frameworks.rdd.executor import failures, packets, pickling, shuffle_out
-from frameworks.rdd.executor.ending import Cancelled, Gone
+from frameworks.rdd.executor import failures, packets, pickling
 from frameworks.rdd.executor.environment import TaskEnvironment
-from frameworks.rdd.executor.orders import Define
+from frameworks.rdd.executor.interrupts import Cancelled, Gone
+from frameworks.rdd.executor.shuffle import writer
 from frameworks.rdd.executor.state import WorkerState
-from frameworks.rdd.messages import Outcome, RunTask, StageWork, Succeeded
+from frameworks.rdd.executor.worker_messages import Define
+from frameworks.rdd.protocol.messages import Outcome, RunTask, StageWork, Succeeded
 from frameworks.rdd.taskcontext import TaskContext
 
 # A result that is bigger is left as a block.
@@ -60,7 +61,7 @@ def _compute(work: StageWork, env: TaskEnvironment) -> tuple[Outcome, int]:
     split = env.task.split
     elements = env.iterate(work.node, split)
     if work.shuffle is not None:
-        output = shuffle_out.write(env, work.shuffle, elements)
+        output = writer.write(env, work.shuffle, elements)
         return Succeeded(output=output, accumulators=_added()), -1
     value = work.function(split, elements)
     data = pickling.dumps(value)

@@ -17,10 +17,10 @@ from typing import Any, Final, NoReturn
 
 from frameworks.rdd import usermodules
 from frameworks.rdd.compat import importer
-from frameworks.rdd.executor import orders, packets, tasks
-from frameworks.rdd.executor.ending import Cancelled, Gone
-from frameworks.rdd.executor.page import Page
+from frameworks.rdd.executor import packets, tasks, worker_messages
+from frameworks.rdd.executor.interrupts import Cancelled, Gone
 from frameworks.rdd.executor.settings import Settings
+from frameworks.rdd.executor.shared_counters import Page
 from frameworks.rdd.executor.state import WorkerState
 
 # The kernel is to take a worker, whose task is tried again, before the parent with all blocks.
@@ -28,7 +28,7 @@ _OOM_SCORE: Final = b"500"
 # The exit code of a worker whose connection was closed by user code.
 UNPLUGGED: Final = 121
 # Imported before the user's directories are on sys.path, where a file could shadow a dependency.
-_PRELOAD: Final = ("encodings.idna", "frameworks.rdd.rdd", "fsspec.implementations.local")
+_PRELOAD: Final = ("encodings.idna", "frameworks.rdd.api.rdd", "fsspec.implementations.local")
 _THREADS: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
 
 
@@ -85,28 +85,28 @@ class _Worker:
         self._pid = os.getpid()
         self._link = link
         self._page = page
-        self._stages: dict[str, orders.Define] = {}
+        self._stages: dict[str, worker_messages.Define] = {}
         self._state = WorkerState(settings, self._ask, self._tell, page)
 
     def serve(self) -> None:
-        self._tell(orders.Ready(self._pid))
+        self._tell(worker_messages.Ready(self._pid))
         while True:
             got = packets.receive(self._link)
             if got is None:
                 return
             order, _ = got
-            if isinstance(order, orders.Run):
+            if isinstance(order, worker_messages.Run):
                 self._run(order)
-            elif isinstance(order, orders.Define):
+            elif isinstance(order, worker_messages.Define):
                 self._stages[order.key] = order
-            elif isinstance(order, orders.Drop):
+            elif isinstance(order, worker_messages.Drop):
                 for key in order.stages:
                     self._stages.pop(key, None)
                 self._state.forget(order)
-            elif isinstance(order, orders.Paths):
+            elif isinstance(order, worker_messages.Paths):
                 self._state.add_paths(order)
 
-    def _run(self, order: orders.Run) -> None:
+    def _run(self, order: worker_messages.Run) -> None:
         task = order.task
         self._page.clear()
         begun, cpu = time.monotonic(), _cpu_s()
@@ -120,7 +120,7 @@ class _Worker:
                 stream.flush()
         outcome = self._page.measured(outcome, time.monotonic() - begun, _cpu_s() - cpu)
         try:
-            self._tell(orders.Done(task.task_id, outcome), () if result < 0 else (result,))
+            self._tell(worker_messages.Done(task.task_id, outcome), () if result < 0 else (result,))
         finally:
             if result >= 0:
                 os.close(result)
@@ -129,7 +129,7 @@ class _Worker:
             while os.waitpid(-1, os.WNOHANG)[0]:
                 pass
 
-    def _tell(self, record: orders.FromWorker, fds: tuple[int, ...] = ()) -> None:
+    def _tell(self, record: worker_messages.FromWorker, fds: tuple[int, ...] = ()) -> None:
         try:
             packets.send(self._link, record, fds)
         except ConnectionError:
@@ -140,7 +140,7 @@ class _Worker:
             # The task has closed files that were not its own.
             _leave(UNPLUGGED)
 
-    def _ask(self, record: orders.FromWorker) -> tuple[Any, list[int]]:
+    def _ask(self, record: worker_messages.FromWorker) -> tuple[Any, list[int]]:
         """Raises what the parent answers as error."""
         self._tell(record)
         while True:
@@ -148,14 +148,14 @@ class _Worker:
             if got is None:
                 raise Gone
             order, fds = got
-            if isinstance(order, orders.Answer):
+            if isinstance(order, worker_messages.Answer):
                 if order.error is not None:
                     raise order.error
                 return order.value, fds
             # Nothing else comes while a task runs but news that can be had at once.
-            if isinstance(order, orders.Drop):
+            if isinstance(order, worker_messages.Drop):
                 self._state.forget(order)
-            elif isinstance(order, orders.Paths):
+            elif isinstance(order, worker_messages.Paths):
                 self._state.add_paths(order)
 
 

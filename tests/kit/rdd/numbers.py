@@ -5,7 +5,7 @@ import math
 import pytest
 
 from frameworks.rdd import StatCounter
-from frameworks.rdd.approximate import BoundedFloat
+from frameworks.rdd.api.approximate import BoundedFloat
 from frameworks.rdd.errors import JobFailed
 from mesos_py.errors import InvalidValue
 

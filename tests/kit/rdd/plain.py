@@ -12,12 +12,13 @@ from weakref import WeakValueDictionary
 
 import cloudpickle
 
-from frameworks.rdd import accumulators, broadcasts, checkpoints
+from frameworks.rdd import accumulators, broadcasts
+from frameworks.rdd.api import checkpoints
+from frameworks.rdd.compute.lineage import Node, ShuffleDependency
+from frameworks.rdd.core.runner import Job, Result
 from frameworks.rdd.core.views import JobView, View
 from frameworks.rdd.errors import JobFailed, NotPicklable
-from frameworks.rdd.messages import StageWork
-from frameworks.rdd.nodes import Node, ShuffleDependency
-from frameworks.rdd.runner import Job, Result
+from frameworks.rdd.protocol.messages import StageWork
 from frameworks.rdd.taskcontext import TaskContext
 
 Pair = tuple[Any, Any]
@@ -224,7 +225,7 @@ def _written(shuffle: ShuffleDependency, pairs: Iterator[Pair]) -> Iterator[tupl
 def _grouped(
     pairs: Any, create: Callable[[Any], Any], merge: Callable[[Any, Any], Any]
 ) -> list[Pair]:
-    from frameworks.rdd.hashing import one_nan
+    from frameworks.rdd.compute.hashing import one_nan
 
     found: dict[Any, Any] = {}
     for key, value in pairs:

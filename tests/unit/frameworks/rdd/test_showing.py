@@ -14,12 +14,12 @@ from collections.abc import Iterator
 import pytest
 from rich.console import Console
 
-from frameworks.rdd.bars import Bars
+from frameworks.rdd.api.master_url import _bars
 from frameworks.rdd.core.views import StageView, View
-from frameworks.rdd.masters import _bars
-from frameworks.rdd.page import Page
-from frameworks.rdd.pages import html
-from frameworks.rdd.ruling import rules_of
+from frameworks.rdd.driver.scheduler_config import rules_of
+from frameworks.rdd.ui.pages import html
+from frameworks.rdd.ui.progress import Bars
+from frameworks.rdd.ui.server import Page
 from mesos_py.errors import Conflict, InvalidValue
 from tests.kit.rdd_world import World, raised
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from frameworks.rdd.backends.mesos import MesosBackend, rules_of
-from frameworks.rdd.core.fleet import Start
-from frameworks.rdd.messages import Hello
+from frameworks.rdd.core.executor_pool import Start
+from frameworks.rdd.protocol.messages import Hello
 from mesos_py import AgentID, Offer
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import struct
 
-from frameworks.rdd.core.kept import Amount, Kept
+from frameworks.rdd.core.block_locations import Where
+from frameworks.rdd.core.cache_locations import Amount, Kept
 from frameworks.rdd.core.outputs import Outputs
 from frameworks.rdd.core.pending import Pending
 from frameworks.rdd.core.state import Executor
-from frameworks.rdd.core.where import Where
-from frameworks.rdd.messages import MapOutput
+from frameworks.rdd.protocol.messages import MapOutput
 
 # ---- Kept ----------------------------------------------------------------------------------
 

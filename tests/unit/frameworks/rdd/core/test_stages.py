@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pickle
 
-from frameworks.rdd.core.kept import Kept
+from frameworks.rdd.compute.lineage import Node, Slices
+from frameworks.rdd.core.cache_locations import Kept
 from frameworks.rdd.core.stages import NO_PAYLOADS, Plan, unmade
-from frameworks.rdd.messages import LeftOut
-from frameworks.rdd.nodes import Node, Slices
+from frameworks.rdd.protocol.messages import LeftOut
 from tests.kit.rdd_world import World
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from frameworks.rdd.compute.lineage import Aggregator, Ordering
 from frameworks.rdd.errors import FetchFailed, Unstable
-from frameworks.rdd.nodes import Aggregator, Ordering
 from tests.kit.rdd_drivers import dependency, slices
 from tests.kit.rdd_tasks import Place
 

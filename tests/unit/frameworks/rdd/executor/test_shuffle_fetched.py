@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from frameworks.rdd.errors import FetchFailed
-from frameworks.rdd.executor import shuffle_in
+from frameworks.rdd.executor.shuffle import reader
 from tests.kit.map_server import MapServer
 from tests.kit.rdd_drivers import dependency, slices
 from tests.kit.rdd_tasks import Place
@@ -39,7 +39,7 @@ class Remote:
 
 @pytest.fixture
 def remote(tmp_path, monkeypatch):
-    monkeypatch.setattr(shuffle_in, "_WAITS_S", (0.0, 0.0))
+    monkeypatch.setattr(reader, "_WAITS_S", (0.0, 0.0))
     with MapServer() as server:
         yield Remote(Place(tmp_path), server)
 

@@ -1,0 +1,221 @@
+"""Files and directories by path or URL, on whatever file system fsspec knows."""
+
+from __future__ import annotations
+
+import bz2
+import glob
+import gzip
+import lzma
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import IO, Any, Final
+
+from frameworks.rdd.compute import compression
+from mesos_py.errors import InvalidValue
+from mesos_py.telemetry import logs
+
+log = logs.get("rdd.paths")
+
+_HIDDEN: Final = ("_", ".")
+MAX_ALTERNATIVES: Final = 10_000
+_INNERMOST_BRACES: Final = re.compile(r"(?<!\\)\{([^{}]*)\}")
+
+
+@dataclass(frozen=True, slots=True)
+class File:
+    """path: as its file system has it; `url` says which that is, for people and for tasks."""
+
+    url: str
+    size: int
+
+
+def opened(url: str) -> tuple[Any, str]:
+    """The file system of a path or URL, and the path there."""
+    from fsspec.core import url_to_fs
+
+    url = os.fspath(url)
+    if not url or "\0" in url:
+        raise InvalidValue("path", url, "is not a valid path")
+    url = re.sub("^local:/(?!/)", "file:/", url)
+    # Hadoop's way to write a local one.
+    if url.startswith("file:/") and not url.startswith("file://"):
+        url = url.removeprefix("file:")
+    try:
+        fs, path = url_to_fs(url)
+    except (ValueError, ImportError) as error:
+        raise InvalidValue("path", url, str(error)) from None
+    return fs, str(path)
+
+
+def url_of(fs: Any, path: str) -> str:
+    """As `opened` takes it.  Local ones as Hadoop writes them: file:/directory/name."""
+    full = str(fs.unstrip_protocol(path))
+    return f"file:{full.removeprefix('file://')}" if full.startswith("file:///") else full
+
+
+def is_local(url: str) -> bool:
+    return url.startswith("file:/")
+
+
+def listed(paths: str, *, skip_directories: bool = False) -> list[File]:
+    """What these paths, with commas between, stand for: files, those in directories, and
+    those that patterns (`*`, `?`, `[ab]`, `{a,b}`) match; by name within each.  Names that
+    begin with `_` or `.` are left out, unless they are given as they are.
+
+    Raises InvalidValue for a path where nothing is, and for a directory in a directory
+    unless `skip_directories`.
+    """
+    found: list[File] = []
+    for path in _separate(os.fspath(paths)):
+        found += expand(path, skip_directories=skip_directories)
+    return found
+
+
+def _separate(paths: str) -> list[str]:
+    """At commas that are not within braces."""
+    parts, depth, begin = [], 0, 0
+    for at, letter in enumerate(paths):
+        depth += (letter == "{") - (letter == "}")
+        if letter == "," and depth <= 0:
+            parts.append(paths[begin:at])
+            begin = at + 1
+    return [*parts, paths[begin:]]
+
+
+def expand(given: str, *, skip_directories: bool = False) -> list[File]:
+    """List the files of one path or pattern, in which a comma is an ordinary character."""
+    fs, path = opened(given)
+    if any(sign in path for sign in "*?[{"):
+        matched: list[dict[str, Any]] = []
+        if "**" in path:
+            log.warning("** matches one directory level, as in spark", path=given)
+        for pattern in _alternatives(path):
+            matched += _glob(fs, pattern)
+        matched = [each for each in matched if not _is_hidden(each["name"])]
+    else:
+        try:
+            matched = [fs.info(path)]
+        except (FileNotFoundError, NotADirectoryError):
+            matched = []
+    if not matched:
+        raise InvalidValue("path", given, "Input path does not exist")
+    found: dict[str, File] = {}
+    for each in sorted(matched, key=_name):
+        if each["type"] == "directory":
+            found |= {file.url: file for file in _within(fs, each["name"], skip_directories)}
+        else:
+            url = url_of(fs, each["name"])
+            found[url] = File(url, each["size"] or 0)
+    return list(found.values())
+
+
+def _glob(fs: Any, pattern: str) -> list[dict[str, Any]]:
+    """Match a pattern in Hadoop's syntax."""
+
+    def translate(match: re.Match[str]) -> str:
+        return glob.escape(match[1]) if match[1] else "[!" if match[0] == "[^" else "*"
+
+    pattern = re.sub(r"\\(.)|\[\^|\*+", translate, pattern)
+    if is_local(url_of(fs, pattern)):
+        # fsspec does not follow symbolic links to directories.
+        names = glob.glob(pattern, include_hidden=True)  # noqa: PTH207
+        return [fs.info(each) for each in names if fs.exists(each)]
+    return list(fs.glob(pattern, detail=True).values())
+
+
+def _within(fs: Any, directory: str, skip_directories: bool) -> list[File]:
+    files = []
+    for each in sorted(fs.ls(directory, detail=True), key=_name):
+        if _is_hidden(each["name"]) or each["name"].rstrip("/") == directory.rstrip("/"):
+            continue
+        if each.get("islink"):
+            each = fs.info(each["name"])
+        if each["type"] == "directory":
+            # Spark SQL reads KEY=VALUE directories as a partitioned table.
+            if skip_directories and "=" not in each["name"].rstrip("/").rpartition("/")[2]:
+                log.warning("subdirectory is skipped, as in spark", path=each["name"])
+                continue
+            raise InvalidValue(
+                "path", directory, f"has a directory in it, not only files: {each['name']}"
+            )
+        files.append(File(url_of(fs, each["name"]), each["size"] or 0))
+    return files
+
+
+def _alternatives(pattern: str) -> list[str]:
+    """The patterns that one with {a,b} stands for."""
+    found, pending = set(), [pattern]
+    count = 1
+    while pending:
+        each = pending.pop()
+        if (match := _INNERMOST_BRACES.search(each)) is None:
+            found.add(each)
+            continue
+        options = match[1].split(",")
+        count += len(options) - 1
+        if count > MAX_ALTERNATIVES:
+            raise InvalidValue("path", pattern, f"has more than {MAX_ALTERNATIVES} alternatives")
+        pending += [each[: match.start()] + option + each[match.end() :] for option in options]
+    return sorted(found)
+
+
+def _is_hidden(name: str) -> bool:
+    return name.rstrip("/").rsplit("/", 1)[-1].startswith(_HIDDEN)
+
+
+def _name(info: Mapping[str, Any]) -> str:
+    return str(info["name"])
+
+
+# ---- Compression -----------------------------------------------------------------------------
+
+
+def _unsupported(file: Any, mode: str) -> Any:
+    raise ValueError("this compression format is not supported")
+
+
+# The extension -> what wraps an open file.
+_PACKED: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
+    ".gz": lambda file, mode: gzip.GzipFile(fileobj=file, mode=mode),
+    ".bz2": bz2.BZ2File,
+    ".xz": lzma.LZMAFile,
+    ".zst": compression.zstd,
+    ".deflate": compression.deflate,
+    # Not to be mistaken for text.
+    **dict.fromkeys((".snappy", ".lz4", ".lzo"), _unsupported),
+}
+
+# Hadoop's classes, by their names without the package.
+_CODECS: Final = {
+    "GzipCodec": ".gz",
+    "BZip2Codec": ".bz2",
+    "ZStandardCodec": ".zst",
+    "DefaultCodec": ".deflate",
+    "DeflateCodec": ".deflate",
+}
+
+
+def is_packed(url: str) -> bool:
+    """By its extension: such a file can only be read from its beginning."""
+    return url.endswith(tuple(_PACKED))
+
+
+def wrapped(file: IO[bytes], url: str, mode: str) -> IO[bytes]:
+    """The file, packed or unpacked as its extension says.  Closing it leaves `file` open."""
+    for extension, wrap in _PACKED.items():
+        if url.endswith(extension):
+            packed: IO[bytes] = wrap(file, mode)
+            return packed
+    return file
+
+
+def extension_of(codec: str | None) -> str:
+    """For the name of one of Hadoop's classes; "" for None.  Raises InvalidValue."""
+    if codec is None:
+        return ""
+    extension = _CODECS.get(codec.rsplit(".", 1)[-1])
+    if extension is None:
+        raise InvalidValue("compressionCodecClass", codec, f"is none of {', '.join(_CODECS)}")
+    return extension
