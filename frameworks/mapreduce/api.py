@@ -38,15 +38,15 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Required, Self, TypedDict, Unpack
 
-from frameworks.mapreduce import compatibility, functions, report, streaming, submission
+from frameworks.mapreduce import compatibility, functions
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.client import Target, connect
+from frameworks.mapreduce.client import Target, connect, report, streaming_options, submission
 from frameworks.mapreduce.client.base import Client, has_ended
+from frameworks.mapreduce.client.streaming_options import Options
 from frameworks.mapreduce.core.views import JobView, TaskView
 from frameworks.mapreduce.data import files
-from frameworks.mapreduce.job import JobSpec, Program
-from frameworks.mapreduce.streaming import Options
-from frameworks.mapreduce.work import Counters, Failure
+from frameworks.mapreduce.model.job import JobSpec, Program
+from frameworks.mapreduce.model.work import Counters, Failure
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 
@@ -281,21 +281,25 @@ def options_of(asked: Asked) -> Options:
     inputs = [given] if isinstance(given, (str, os.PathLike)) else list(given)
     conf, warnings = _conf_of(asked)
     partitioner = (
-        asked["partitioner"] if "partitioner" in asked else streaming.chosen_partitioner(conf)
+        asked["partitioner"]
+        if "partitioner" in asked
+        else streaming_options.chosen_partitioner(conf)
     )
     if partitioner not in ("hash", "key-field"):
         raise InvalidValue("partitioner", partitioner, "must be hash or key-field")
-    shipped = [streaming.given("files", os.fspath(each)) for each in asked.get("files", ())]
+    shipped = [streaming_options.given("files", os.fspath(each)) for each in asked.get("files", ())]
     shipped += [
-        streaming.given("archives", os.fspath(each), archive=True)
+        streaming_options.given("archives", os.fspath(each), archive=True)
         for each in asked.get("archives", ())
     ]
     return Options(
-        inputs=[part for each in inputs for part in streaming.parts_of(os.fspath(each)) if part],
+        inputs=[
+            part for each in inputs for part in streaming_options.parts_of(os.fspath(each)) if part
+        ],
         output=os.fspath(asked["output"]),
         reduces=properties.REDUCES.of(conf),
         partitioner=partitioner,
-        shipped=streaming.check_names(shipped),
+        shipped=streaming_options.check_names(shipped),
         env=dict(asked.get("env", {})),
         conf=conf,
         warnings=[*warnings, *compatibility.inactive(conf, partitioner, "text")],

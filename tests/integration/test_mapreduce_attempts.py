@@ -14,12 +14,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from frameworks.mapreduce import records
-from frameworks.mapreduce.job import JobSpec, Piece, Program, Split
-from frameworks.mapreduce.work import Failure, MapDone, Work
-from frameworks.mapreduce.worker.host import Event, Finished, Host, Reported
-from frameworks.mapreduce.worker.place import Place
+from frameworks.mapreduce.model import codec
+from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
+from frameworks.mapreduce.model.work import Failure, MapDone, Work
 from frameworks.mapreduce.worker.reports import TASKS
+from frameworks.mapreduce.worker.supervisor import Event, Finished, Host, Reported
+from frameworks.mapreduce.worker.work_dir import Place
 from mesos_py.errors import Unavailable
 from tests.kit.waiting import LIMIT_S, until
 
@@ -55,7 +55,7 @@ class Attempts:
             env={"MARK": self.mark},
         )
         job = self.directory / "job.json"
-        job.write_bytes(records.encode(spec))
+        job.write_bytes(codec.encode(spec))
         size = data.stat().st_size
         split = Split((Piece(data.as_uri(), 0, size),), size)
         self.host.start(Work(attempt=attempt, job_url=str(job), split=split, maps=1))

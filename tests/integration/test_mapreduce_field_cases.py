@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from frameworks.mapreduce import api
-from frameworks.mapreduce.job import JobSpec, Program
+from frameworks.mapreduce.model.job import JobSpec, Program
 from mesos_py.errors import Conflict, NotFound
 from tests.kit.local import MESOS_PY, environment
 from tests.kit.mapreduce_cluster import MapReduce, Tracker

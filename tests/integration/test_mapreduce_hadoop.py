@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from frameworks import mapreduce
-from frameworks.mapreduce import api, streaming, submission
-from frameworks.mapreduce.client import Target
+from frameworks.mapreduce import api
+from frameworks.mapreduce.client import Target, streaming_options, submission
 from frameworks.mapreduce.hadoop import home
 from tests.kit.local import LIMIT_S, environment
 from tests.kit.mapreduce_local import Jobs
@@ -27,7 +27,7 @@ def here(tmp_path, monkeypatch):
 
 def run(data, words):
     Path("in").write_bytes(data)
-    options = streaming.parse(shlex.split(f"-input in -output out {words}"))
+    options = streaming_options.parse(shlex.split(f"-input in -output out {words}"))
     with api.start(options, submission.commands(options), Target(local=1)) as job:
         job.wait(LIMIT_S)
     return Path("out/part-00000").read_bytes()

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from frameworks.mapreduce.work import Failure, MapDone
+from frameworks.mapreduce.model.work import Failure, MapDone
 from frameworks.mapreduce.worker.local import AttemptEnded, Moved, Planned, Started, run_local
 from tests.kit.mapreduce_local import Jobs, counter
 

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from frameworks.mapreduce.functions import packed
-from frameworks.mapreduce.job import Program
+from frameworks.mapreduce.model.job import Program
 from frameworks.mapreduce.worker import pump
 from frameworks.mapreduce.worker.failures import AttemptFailed
 from frameworks.mapreduce.worker.functions import Form

@@ -10,7 +10,7 @@ import zipfile
 
 import pytest
 
-from frameworks.mapreduce.job import Shipped
+from frameworks.mapreduce.model.job import Shipped
 from mesos_py.errors import AlreadyExists, NotFound
 from tests.kit.mapreduce_local import Jobs, counter
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from frameworks.mapreduce.names import parse_attempt
+from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources

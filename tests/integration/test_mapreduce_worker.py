@@ -13,9 +13,9 @@ import psutil
 import pytest
 
 import mesos_py
-from frameworks.mapreduce import records
-from frameworks.mapreduce.job import JobSpec, Piece, Program, Split
-from frameworks.mapreduce.messages import (
+from frameworks.mapreduce.model import codec
+from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
+from frameworks.mapreduce.model.messages import (
     Forget,
     Forgotten,
     MapOutput,
@@ -23,7 +23,7 @@ from frameworks.mapreduce.messages import (
     Progress,
     WantMaps,
 )
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone, Work
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Work
 from frameworks.mapreduce.worker.reports import TASKS
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
@@ -61,7 +61,7 @@ class Tracker:
             **more,
         )
         path = self.directory / "job.json"
-        path.write_bytes(records.encode(spec))
+        path.write_bytes(codec.encode(spec))
         return str(path)
 
     def split(self, name: str, text: str) -> Split:
@@ -80,30 +80,30 @@ class Tracker:
     def map(self, number: int, job_url: str, split: Split) -> str:
         attempt = f"attempt_20261128141500_0001_m_{number:06}_0"
         work = Work(attempt=attempt, job_url=job_url, split=split, maps=2, mem_mb=32)
-        self.launch(attempt, records.encode(work))
+        self.launch(attempt, codec.encode(work))
         return attempt
 
     def done(self, attempt: str, kind=MapDone):
         status = self.framework.status(attempt, mesos_py.TASK_FINISHED)
-        return records.decode(kind, status.data, "outcome")
+        return codec.decode(kind, status.data, "outcome")
 
     def failed(self, attempt: str) -> Failure:
         status = self.framework.status(attempt, mesos_py.TASK_FAILED)
-        failure = records.decode(Failure, status.data, "failure")
+        failure = codec.decode(Failure, status.data, "failure")
         assert status.message == failure.message
         return failure
 
     def say(self, message) -> None:
-        self.framework.driver.send_framework_message(WORKER, self.agent_id, records.encode(message))
+        self.framework.driver.send_framework_message(WORKER, self.agent_id, codec.encode(message))
 
     def heard(self, kind, where=lambda _: True):
         """The first message of this kind."""
 
         def wanted(seen):
-            message = records.from_worker(seen[2])
+            message = codec.from_worker(seen[2])
             return isinstance(message, kind) and where(message)
 
-        return records.from_worker(self.framework.wait_for("message", wanted)[2])
+        return codec.from_worker(self.framework.wait_for("message", wanted)[2])
 
 
 @pytest.fixture
@@ -142,7 +142,7 @@ def test_maps_and_a_reduce_of_one_worker_over_http(tracker):
 
     reduce = "attempt_20261128141500_0001_r_000000_0"
     out = tracker.directory / "out" / "_temporary" / reduce / "part-00000"
-    tracker.launch(reduce, records.encode(Work(attempt=reduce, job_url=job, maps=2, out=str(out))))
+    tracker.launch(reduce, codec.encode(Work(attempt=reduce, job_url=job, maps=2, out=str(out))))
     assert tracker.heard(WantMaps) == WantMaps(reduce, 0)
     tracker.say(
         Maps(
@@ -184,7 +184,7 @@ def test_failures_come_with_their_record(tracker):
 def test_work_that_is_none_fails_the_job(tracker):
     tracker.launch("attempt_20261128141500_0001_m_000000_0", b"{}")
     assert tracker.failed("attempt_20261128141500_0001_m_000000_0").blame == "job"
-    other = records.encode(Work(attempt="../../x", job_url="/nowhere"))
+    other = codec.encode(Work(attempt="../../x", job_url="/nowhere"))
     tracker.launch("attempt_20261128141500_0001_m_000001_0", other)
     assert "../../x" in tracker.failed("attempt_20261128141500_0001_m_000001_0").message
 

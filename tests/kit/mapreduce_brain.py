@@ -13,10 +13,7 @@ from typing import Any
 
 import msgspec
 
-from frameworks.mapreduce.core.brain import Brain
-from frameworks.mapreduce.core.journal import CommitChosen, Launched, MapOutputKept, Record
-from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.orders import (
+from frameworks.mapreduce.core.effects import (
     AskOffers,
     Commit,
     Decline,
@@ -33,10 +30,13 @@ from frameworks.mapreduce.core.orders import (
     Start,
     StopOffers,
 )
-from frameworks.mapreduce.job import JobSpec, Piece, Program, Split
-from frameworks.mapreduce.messages import ToWorker
-from frameworks.mapreduce.names import parse_attempt
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone, Segment
+from frameworks.mapreduce.core.journal import CommitChosen, Launched, MapOutputKept, Record
+from frameworks.mapreduce.core.options import Options
+from frameworks.mapreduce.core.scheduler import Brain
+from frameworks.mapreduce.model.ids import parse_attempt
+from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
+from frameworks.mapreduce.model.messages import ToWorker
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Segment
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 

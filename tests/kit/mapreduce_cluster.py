@@ -15,9 +15,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from frameworks.mapreduce.client.served import ServedClient
+from frameworks.mapreduce.client.remote import ServedClient
 from frameworks.mapreduce.core.views import JobView, TaskView
-from frameworks.mapreduce.job import JobSpec, Program
+from frameworks.mapreduce.model.job import JobSpec, Program
 from tests.kit.cluster import Cluster, Daemon
 from tests.kit.local import MESOS_PY
 from tests.kit.waiting import until

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from frameworks.mapreduce.job import JobSpec, Program, Shipped
+from frameworks.mapreduce.model.job import JobSpec, Program, Shipped
 from frameworks.mapreduce.worker.local import AttemptEnded, LocalEvent, LocalOutcome, run_local
 from frameworks.mapreduce.worker.reports import TASKS
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import msgspec
 
-from frameworks.mapreduce.job import JobSpec, Program
-from frameworks.mapreduce.messages import Forget, Forgotten
-from frameworks.mapreduce.names import parse_attempt
-from frameworks.mapreduce.records import encode, to_worker
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone, Segment, Work
+from frameworks.mapreduce.model.codec import encode, to_worker
+from frameworks.mapreduce.model.ids import parse_attempt
+from frameworks.mapreduce.model.job import JobSpec, Program
+from frameworks.mapreduce.model.messages import Forget, Forgotten
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Segment, Work
 from mesos_py import (
     TASK_FAILED,
     TASK_FINISHED,

@@ -8,12 +8,12 @@ from hypothesis import event, note
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from frameworks.mapreduce.core.effects import Failed, Killed, Lost, Preempted
 from frameworks.mapreduce.core.journal import AttemptEnded, CommitFailed, Committed
-from frameworks.mapreduce.core.orders import Failed, Killed, Lost, Preempted
 from frameworks.mapreduce.core.views import JobView
-from frameworks.mapreduce.messages import FetchFailed, Progress, Running, WantMaps
-from frameworks.mapreduce.names import parse_attempt
-from frameworks.mapreduce.work import Failure
+from frameworks.mapreduce.model.ids import parse_attempt
+from frameworks.mapreduce.model.messages import FetchFailed, Progress, Running, WantMaps
+from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce_brain import ENDED, Shell, options, spec, splits
 
 BLAMES = ("program", "data", "place", "job")

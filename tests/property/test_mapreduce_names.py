@@ -6,7 +6,8 @@ import pytest
 from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
-from frameworks.mapreduce.data import files, inputs
+from frameworks.mapreduce.data import files
+from frameworks.mapreduce.data.input import listing
 from mesos_py.errors import InvalidValue
 
 PARTS = st.sampled_from(
@@ -42,15 +43,15 @@ def test_an_absolute_name_stays_what_it_is(path):
 @given(st.lists(st.text("ab{},\\*[", max_size=12), max_size=4).map(",".join))
 def test_lists_and_alternatives_end(text):
     try:
-        parts = inputs.split_list(text)
+        parts = listing.split_list(text)
     except InvalidValue:
         return
     for part in parts:
-        for one in inputs.alternatives(part):
+        for one in listing.alternatives(part):
             # Nothing is left that could be expanded.
-            assert inputs.alternatives(one) == [one]
+            assert listing.alternatives(one) == [one]
 
 
 def test_alternatives_do_not_explode():
     with pytest.raises(InvalidValue):
-        inputs.alternatives("{a,b}" * 60)
+        listing.alternatives("{a,b}" * 60)

@@ -10,15 +10,15 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from frameworks.mapreduce.data.blocks import Lines
-from frameworks.mapreduce.data.keyparts import KeyPart
-from frameworks.mapreduce.data.keys import Keys
-from frameworks.mapreduce.data.mapout import MapOutput
-from frameworks.mapreduce.data.ordering import gathered, grouped, order
-from frameworks.mapreduce.data.partitions import Partitioner
-from frameworks.mapreduce.data.runs import whole_lines
-from frameworks.mapreduce.data.segments import read_segment
-from frameworks.mapreduce.data.sorting import Sorter
-from frameworks.mapreduce.job import JobSpec, Program
+from frameworks.mapreduce.data.shuffle.map_output import MapOutput
+from frameworks.mapreduce.data.shuffle.partitions import Partitioner
+from frameworks.mapreduce.data.shuffle.segments import read_segment
+from frameworks.mapreduce.data.sort.external_sort import Sorter
+from frameworks.mapreduce.data.sort.key_fields import KeyPart
+from frameworks.mapreduce.data.sort.keys import Keys
+from frameworks.mapreduce.data.sort.ordering import gathered, grouped, order
+from frameworks.mapreduce.data.sort.runs import whole_lines
+from frameworks.mapreduce.model.job import JobSpec, Program
 
 _ANY = st.binary(max_size=12).map(lambda line: line.replace(b"\n", b""))
 # Bytes that have a meaning somewhere, in lines that are alike.

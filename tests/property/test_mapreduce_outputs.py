@@ -8,9 +8,9 @@ import random
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from frameworks.mapreduce.data.outputs import MAX_RETRY_S, Outputs
-from frameworks.mapreduce.messages import MapOutput, Maps
-from frameworks.mapreduce.work import Segment
+from frameworks.mapreduce.data.shuffle.fetch_state import MAX_RETRY_S, Outputs
+from frameworks.mapreduce.model.messages import MapOutput, Maps
+from frameworks.mapreduce.model.work import Segment
 from frameworks.runtime.fetching import Blame
 
 MAPS = 5

@@ -11,12 +11,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.mapreduce.data import codecs, splits
+from frameworks.mapreduce.data import codecs
 from frameworks.mapreduce.data.files import Unreadable
-from frameworks.mapreduce.data.inputs import InputFile
-from frameworks.mapreduce.data.lines import Reader
+from frameworks.mapreduce.data.input import splits
+from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.listing import InputFile
 from frameworks.mapreduce.data.locations import Block
-from frameworks.mapreduce.job import Piece
+from frameworks.mapreduce.model.job import Piece
 
 # Long runs without a newline, so that a line goes through several pieces.
 texts = st.one_of(

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from frameworks.mapreduce.core.views import TaskView
-from frameworks.mapreduce.job import JobSpec
+from frameworks.mapreduce.model.job import JobSpec
 from tests.kit.mapreduce_cluster import output
 from tests.kit.mapreduce_hosts import HostMapReduce, HostTracker, on_hosts
 from tests.kit.waiting import until

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from frameworks.mapreduce import report
+from frameworks.mapreduce.client import report
+from frameworks.mapreduce.client.watch import Display
 from frameworks.mapreduce.core.views import JobView, PhaseView, TaskView
-from frameworks.mapreduce.watch import Display
 
 if TYPE_CHECKING:
     from rich.progress import TaskID

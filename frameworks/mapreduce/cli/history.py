@@ -23,7 +23,7 @@ def command(state: str, count: int, as_json: bool, job: str | None) -> None:
     """
     from frameworks.mapreduce.cli import rows
     from frameworks.mapreduce.cli.status import show_job
-    from frameworks.mapreduce.tracker.store import Store
+    from frameworks.mapreduce.tracker.state.store import Store
     from mesos_py.cli.output import show, show_json
 
     store = Store(state)

@@ -32,9 +32,9 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     from frameworks.mapreduce.cli.display import chosen
     from frameworks.mapreduce.client import DEFAULT_MASTER, Target
     from frameworks.mapreduce.client.base import has_ended
-    from frameworks.mapreduce.client.own import OwnClient, check_master
-    from frameworks.mapreduce.tracker.place import is_beside
-    from frameworks.mapreduce.watch import interrupts, watch
+    from frameworks.mapreduce.client.embedded import OwnClient, check_master
+    from frameworks.mapreduce.client.watch import interrupts, watch
+    from frameworks.mapreduce.tracker.state.directory import is_beside
     from mesos_py.cli.options import naming_the_default
     from mesos_py.errors import NotFound
     from mesos_py.telemetry import logs

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from frameworks.mapreduce import report
+from frameworks.mapreduce.client import report
 from frameworks.mapreduce.core.views import AttemptView, JobView, TaskView
 from mesos_py.cli.output import Column, Row, age
 

@@ -8,10 +8,9 @@ from typing import Any, Final
 
 import click
 
-from frameworks.mapreduce import streaming
 from frameworks.mapreduce.cli.options import target_of, where_options
-from frameworks.mapreduce.client import MASTER_VARIABLE
-from frameworks.mapreduce.streaming import HelpWanted
+from frameworks.mapreduce.client import MASTER_VARIABLE, streaming_options
+from frameworks.mapreduce.client.streaming_options import HelpWanted
 from mesos_py.errors import InvalidValue
 
 # Options of ours that take a value; what else begins with "--" may be one of Hadoop's.
@@ -28,7 +27,7 @@ class _Command(click.Command):
         return super().parse_args(ctx, ours)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        formatter.write("\n" + streaming.usage() + "\n")
+        formatter.write("\n" + streaming_options.usage() + "\n")
         formatter.write("\nProperties for -D: see -info.\n")
 
 
@@ -48,7 +47,7 @@ def parted(args: list[str]) -> tuple[list[str], list[str]]:
                 ours.append(rest.pop(0))
         else:
             hadoops.append(word)
-            option = streaming.OPTIONS.get(word) or streaming.OPTIONS.get(word[1:])
+            option = streaming_options.OPTIONS.get(word) or streaming_options.OPTIONS.get(word[1:])
             if option is not None and option.value and rest:
                 hadoops.append(rest.pop(0))
     return ours, hadoops
@@ -69,13 +68,14 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
     kills the job (exit code 130); a second one does not wait for its end.
     """
     try:
-        options = streaming.parse(ctx.meta["hadoop"])
+        options = streaming_options.parse(ctx.meta["hadoop"])
     except HelpWanted as wanted:
         click.echo(str(wanted))
         return 0
-    from frameworks.mapreduce import api, submission
+    from frameworks.mapreduce import api
     from frameworks.mapreduce.cli.display import chosen
-    from frameworks.mapreduce.watch import interrupts, watch
+    from frameworks.mapreduce.client import submission
+    from frameworks.mapreduce.client.watch import interrupts, watch
     from mesos_py.cli.options import naming_the_default
     from mesos_py.telemetry import logs
 

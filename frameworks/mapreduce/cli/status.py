@@ -41,9 +41,9 @@ def show_job(
     view: JobView, tasks: Sequence[TaskView], now_s: float, limit: int | None = None
 ) -> None:
     """For people, on stdout."""
-    from frameworks.mapreduce import report
     from frameworks.mapreduce.cli import rows
     from frameworks.mapreduce.cli.display import progress_words
+    from frameworks.mapreduce.client import report
     from mesos_py.cli.output import show
 
     if view.state == "failed":

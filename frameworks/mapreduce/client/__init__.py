@@ -74,11 +74,11 @@ def connect(target: Target, *, output: str = "", job_id: str = "") -> Client:
 
         return LocalClient(chosen.local)
     if chosen.tracker is not None:
-        from frameworks.mapreduce.client.served import ServedClient
+        from frameworks.mapreduce.client.remote import ServedClient
 
         return ServedClient(chosen.tracker)
-    from frameworks.mapreduce.client.own import OwnClient, check_master
-    from frameworks.mapreduce.tracker.place import beside
+    from frameworks.mapreduce.client.embedded import OwnClient, check_master
+    from frameworks.mapreduce.tracker.state.directory import beside
 
     check_master(chosen.master or DEFAULT_MASTER)
     state = chosen.state or beside(output, job_id)

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import Final, Self
 
 from frameworks.mapreduce.core.views import JobView, TaskView
-from frameworks.mapreduce.job import JobSpec
+from frameworks.mapreduce.model.job import JobSpec
 
 ENDED: Final = ("succeeded", "failed", "killed")
 

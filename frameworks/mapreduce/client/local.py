@@ -12,11 +12,11 @@ from pathlib import Path
 # The zygote needs it.  Importing it here reports a missing extra before the job starts.
 import cloudpickle  # noqa: F401
 
-from frameworks.mapreduce import submission
+from frameworks.mapreduce.client import submission
 from frameworks.mapreduce.client.base import Client
-from frameworks.mapreduce.client.book import Book
+from frameworks.mapreduce.client.local_status import Book
 from frameworks.mapreduce.core.views import JobView, TaskView
-from frameworks.mapreduce.job import JobSpec
+from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.worker.local import (
     AttemptEnded,
     LocalEvent,

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from frameworks.mapreduce.core import ending
+from frameworks.mapreduce.core import job_completion
+from frameworks.mapreduce.core.effects import Send
 from frameworks.mapreduce.core.jobs import Job
 from frameworks.mapreduce.core.journal import OutputsLost
-from frameworks.mapreduce.core.orders import Send
 from frameworks.mapreduce.core.state import State
 from frameworks.mapreduce.core.tasks import Attempt
-from frameworks.mapreduce.messages import Maps, WantMaps
-from frameworks.mapreduce.names import parse_attempt
-from frameworks.mapreduce.work import Failure
+from frameworks.mapreduce.model.ids import parse_attempt
+from frameworks.mapreduce.model.messages import Maps, WantMaps
+from frameworks.mapreduce.model.work import Failure
 
 # So many times an agent alone may say that an output cannot be fetched; then it is the agent
 # that cannot.
@@ -91,5 +91,5 @@ def lose(state: State, job: Job, names: list[str], why: str, fetch: bool) -> Non
         if job.maps.tasks[parsed.task].fetch_failures >= job.maps.rules.limit:
             message = f"the output of {parsed.task_id} could not be fetched, made again and again"
             failure = Failure(blame="fetch", message=f"{message}: {why}", lost=(name,))
-            ending.stop(state, job, "failed", failure.message, failure, name)
+            job_completion.stop(state, job, "failed", failure.message, failure, name)
             return

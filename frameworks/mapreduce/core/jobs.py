@@ -9,14 +9,14 @@ from typing import Final
 from frameworks.common.blame import Blame
 from frameworks.common.commits import Commits
 from frameworks.common.delay import Delay
+from frameworks.mapreduce.core.job_options import JobRules, PhaseRules
 from frameworks.mapreduce.core.outputs import Outputs
-from frameworks.mapreduce.core.rules import JobRules, PhaseRules
+from frameworks.mapreduce.core.pending import Waiting
 from frameworks.mapreduce.core.tasks import Attempt, Task
 from frameworks.mapreduce.core.views import JobState, Trouble
-from frameworks.mapreduce.core.waiting import Waiting
-from frameworks.mapreduce.job import JobSpec, Split
-from frameworks.mapreduce.names import Kind
-from frameworks.mapreduce.work import Counters, Failure
+from frameworks.mapreduce.model.ids import Kind
+from frameworks.mapreduce.model.job import JobSpec, Split
+from frameworks.mapreduce.model.work import Counters, Failure
 
 # So many of the latest times of tasks say how long the next ones will take.
 _TIMES: Final = 1000

@@ -10,9 +10,9 @@ from typing import Literal
 
 import msgspec
 
-from frameworks.mapreduce.job import JobSpec, Split
-from frameworks.mapreduce.names import parse_attempt
-from frameworks.mapreduce.work import Counters, Failure, MapDone
+from frameworks.mapreduce.model.ids import parse_attempt
+from frameworks.mapreduce.model.job import JobSpec, Split
+from frameworks.mapreduce.model.work import Counters, Failure, MapDone
 from mesos_py.errors import InvalidValue
 
 Level = Literal["host", "rack", "any"]

@@ -10,8 +10,8 @@ from array import array
 from dataclasses import dataclass
 from typing import Final
 
-from frameworks.mapreduce.messages import MapOutput
-from frameworks.mapreduce.work import MapDone, Segment
+from frameworks.mapreduce.model.messages import MapOutput
+from frameworks.mapreduce.model.work import MapDone, Segment
 
 # Entries in one message: far below what a message may hold.
 MOST_IN_ONE: Final = 2000

@@ -5,16 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from frameworks.common.attempts import How
-from frameworks.mapreduce.core import ending, fetching
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.journal import (
-    AttemptEnded,
-    CommitChosen,
-    CommitFailed,
-    Committed,
-    MapOutputKept,
-)
-from frameworks.mapreduce.core.orders import (
+from frameworks.mapreduce.core import fetching, job_completion
+from frameworks.mapreduce.core.effects import (
     Commit,
     End,
     Failed,
@@ -23,11 +15,19 @@ from frameworks.mapreduce.core.orders import (
     Lost,
     Preempted,
 )
-from frameworks.mapreduce.core.placing import part_url
+from frameworks.mapreduce.core.jobs import Job, Phase
+from frameworks.mapreduce.core.journal import (
+    AttemptEnded,
+    CommitChosen,
+    CommitFailed,
+    Committed,
+    MapOutputKept,
+)
+from frameworks.mapreduce.core.placement import part_url
 from frameworks.mapreduce.core.state import State
 from frameworks.mapreduce.core.tasks import Attempt
-from frameworks.mapreduce.names import AttemptName, Kind, parse_attempt
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone
+from frameworks.mapreduce.model.ids import AttemptName, Kind, parse_attempt
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
 # For so long after its end an attempt may still be heard of: messages that crossed.
 _CROSSED_S = 10.0
@@ -104,7 +104,7 @@ def ended(state: State, name: str, end: End) -> None:
             else "killed"
         )
         _without_result(state, attempt, how, end.why, None)
-    ending.advance(state, job)
+    job_completion.advance(state, job)
 
 
 def _finished(
@@ -158,7 +158,7 @@ def failed(state: State, attempt: Attempt, failure: Failure) -> None:
     job = state.jobs[attempt.job_id]
     phase = job.phase(attempt.kind)
     if not job.active:
-        _without_result(state, attempt, "killed", ending.because(job), None)
+        _without_result(state, attempt, "killed", job_completion.because(job), None)
         return
     _without_result(state, attempt, "failed", failure.message, failure)
     _judge(state, job, phase, attempt, failure)
@@ -169,16 +169,16 @@ def failed(state: State, attempt: Attempt, failure: Failure) -> None:
 def _judge(state: State, job: Job, phase: Phase, attempt: Attempt, failure: Failure) -> None:
     task = phase.tasks[attempt.task]
     if failure.blame == "job":
-        ending.fail_for(state, job, attempt, failure)
+        job_completion.fail_for(state, job, attempt, failure)
     elif failure.missing and _is_nowhere(state, job, phase, attempt, failure.missing):
         hosts = sorted(job.lacking[failure.missing].values())
         more = f" and {len(hosts) - _NAMED} more" if len(hosts) > _NAMED else ""
         where = f" (so on {', '.join(hosts[:_NAMED])}{more})"
         wrong = msgspec.structs.replace(failure, blame="job", message=failure.message + where)
-        ending.fail_for(state, job, attempt, wrong)
+        job_completion.fail_for(state, job, attempt, wrong)
     elif task.state == "failed":
         if phase.failed > phase.rules.tolerated:
-            ending.fail_for(state, job, attempt, failure)
+            job_completion.fail_for(state, job, attempt, failure)
             return
         for other in task.running():
             state.kill(other, "the task has failed too often")
@@ -232,7 +232,7 @@ def committed(state: State, job_id: str, kind: Kind, task: int) -> None:
     if found is not None:
         job, attempt = found
         state.write(Committed(attempt.name, state.now_s))
-        ending.advance(state, job)
+        job_completion.advance(state, job)
 
 
 def commit_failed(state: State, job_id: str, kind: Kind, task: int, why: str) -> None:
@@ -244,7 +244,7 @@ def commit_failed(state: State, job_id: str, kind: Kind, task: int, why: str) ->
     state.write(CommitFailed(attempt.name, failure, state.now_s))
     state.revive = True
     _judge(state, job, job.phase(kind), attempt, failure)
-    ending.advance(state, job)
+    job_completion.advance(state, job)
 
 
 # ---- After a restart -----------------------------------------------------------------------
@@ -257,8 +257,8 @@ def resume(state: State, job: Job) -> None:
         for phase in job.phases():
             _resume(state, job, phase)
     else:
-        ending.kill_rest(state, job)
-    ending.advance(state, job)
+        job_completion.kill_rest(state, job)
+    job_completion.advance(state, job)
 
 
 def _resume(state: State, job: Job, phase: Phase) -> None:

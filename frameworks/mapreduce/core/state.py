@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from frameworks.common.blame import Blame
-from frameworks.mapreduce.core import applying
+from frameworks.mapreduce.core import apply_records
 from frameworks.mapreduce.core.cluster import Cluster
+from frameworks.mapreduce.core.effects import AnyOrder, Journal, KillAttempt
 from frameworks.mapreduce.core.jobs import Job
 from frameworks.mapreduce.core.journal import Record
 from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.orders import AnyOrder, Journal, KillAttempt
 from frameworks.mapreduce.core.tasks import Attempt
-from frameworks.mapreduce.names import parse_attempt
+from frameworks.mapreduce.model.ids import parse_attempt
 from mesos_py.errors import NotFound
 
 
@@ -25,7 +25,7 @@ class Hold:
     since_s: float
 
 
-class State(applying.Facts):
+class State(apply_records.Facts):
     """revive: there is something to place that the offers declined since may fit.
     restored_s: when it was made from a journal, 0.0 if it was not.
     asked: offers are asked for.  linked: there is a link to the master."""
@@ -50,7 +50,7 @@ class State(applying.Facts):
 
     def write(self, record: Record) -> None:
         """Take it for a fact, and have it kept before what is ordered next is done."""
-        applying.apply(self, record)
+        apply_records.apply(self, record)
         self._records.append(record)
 
     def order(self, order: AnyOrder) -> None:

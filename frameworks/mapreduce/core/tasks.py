@@ -6,8 +6,8 @@ from __future__ import annotations
 from frameworks.common.attempts import Attempts
 from frameworks.mapreduce.core.journal import Level
 from frameworks.mapreduce.core.views import AttemptState, TaskState
-from frameworks.mapreduce.names import Kind
-from frameworks.mapreduce.work import Counters, Failure
+from frameworks.mapreduce.model.ids import Kind
+from frameworks.mapreduce.model.work import Counters, Failure
 
 
 class Attempt:

@@ -6,8 +6,8 @@ from typing import Literal
 
 import msgspec
 
-from frameworks.mapreduce.names import Kind
-from frameworks.mapreduce.work import Counters, Failure
+from frameworks.mapreduce.model.ids import Kind
+from frameworks.mapreduce.model.work import Counters, Failure
 
 # waiting: nothing of it has started.  stopping: its outcome is decided, attempts still run.
 # finishing: the shell is completing its output.

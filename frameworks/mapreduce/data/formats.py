@@ -8,7 +8,7 @@ from typing import Final
 
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data.blocks import Lines
-from frameworks.mapreduce.data.keys import Keys, separator
+from frameworks.mapreduce.data.sort.keys import Keys, separator
 
 TEXT: Final = "text"
 KEY_VALUE: Final = "key-value"

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.data.inputs import InputFile
+from frameworks.mapreduce.data.input.listing import InputFile
 from mesos_py.base import plugins
 from mesos_py.errors import InvalidValue
 
@@ -25,9 +25,9 @@ GROUP: Final = "mesos_py.mapreduce_locators"
 
 _BUILTINS: Final = {
     "auto": "frameworks.mapreduce.data.locations:Published",
-    "webhdfs": "frameworks.mapreduce.data.webhdfs:WebHdfs",
-    "swebhdfs": "frameworks.mapreduce.data.webhdfs:WebHdfs",
-    "manifest": "frameworks.mapreduce.data.manifests:Manifest",
+    "webhdfs": "frameworks.mapreduce.data.input.webhdfs:WebHdfs",
+    "swebhdfs": "frameworks.mapreduce.data.input.webhdfs:WebHdfs",
+    "manifest": "frameworks.mapreduce.data.input.manifests:Manifest",
 }
 
 

@@ -7,11 +7,11 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from frameworks.mapreduce import report
+from frameworks.mapreduce.client import report
+from frameworks.mapreduce.client.watch import Display
 from frameworks.mapreduce.core.views import AttemptView, JobView, TaskView
 from frameworks.mapreduce.hadoop.tasklogs import TaskLogs
-from frameworks.mapreduce.watch import Display
-from frameworks.mapreduce.work import Counters
+from frameworks.mapreduce.model.work import Counters
 
 _GROUPS: Final = {
     "org.apache.hadoop.mapreduce.TaskCounter": "Map-Reduce Framework",

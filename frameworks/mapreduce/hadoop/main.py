@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from frameworks.mapreduce.extra import explain_missing_extra
-from frameworks.mapreduce.hadoop.words import FAILED, WRONG_USAGE, Streams
+from frameworks.mapreduce.hadoop.arguments import FAILED, WRONG_USAGE, Streams
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.version import VERSION

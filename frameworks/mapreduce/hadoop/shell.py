@@ -6,10 +6,11 @@ import difflib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from frameworks.mapreduce.client.streaming_options import take_generic_options
 from frameworks.mapreduce.conf import DEFAULT_FS
 from frameworks.mapreduce.data import files
-from frameworks.mapreduce.hadoop import content, listing, tree
-from frameworks.mapreduce.hadoop.words import (
+from frameworks.mapreduce.hadoop import fs_list, fs_modify, fs_transfer
+from frameworks.mapreduce.hadoop.arguments import (
     FAILED,
     WRONG_USAGE,
     Call,
@@ -19,7 +20,6 @@ from frameworks.mapreduce.hadoop.words import (
     WrongUsage,
     parted,
 )
-from frameworks.mapreduce.streaming import take_generic_options
 from mesos_py.errors import MesosPyError
 
 _PUT: Final = ("-f", "-p", "-l", "-d", "-t=", "-q=")
@@ -29,37 +29,37 @@ _DU: Final = ("-s", "-h", "-v", "-x")
 _RM: Final = ("-f", "-r", "-R", "-skipTrash", "-safely")
 
 COMMANDS: Final[Mapping[str, Command]] = {
-    "-cat": Command("[-ignoreCrc] <src> ...", content.cat, ("-ignoreCrc",)),
-    "-copyFromLocal": Command("[-f] <localsrc> ... <dst>", content.put, _PUT, 2),
-    "-copyToLocal": Command("[-f] <src> ... <localdst>", content.get, _GET),
-    "-count": Command("[-h] [-v] <path> ...", listing.count, ("-h", "-v", "-q")),
-    "-cp": Command("[-f] <src> ... <dst>", tree.cp, ("-f", "-p", "-d"), 2),
-    "-du": Command("[-s] [-h] [-v] <path> ...", listing.du, _DU, 0),
-    "-dus": Command("<path> ...", listing.dus, _DU, 0),
-    "-get": Command("[-f] <src> ... <localdst>", content.get, _GET),
+    "-cat": Command("[-ignoreCrc] <src> ...", fs_transfer.cat, ("-ignoreCrc",)),
+    "-copyFromLocal": Command("[-f] <localsrc> ... <dst>", fs_transfer.put, _PUT, 2),
+    "-copyToLocal": Command("[-f] <src> ... <localdst>", fs_transfer.get, _GET),
+    "-count": Command("[-h] [-v] <path> ...", fs_list.count, ("-h", "-v", "-q")),
+    "-cp": Command("[-f] <src> ... <dst>", fs_modify.cp, ("-f", "-p", "-d"), 2),
+    "-du": Command("[-s] [-h] [-v] <path> ...", fs_list.du, _DU, 0),
+    "-dus": Command("<path> ...", fs_list.dus, _DU, 0),
+    "-get": Command("[-f] <src> ... <localdst>", fs_transfer.get, _GET),
     "-getmerge": Command(
         "[-nl] [-skip-empty-file] <src> ... <localdst>",
-        content.getmerge,
+        fs_transfer.getmerge,
         ("-nl", "-skip-empty-file"),
         2,
     ),
-    "-head": Command("<file>", content.head),
-    "-ls": Command("[-C] [-d] [-h] [-R] [-t] [-S] [-r] [<path> ...]", listing.ls, _LS, 0),
-    "-lsr": Command("[<path> ...]", listing.lsr, _LS, 0),
-    "-mkdir": Command("[-p] <path> ...", tree.mkdir, ("-p",)),
-    "-moveFromLocal": Command("<localsrc> ... <dst>", content.move_from_local, _PUT, 2),
-    "-mv": Command("<src> ... <dst>", tree.mv, (), 2),
-    "-put": Command("[-f] <localsrc> ... <dst>", content.put, _PUT, 2),
-    "-rm": Command("[-f] [-r|-R] [-skipTrash] <src> ...", tree.rm, _RM),
-    "-rmdir": Command("<dir> ...", tree.rmdir, ("--ignore-fail-on-non-empty",)),
-    "-rmr": Command("<src> ...", tree.rmr, _RM),
-    "-stat": Command("[format] <path> ...", listing.stat),
-    "-tail": Command("<file>", content.tail),
+    "-head": Command("<file>", fs_transfer.head),
+    "-ls": Command("[-C] [-d] [-h] [-R] [-t] [-S] [-r] [<path> ...]", fs_list.ls, _LS, 0),
+    "-lsr": Command("[<path> ...]", fs_list.lsr, _LS, 0),
+    "-mkdir": Command("[-p] <path> ...", fs_modify.mkdir, ("-p",)),
+    "-moveFromLocal": Command("<localsrc> ... <dst>", fs_transfer.move_from_local, _PUT, 2),
+    "-mv": Command("<src> ... <dst>", fs_modify.mv, (), 2),
+    "-put": Command("[-f] <localsrc> ... <dst>", fs_transfer.put, _PUT, 2),
+    "-rm": Command("[-f] [-r|-R] [-skipTrash] <src> ...", fs_modify.rm, _RM),
+    "-rmdir": Command("<dir> ...", fs_modify.rmdir, ("--ignore-fail-on-non-empty",)),
+    "-rmr": Command("<src> ...", fs_modify.rmr, _RM),
+    "-stat": Command("[format] <path> ...", fs_list.stat),
+    "-tail": Command("<file>", fs_transfer.tail),
     "-test": Command(
-        "-[defszrw] <path>", listing.test, ("-d", "-e", "-f", "-s", "-z", "-r", "-w"), 1, 1
+        "-[defszrw] <path>", fs_list.test, ("-d", "-e", "-f", "-s", "-z", "-r", "-w"), 1, 1
     ),
-    "-text": Command("[-ignoreCrc] <src> ...", content.text, ("-ignoreCrc",)),
-    "-touchz": Command("<path> ...", tree.touchz),
+    "-text": Command("[-ignoreCrc] <src> ...", fs_transfer.text, ("-ignoreCrc",)),
+    "-touchz": Command("<path> ...", fs_modify.touchz),
 }
 
 

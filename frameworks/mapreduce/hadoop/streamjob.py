@@ -8,14 +8,14 @@ from collections.abc import Callable, Sequence
 from pathlib import Path, PurePath
 from typing import Final
 
-from frameworks.mapreduce import api, conf, streaming, submission
-from frameworks.mapreduce.client import Target, from_environment
+from frameworks.mapreduce import api, conf
+from frameworks.mapreduce.client import Target, from_environment, streaming_options, submission
+from frameworks.mapreduce.client.streaming_options import HelpWanted, Options
+from frameworks.mapreduce.client.watch import interrupts, watch
+from frameworks.mapreduce.hadoop.arguments import FAILED, WRONG_USAGE, Streams
 from frameworks.mapreduce.hadoop.log4j import Log
-from frameworks.mapreduce.hadoop.places import qualified
+from frameworks.mapreduce.hadoop.paths import qualified
 from frameworks.mapreduce.hadoop.tasklogs import TaskLogs
-from frameworks.mapreduce.hadoop.words import FAILED, WRONG_USAGE, Streams
-from frameworks.mapreduce.streaming import HelpWanted, Options
-from frameworks.mapreduce.watch import interrupts, watch
 from mesos_py.errors import InvalidValue, MesosPyError
 
 HOME_VARIABLE: Final = "MESOS_PY_HADOOP_HOME"
@@ -39,7 +39,7 @@ def run(words: Sequence[str], streams: Streams) -> int:
         del rest[0]
     log = Log(_writer(streams), "", None)
     try:
-        options = streaming.parse(rest)
+        options = streaming_options.parse(rest)
         return _run(options, streams)
     except HelpWanted as wanted:
         streams.say(str(wanted))

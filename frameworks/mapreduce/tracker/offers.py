@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from frameworks.mapreduce.core.orders import Room
+from frameworks.mapreduce.core.effects import Room
 from mesos_py import Offer, resources_of
 from mesos_py.errors import InvalidResources
 

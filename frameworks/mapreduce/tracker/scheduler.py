@@ -7,7 +7,7 @@ import signal
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from frameworks.mapreduce.tracker.tenure import Tenure
+from frameworks.mapreduce.tracker.term import Tenure
 from mesos_py import InverseOffer, MasterInfo, Offer, Scheduler, SchedulerDriver, TaskStatus
 
 

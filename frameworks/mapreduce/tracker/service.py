@@ -13,9 +13,9 @@ from typing import Final, TypeVar
 import msgspec
 from aiohttp import web
 
-from frameworks.mapreduce.job import JobSpec
-from frameworks.mapreduce.names import Kind
-from frameworks.mapreduce.records import decode, encode
+from frameworks.mapreduce.model.codec import decode, encode
+from frameworks.mapreduce.model.ids import Kind
+from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker.tracker import Tracker
 from frameworks.mapreduce.tracker.wire import (
     STATUS,

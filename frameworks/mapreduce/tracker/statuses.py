@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from frameworks.common.endings import NO_FAULT, has_ended
-from frameworks.mapreduce.core.orders import End, Failed, Finished, Killed, Lost, Preempted
-from frameworks.mapreduce.names import AttemptName
-from frameworks.mapreduce.records import decode
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone
+from frameworks.mapreduce.core.effects import End, Failed, Finished, Killed, Lost, Preempted
+from frameworks.mapreduce.model.codec import decode
+from frameworks.mapreduce.model.ids import AttemptName
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 from mesos_py import (
     TASK_ERROR,
     TASK_FAILED,

@@ -15,18 +15,18 @@ import msgspec
 from frameworks.common.endings import is_framework_removed
 from frameworks.mapreduce.core.views import JobView, TaskState, TaskView
 from frameworks.mapreduce.data import files
-from frameworks.mapreduce.data.splits import plan
-from frameworks.mapreduce.job import JobSpec
-from frameworks.mapreduce.names import Kind, checked_job_id
-from frameworks.mapreduce.records import encode
-from frameworks.mapreduce.tracker.abandoned import is_abandoned
-from frameworks.mapreduce.tracker.committing import Output, Owner
-from frameworks.mapreduce.tracker.numbers import Numbers
+from frameworks.mapreduce.data.input.splits import plan
+from frameworks.mapreduce.model.codec import encode
+from frameworks.mapreduce.model.ids import Kind, checked_job_id
+from frameworks.mapreduce.model.job import JobSpec
+from frameworks.mapreduce.tracker.metrics import Numbers
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.place import Place
+from frameworks.mapreduce.tracker.output.abandoned import is_abandoned
+from frameworks.mapreduce.tracker.output.committer import Output, Owner
 from frameworks.mapreduce.tracker.scheduler import TrackerScheduler
-from frameworks.mapreduce.tracker.store import Store, Summary
-from frameworks.mapreduce.tracker.tenure import Tenure
+from frameworks.mapreduce.tracker.state.directory import Place
+from frameworks.mapreduce.tracker.state.store import Store, Summary
+from frameworks.mapreduce.tracker.term import Tenure
 from frameworks.mapreduce.tracker.wire import TrackerInfo
 from frameworks.runtime.rounds import Rounds
 from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__

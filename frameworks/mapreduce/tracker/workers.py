@@ -6,10 +6,10 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from frameworks.mapreduce.core.orders import Launch
-from frameworks.mapreduce.records import encode
+from frameworks.mapreduce.core.effects import Launch
+from frameworks.mapreduce.model.codec import encode
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.store import WorkerStart
+from frameworks.mapreduce.tracker.state.store import WorkerStart
 from mesos_py import ExecutorInfo, Resources, TaskInfo, custom_executor, executor_task
 
 MODULE: Final = "frameworks.mapreduce.worker"

@@ -13,20 +13,21 @@ from typing import Final
 
 import msgspec
 
-from frameworks.mapreduce import conf, records
+from frameworks.mapreduce import conf
 from frameworks.mapreduce.data import files, formats
 from frameworks.mapreduce.data.parts import PartWriter, output_codec
-from frameworks.mapreduce.job import JobSpec, Program
-from frameworks.mapreduce.messages import Running as Report
-from frameworks.mapreduce.work import Failure, Work
+from frameworks.mapreduce.model import codec
+from frameworks.mapreduce.model.job import JobSpec, Program
+from frameworks.mapreduce.model.messages import Running as Report
+from frameworks.mapreduce.model.work import Failure, Work
 from frameworks.mapreduce.worker import environment, failures, jobfiles
 from frameworks.mapreduce.worker.channel import Channel, Ended, Said, ToAttempt
 from frameworks.mapreduce.worker.failures import AttemptFailed
 from frameworks.mapreduce.worker.functions import Form, Role
-from frameworks.mapreduce.worker.place import AttemptPlace
 from frameworks.mapreduce.worker.programs import Launcher, Running
 from frameworks.mapreduce.worker.pump import Pump, checked
 from frameworks.mapreduce.worker.reports import FILES, Reports, Tally
+from frameworks.mapreduce.worker.work_dir import AttemptPlace
 from frameworks.runtime.processes import reap_orphans
 
 _EVERY_S: Final = 1.0
@@ -208,7 +209,7 @@ def main(place: AttemptPlace, channel: Channel[ToAttempt]) -> None:
     reports = Reports(tally, lambda data: os.write(LOG, data))
     work: Work | None = None
     try:
-        work = records.decode(Work, place.work.read_bytes(), "work")
+        work = codec.decode(Work, place.work.read_bytes(), "work")
         attempt = Attempt.set_up(place, work, channel, tally, reports)
         if place.name.kind == "map":
             ended = Ended(map=maps.run(attempt))

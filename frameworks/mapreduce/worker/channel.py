@@ -8,8 +8,8 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from frameworks.mapreduce.messages import FetchFailed, Maps, Running, WantMaps
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone
+from frameworks.mapreduce.model.messages import FetchFailed, Maps, Running, WantMaps
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
 
 class Said(msgspec.Struct, frozen=True, tag=True):

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.mapreduce import conf
-from frameworks.mapreduce.job import JobSpec
-from frameworks.mapreduce.names import AttemptName
-from frameworks.mapreduce.work import Work
+from frameworks.mapreduce.model.ids import AttemptName
+from frameworks.mapreduce.model.job import JobSpec
+from frameworks.mapreduce.model.work import Work
 
 # The kernel takes no string of 128 KB and, by default, 2 MB in all (MAX_ARG_STRLEN, ARG_MAX).
 MAX_VALUE: Final = 64 * 1024

@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Final
 
 import mesos_py
-from frameworks.mapreduce import names, records
-from frameworks.mapreduce.messages import Forget, Forgotten, Maps, Progress, Running
-from frameworks.mapreduce.work import Failure, Work
-from frameworks.mapreduce.worker.host import Event, Finished, Host, Outcome, Reported
-from frameworks.mapreduce.worker.place import Place
+from frameworks.mapreduce.model import codec, ids
+from frameworks.mapreduce.model.messages import Forget, Forgotten, Maps, Progress, Running
+from frameworks.mapreduce.model.work import Failure, Work
+from frameworks.mapreduce.worker.supervisor import Event, Finished, Host, Outcome, Reported
+from frameworks.mapreduce.worker.work_dir import Place
 from mesos_py import Executor, ExecutorDriver, TaskInfo
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable, shortened
 from mesos_py.telemetry import logs
@@ -65,7 +65,7 @@ class Worker(Executor):
 
     def framework_message(self, driver: ExecutorDriver, data: bytes) -> None:
         try:
-            message = records.to_worker(data)
+            message = codec.to_worker(data)
         except InvalidValue as error:
             log.warning("message of the tracker not understood", error=error.message)
             return
@@ -107,7 +107,7 @@ class Worker(Executor):
     def _launch(self, task: TaskInfo) -> None:
         self._tasks[task.task_id.value] = task
         try:
-            work = records.decode(Work, task.data, "work")
+            work = codec.decode(Work, task.data, "work")
             self._host.start(work)
         except InvalidValue as error:
             self._send(task, mesos_py.TASK_FAILED, Failure(blame="job", message=error.message))
@@ -141,11 +141,11 @@ class Worker(Executor):
 
     def _send(self, task: TaskInfo, state: mesos_py.TaskState.ValueType, outcome: Outcome) -> None:
         self._tasks.pop(task.task_id.value, None)
-        data = records.encode(outcome)
+        data = codec.encode(outcome)
         if len(data) > MAX_DATA:
             outcome = too_large(outcome, len(data))
             state = mesos_py.TASK_FAILED
-            data = records.encode(outcome)
+            data = codec.encode(outcome)
         text = outcome.message if isinstance(outcome, Failure) else ""
         self._status(task, state, data=data, message=shortened(text, MAX_MESSAGE))
 
@@ -171,14 +171,14 @@ class Worker(Executor):
     def _message(self, message: object) -> None:
         assert self._driver is not None
         try:
-            self._driver.send_framework_message(records.encode(message))  # type: ignore[arg-type]
+            self._driver.send_framework_message(codec.encode(message))  # type: ignore[arg-type]
         except MesosPyError as error:
             log.warning("message not sent", error=error.message)
 
     # ---- Ends --------------------------------------------------------------------------------
 
     def _attempts_of(self, job_id: str) -> list[str]:
-        parsed = {attempt: names.parse_attempt(attempt) for attempt in self._host.running}
+        parsed = {attempt: ids.parse_attempt(attempt) for attempt in self._host.running}
         return [attempt for attempt, name in parsed.items() if name and name.job_id == job_id]
 
     def _forget(self, message: Forget) -> None:

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, Literal
 
-from frameworks.mapreduce.job import Split
-from frameworks.mapreduce.work import Counters, Failure
+from frameworks.mapreduce.model.job import Split
+from frameworks.mapreduce.model.work import Counters, Failure
 from frameworks.runtime.exits import exit_worded
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
 

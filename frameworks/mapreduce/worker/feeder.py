@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 
 from frameworks.mapreduce.data.formats import InputFormat
-from frameworks.mapreduce.data.lines import Reader
-from frameworks.mapreduce.job import Split
+from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.model.job import Split
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import Blame
 from frameworks.mapreduce.worker.programs import pipe

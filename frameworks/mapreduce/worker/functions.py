@@ -21,7 +21,7 @@ from frameworks.mapreduce.functions import (
     text_line,
     unpacked,
 )
-from frameworks.mapreduce.job import JobSpec
+from frameworks.mapreduce.model.job import JobSpec
 from mesos_py.errors import InvalidValue, shown
 
 Role = Literal["mapper", "combiner", "reducer"]

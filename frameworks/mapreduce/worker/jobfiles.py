@@ -13,12 +13,12 @@ from typing import Final
 
 import msgspec
 
-from frameworks.mapreduce import records
 from frameworks.mapreduce.data import files
-from frameworks.mapreduce.job import JobSpec, Shipped
+from frameworks.mapreduce.model import codec
+from frameworks.mapreduce.model.job import JobSpec, Shipped
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import AttemptFailed, Blame
-from frameworks.mapreduce.worker.place import Place, removed
+from frameworks.mapreduce.worker.work_dir import Place, removed
 from frameworks.runtime import exits
 from frameworks.runtime.processes import forked
 
@@ -46,7 +46,7 @@ def had(place: Place, job_id: str, job_url: str, log: int) -> JobSpec:
             spec = directory / _SPEC
             if not spec.exists():
                 _fetched_elsewhere(directory, job_url, log)
-            return records.decode(JobSpec, spec.read_bytes(), "job.json")
+            return codec.decode(JobSpec, spec.read_bytes(), "job.json")
     except OSError as error:
         raise failures.of(error, "place", f"having the files of {job_id}") from error
 
@@ -99,7 +99,7 @@ def _fetch(directory: Path, job_url: str, report: int) -> int:
 def _fetch_all(directory: Path, job_url: str) -> None:
     fs, path = files.resolve(job_url, {})
     data = fs.cat_file(path)
-    spec = records.decode(JobSpec, data, "job.json")
+    spec = codec.decode(JobSpec, data, "job.json")
     removed(directory)
     shared = directory / _FILES
     shared.mkdir(parents=True)

@@ -17,17 +17,18 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce import names, records
 from frameworks.mapreduce.conf import MARK_SUCCESS
-from frameworks.mapreduce.data import files, splits
+from frameworks.mapreduce.data import files
+from frameworks.mapreduce.data.input import splits
 from frameworks.mapreduce.data.parts import output_codec, part_name
-from frameworks.mapreduce.job import JobSpec, Split
-from frameworks.mapreduce.messages import FetchFailed, MapOutput, Maps, Running, WantMaps
-from frameworks.mapreduce.names import AttemptName, Kind
-from frameworks.mapreduce.work import Counters, Failure, MapDone, ReduceDone, Segment, Work
-from frameworks.mapreduce.worker.host import Finished, Host, Outcome, Reported
-from frameworks.mapreduce.worker.place import Place, removed
+from frameworks.mapreduce.model import codec, ids
+from frameworks.mapreduce.model.ids import AttemptName, Kind
+from frameworks.mapreduce.model.job import JobSpec, Split
+from frameworks.mapreduce.model.messages import FetchFailed, MapOutput, Maps, Running, WantMaps
+from frameworks.mapreduce.model.work import Counters, Failure, MapDone, ReduceDone, Segment, Work
 from frameworks.mapreduce.worker.reports import Tally
+from frameworks.mapreduce.worker.supervisor import Finished, Host, Outcome, Reported
+from frameworks.mapreduce.worker.work_dir import Place, removed
 from mesos_py.errors import AlreadyExists
 
 # How many map outputs go into one answer.
@@ -226,7 +227,7 @@ class _LocalJob:
     def run(self) -> LocalOutcome:
         staged = Path(self._job_url)
         staged.parent.mkdir()
-        staged.write_bytes(records.encode(self._spec))
+        staged.write_bytes(codec.encode(self._spec))
         self._tell(Planned(len(self._maps), len(self._reduces)))
         host = Host(Place(self._root))
         try:
@@ -331,7 +332,7 @@ class _LocalJob:
             host.kill(other)
 
     def _finished(self, attempt: str, task: _Task, outcome: MapDone | ReduceDone) -> None:
-        name = names.parse_attempt(attempt)
+        name = ids.parse_attempt(attempt)
         assert name is not None
         first = not task.attempts_done
         if (isinstance(outcome, ReduceDone) or not self._spec.reduces) and outcome.part >= 0:

@@ -6,15 +6,15 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from frameworks.mapreduce.data import files, formats
-from frameworks.mapreduce.data.mapout import MapOutput
-from frameworks.mapreduce.job import Program, Split
-from frameworks.mapreduce.work import MapDone
+from frameworks.mapreduce.data.shuffle.map_output import MapOutput
+from frameworks.mapreduce.model.job import Program, Split
+from frameworks.mapreduce.model.work import MapDone
 from frameworks.mapreduce.worker import streaming
 from frameworks.mapreduce.worker.attempt import LOG, Attempt
 from frameworks.mapreduce.worker.failures import AttemptFailed, doing
 from frameworks.mapreduce.worker.feeder import Fed, Feeder
+from frameworks.mapreduce.worker.pipe_backlog import Unread
 from frameworks.mapreduce.worker.reports import FILES
-from frameworks.mapreduce.worker.unread import Unread
 
 # How much of a map's progress is had when its program has read all: it may have much to do yet,
 # and what it writes is to be sorted.

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from frameworks.mapreduce.job import Program
+from frameworks.mapreduce.model.job import Program
 from frameworks.mapreduce.worker import functions
 from frameworks.mapreduce.worker.failures import AttemptFailed
 from frameworks.runtime.processes import Child, forked

@@ -10,18 +10,18 @@ from contextlib import closing
 
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data import formats
-from frameworks.mapreduce.data.keys import Keys
-from frameworks.mapreduce.data.segments import codec_of
-from frameworks.mapreduce.data.shuffle import Shuffle
-from frameworks.mapreduce.job import Program
-from frameworks.mapreduce.messages import FetchFailed, WantMaps
-from frameworks.mapreduce.work import ReduceDone
+from frameworks.mapreduce.data.shuffle.fetch import Shuffle
+from frameworks.mapreduce.data.shuffle.segments import codec_of
+from frameworks.mapreduce.data.sort.keys import Keys
+from frameworks.mapreduce.model.job import Program
+from frameworks.mapreduce.model.messages import FetchFailed, WantMaps
+from frameworks.mapreduce.model.work import ReduceDone
 from frameworks.mapreduce.worker import streaming
 from frameworks.mapreduce.worker.aggregate import aggregate
 from frameworks.mapreduce.worker.attempt import Attempt
 from frameworks.mapreduce.worker.failures import AttemptFailed, doing
+from frameworks.mapreduce.worker.pipe_backlog import Unread
 from frameworks.mapreduce.worker.programs import Running
-from frameworks.mapreduce.worker.unread import Unread
 
 _EVERY_S = 1.0
 # What of a reduce's progress it has with the maps' outputs, and when its program has read all:

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from frameworks.mapreduce.work import Counters
+from frameworks.mapreduce.model.work import Counters
 
 TASKS: Final = "org.apache.hadoop.mapreduce.TaskCounter"
 FILES: Final = "org.apache.hadoop.mapreduce.FileSystemCounter"

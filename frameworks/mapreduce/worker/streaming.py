@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data import formats
 from frameworks.mapreduce.data.blocks import Lines, lines_in
-from frameworks.mapreduce.data.keys import Keys, separator
+from frameworks.mapreduce.data.sort.keys import Keys, separator
 
 
 def counted(blocks: Iterator[bytes], count: Callable[[int, int], None]) -> Iterator[bytes]:

@@ -201,7 +201,7 @@ class _Server:
 def _attempt(order: Start, fd: int, close: tuple[int, ...]) -> int:
     """In the attempt's process."""
     from frameworks.mapreduce.worker import attempt, channel
-    from frameworks.mapreduce.worker.place import Place
+    from frameworks.mapreduce.worker.work_dir import Place
 
     for other in close:
         os.close(other)

@@ -2,13 +2,14 @@
 
 import pytest
 
-from frameworks.mapreduce import api, conf, streaming
+from frameworks.mapreduce import api, conf
+from frameworks.mapreduce.client import streaming_options
 from frameworks.mapreduce.extra import explain_missing_extra
 from mesos_py.errors import InvalidValue, MesosPyError
 
 
 def parse(*words):
-    return streaming.parse(["-input", "in", "-output", "out", "-mapper", "cat", *words])
+    return streaming_options.parse(["-input", "in", "-output", "out", "-mapper", "cat", *words])
 
 
 @pytest.mark.parametrize(
@@ -56,7 +57,7 @@ def test_raw_records_refuse_what_they_cannot_apply(words):
         parse("-D", "mesos.streaming.records=raw", *words.split())
 
 
-@pytest.mark.parametrize("option", sorted(streaming.IGNORED))
+@pytest.mark.parametrize("option", sorted(streaming_options.IGNORED))
 def test_an_option_without_effect_is_reported(option):
     assert parse(option, "x").warnings[0].startswith(option)
 

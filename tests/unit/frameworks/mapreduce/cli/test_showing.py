@@ -2,10 +2,10 @@
 
 import pytest
 
-from frameworks.mapreduce import report
 from frameworks.mapreduce.cli import display, rows, status
+from frameworks.mapreduce.client import report
 from frameworks.mapreduce.core.views import AttemptView, JobView, PhaseView, TaskView, Trouble
-from frameworks.mapreduce.work import Failure
+from frameworks.mapreduce.model.work import Failure
 
 JOB = "job_20261128141500_0001"
 

@@ -1,8 +1,8 @@
 """Map outputs: what reduces are told, and what happens when they are lost."""
 
-from frameworks.mapreduce.core.orders import Failed, Lost
-from frameworks.mapreduce.messages import FetchFailed, Maps, WantMaps
-from frameworks.mapreduce.work import Failure
+from frameworks.mapreduce.core.effects import Failed, Lost
+from frameworks.mapreduce.model.messages import FetchFailed, Maps, WantMaps
+from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
 
 

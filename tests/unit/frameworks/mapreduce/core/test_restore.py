@@ -2,10 +2,10 @@
 
 import pytest
 
-from frameworks.mapreduce.core.brain import Brain
+from frameworks.mapreduce.core.effects import FinishJob
 from frameworks.mapreduce.core.journal import Committed, Launched, Submitted, WorkerGone, job_of
-from frameworks.mapreduce.core.orders import FinishJob
-from frameworks.mapreduce.messages import Forget, Progress
+from frameworks.mapreduce.core.scheduler import Brain
+from frameworks.mapreduce.model.messages import Forget, Progress
 from mesos_py.errors import InvalidValue
 from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
 

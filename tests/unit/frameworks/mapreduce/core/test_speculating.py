@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from frameworks.mapreduce.messages import Progress, Running
+from frameworks.mapreduce.model.messages import Progress, Running
 from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
+from frameworks.mapreduce.core.effects import Failed, Launch, Room
 from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.orders import Failed, Launch, Room
-from frameworks.mapreduce.messages import Forget, Forgotten, Progress
-from frameworks.mapreduce.work import Failure
+from frameworks.mapreduce.model.messages import Forget, Forgotten, Progress
+from frameworks.mapreduce.model.work import Failure
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from tests.kit.mapreduce_brain import WORKER_NEEDS, Shell, job_id, options, spec, splits

@@ -8,11 +8,11 @@ from codecs import BOM_UTF8
 
 import pytest
 
-from frameworks.mapreduce.data import linesplits
 from frameworks.mapreduce.data.formats import InputFormat
-from frameworks.mapreduce.data.inputs import InputFile
-from frameworks.mapreduce.data.lines import Reader
-from frameworks.mapreduce.job import Piece
+from frameworks.mapreduce.data.input import nline_splits
+from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.listing import InputFile
+from frameworks.mapreduce.model.job import Piece
 
 LINES = {"mesos.streaming.records": "lines"}
 
@@ -45,7 +45,7 @@ def test_compressed_input_has_the_same_lines(tmp_path, name, pack):
 
 def test_line_splits_keep_the_offsets_of_the_file(tmp_path):
     size = (tmp_path / "in").write_bytes(BOM_UTF8 + b"a\r\nb\rc")
-    splits = linesplits.divide([InputFile(str(tmp_path / "in"), size, True)], LINES, 10)
+    splits = nline_splits.divide([InputFile(str(tmp_path / "in"), size, True)], LINES, 10)
     assert [read(each.pieces, name="nline") for each in splits] == [b"0\ta\n", b"6\tb\n", b"8\tc\n"]
 
 

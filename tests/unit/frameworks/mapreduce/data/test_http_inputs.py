@@ -7,10 +7,10 @@ import fsspec.asyn
 import pytest
 from aiohttp import web
 
-from frameworks.mapreduce.data import inputs, splits
 from frameworks.mapreduce.data.files import Unreadable
-from frameworks.mapreduce.data.lines import Reader
-from frameworks.mapreduce.job import JobSpec, Piece, Program
+from frameworks.mapreduce.data.input import listing, splits
+from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.model.job import JobSpec, Piece, Program
 from mesos_py.errors import InvalidValue, NotFound
 
 BASE = "/files/F/E/latest/published"
@@ -91,8 +91,8 @@ async def test_what_a_task_has_published(server):
 
 
 async def test_a_file_of_unknown_length(server):
-    found = await asyncio.to_thread(inputs.find, [f"{server}/stream?x=[1],2"], {})
-    assert found == [inputs.InputFile(f"{server}/stream?x=[1],2", -1, False)]
+    found = await asyncio.to_thread(listing.find, [f"{server}/stream?x=[1],2"], {})
+    assert found == [listing.InputFile(f"{server}/stream?x=[1],2", -1, False)]
     reader = Reader([Piece(found[0].url, 0, -1)], {})
     assert await asyncio.to_thread(lambda: b"".join(reader.blocks())) == TEXT
     assert reader.position == len(TEXT)
@@ -109,7 +109,7 @@ async def test_a_file_of_unknown_length(server):
 )
 async def test_what_is_no_input(server, path, error, text):
     with pytest.raises(error, match=text):
-        await asyncio.to_thread(inputs.find, [server + path], {})
+        await asyncio.to_thread(listing.find, [server + path], {})
 
 
 async def test_a_server_that_has_gone():

@@ -3,9 +3,9 @@ import importlib
 import pytest
 
 from frameworks.mapreduce.data import locations
-from frameworks.mapreduce.data.inputs import InputFile
+from frameworks.mapreduce.data.input.listing import InputFile
+from frameworks.mapreduce.data.input.webhdfs import WebHdfs
 from frameworks.mapreduce.data.locations import Block, Locator, Published
-from frameworks.mapreduce.data.webhdfs import WebHdfs
 from mesos_py.errors import InvalidValue
 
 

@@ -10,7 +10,7 @@ import re
 import pytest
 
 from frameworks.mapreduce.hadoop import shell
-from frameworks.mapreduce.hadoop.words import Streams
+from frameworks.mapreduce.hadoop.arguments import Streams
 
 
 class Fs:

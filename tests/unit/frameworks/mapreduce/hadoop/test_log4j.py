@@ -7,7 +7,7 @@ import pytest
 from frameworks.mapreduce.core.views import AttemptView, JobView, PhaseView, TaskView
 from frameworks.mapreduce.hadoop.log4j import Log, displayed
 from frameworks.mapreduce.hadoop.tasklogs import TaskLogs
-from frameworks.mapreduce.work import Failure
+from frameworks.mapreduce.model.work import Failure
 from tests.kit.mrjob_logs import pick_error, read_step, read_task_stderr, read_task_syslog
 
 JOB = "job_20261128141500_0001"

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from frameworks.mapreduce.hadoop import home, main
-from frameworks.mapreduce.hadoop.words import Streams
+from frameworks.mapreduce.hadoop.arguments import Streams
 from tests.kit.mrjob_logs import STREAMING_JAR
 
 

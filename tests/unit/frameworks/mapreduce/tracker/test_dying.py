@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from frameworks.mapreduce.tracker import journal
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.place import Place
+from frameworks.mapreduce.tracker.state import journal
+from frameworks.mapreduce.tracker.state.directory import Place
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources
 from mesos_py.errors import MesosPyError

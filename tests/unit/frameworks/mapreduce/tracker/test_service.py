@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from frameworks.mapreduce.job import JobSpec
-from frameworks.mapreduce.records import encode
+from frameworks.mapreduce.model.codec import encode
+from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.service import Server
 from frameworks.mapreduce.tracker.tracker import Tracker

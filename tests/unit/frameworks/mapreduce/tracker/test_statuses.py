@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from frameworks.mapreduce.core.orders import Failed, Finished, Killed, Lost, Preempted
-from frameworks.mapreduce.names import AttemptName
-from frameworks.mapreduce.records import encode
+from frameworks.mapreduce.core.effects import Failed, Finished, Killed, Lost, Preempted
+from frameworks.mapreduce.model.codec import encode
+from frameworks.mapreduce.model.ids import AttemptName
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 from frameworks.mapreduce.tracker.statuses import end_of, is_hearsay
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone
 from mesos_py import TaskState, TaskStatus
 
 MAP = AttemptName("job_1_0001", "map", 0, 0)

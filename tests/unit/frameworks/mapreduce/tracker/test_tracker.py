@@ -11,15 +11,15 @@ import msgspec
 import pytest
 
 from frameworks.mapreduce.core.views import JobView
-from frameworks.mapreduce.job import JobSpec
-from frameworks.mapreduce.messages import Progress
-from frameworks.mapreduce.names import Kind
-from frameworks.mapreduce.records import encode
-from frameworks.mapreduce.tracker import sweep
-from frameworks.mapreduce.tracker.committing import Output
+from frameworks.mapreduce.model.codec import encode
+from frameworks.mapreduce.model.ids import Kind
+from frameworks.mapreduce.model.job import JobSpec
+from frameworks.mapreduce.model.messages import Progress
+from frameworks.mapreduce.model.work import Failure, Work
+from frameworks.mapreduce.tracker.cleanup import sweep
 from frameworks.mapreduce.tracker.options import TrackerOptions
+from frameworks.mapreduce.tracker.output.committer import Output
 from frameworks.mapreduce.tracker.tracker import Tracker
-from frameworks.mapreduce.work import Failure, Work
 from mesos_py import Resources
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound, Superseded, Unavailable
 from mesos_py.v1.scheduler_pb2 import Call

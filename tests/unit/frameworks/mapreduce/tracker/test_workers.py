@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from frameworks.mapreduce.core.orders import Launch, Start
+from frameworks.mapreduce.core.effects import Launch, Start
+from frameworks.mapreduce.model.work import Work
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.store import WorkerStart
+from frameworks.mapreduce.tracker.state.store import WorkerStart
 from frameworks.mapreduce.tracker.workers import Workers, epoch_of, prefix, start_of
-from frameworks.mapreduce.work import Work
 from mesos_py import Resources
 from mesos_py.errors import InvalidValue
 

@@ -6,8 +6,8 @@ import threading
 import msgspec
 import pytest
 
-from frameworks.mapreduce.messages import Maps, Running, WantMaps
-from frameworks.mapreduce.work import Failure, MapDone, ReduceDone
+from frameworks.mapreduce.model.messages import Maps, Running, WantMaps
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 from frameworks.mapreduce.worker.channel import Ended, Said, for_attempt, for_worker
 
 

@@ -1,8 +1,8 @@
 from __future__ import annotations
 
-from frameworks.mapreduce import names
-from frameworks.mapreduce.job import JobSpec, Piece, Program, Split
-from frameworks.mapreduce.work import Work
+from frameworks.mapreduce.model import ids
+from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
+from frameworks.mapreduce.model.work import Work
 from frameworks.mapreduce.worker import environment
 
 SPEC = JobSpec(
@@ -20,7 +20,7 @@ REDUCE = "attempt_1_0001_r_000002_0"
 
 
 def properties(attempt, **work):
-    name = names.parse_attempt(attempt)
+    name = ids.parse_attempt(attempt)
     assert name is not None
     return environment.task_properties(
         SPEC, Work(attempt=attempt, job_url="", **work), name, local_dir="/jobs"

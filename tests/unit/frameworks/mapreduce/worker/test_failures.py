@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from frameworks.mapreduce.job import Piece, Split
+from frameworks.mapreduce.model.job import Piece, Split
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import AttemptFailed, doing
 from mesos_py.errors import InvalidValue

@@ -8,7 +8,7 @@ import itertools
 import pytest
 
 from frameworks.mapreduce.functions import encoded_key, encoded_value, text_line
-from frameworks.mapreduce.job import JobSpec, Program
+from frameworks.mapreduce.model.job import JobSpec, Program
 from frameworks.mapreduce.worker import functions
 from frameworks.mapreduce.worker.functions import Form, Records, write_all
 from mesos_py.errors import InvalidValue

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from frameworks.mapreduce.job import Program
+from frameworks.mapreduce.model.job import Program
 from frameworks.mapreduce.worker.failures import AttemptFailed
 from frameworks.mapreduce.worker.functions import Form
 from frameworks.mapreduce.worker.programs import Launcher

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from frameworks.mapreduce.data.keys import Keys
+from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.worker.streaming import counted, rejoined
 
 
