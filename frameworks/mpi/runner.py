@@ -13,7 +13,7 @@ from typing import Final, cast
 from frameworks.common.gang import Gang, Piece, Share
 from frameworks.mpi.attempt import Attempt
 from frameworks.mpi.cluster import Agent, Master, refusal
-from frameworks.mpi.core.contest import Contest, Turn
+from frameworks.mpi.core.contention import Contest, Turn
 from frameworks.mpi.core.job import LOST, Verdict
 from frameworks.mpi.output import Output
 from frameworks.mpi.settings import Settings

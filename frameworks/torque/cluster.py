@@ -7,9 +7,9 @@ from collections.abc import Iterable, Sequence
 from typing import Final, Protocol
 
 from frameworks.torque.backend import Daemon
-from frameworks.torque.book import Entry
 from frameworks.torque.core.planning import Room
 from frameworks.torque.core.records import Size
+from frameworks.torque.state_file import Entry
 from mesos_py import (
     Need,
     Offer,

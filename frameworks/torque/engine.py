@@ -11,10 +11,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from frameworks.common.endings import has_ended, is_fault, words_of
 from frameworks.common.pool import Backoff, Member, Phase, Pool
+from frameworks.common.task_outcomes import has_ended, is_fault, words_of
 from frameworks.torque.backend import Backend, BatchError
-from frameworks.torque.book import Book, Entry
 from frameworks.torque.cluster import (
     NO_LIMIT,
     Cluster,
@@ -24,10 +23,11 @@ from frameworks.torque.cluster import (
     size_in,
     task_of,
 )
+from frameworks.torque.core.feasibility import Bounds, never
 from frameworks.torque.core.planning import Limits, Plan, Room, Start, plan
 from frameworks.torque.core.records import Job, Node, Size, size_of
-from frameworks.torque.core.verdicts import Bounds, never
 from frameworks.torque.options import TorqueOptions
+from frameworks.torque.state_file import Book, Entry
 from frameworks.torque.views import NodeView, View
 from mesos_py import Need, Offer, Resources, TaskStatus
 from mesos_py.telemetry import logs

@@ -12,16 +12,16 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
-from frameworks.common.endings import is_framework_removed
+from frameworks.common.task_outcomes import is_framework_removed
+from frameworks.webfarm.cluster_queries import Places
 from frameworks.webfarm.core.balancer import Balancer, Reading
 from frameworks.webfarm.core.farm import Farm, FarmRules, Instance, Order
 from frameworks.webfarm.core.policy import SAMPLES, Limits, Meter, Policy
 from frameworks.webfarm.core.report import Report
 from frameworks.webfarm.core.rollout import Rollout
 from frameworks.webfarm.core.server import LINGER_S, PORT_IN_USE, Server
-from frameworks.webfarm.guard import guard
-from frameworks.webfarm.places import Places
 from frameworks.webfarm.state import Record, StateDirectory, Wish
+from frameworks.webfarm.supervisor import guard
 from mesos_py import (
     InverseOffer,
     Need,

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from frameworks.torque.backend import BatchError, Daemon
-from frameworks.torque.book import Book, read
 from frameworks.torque.core.records import Job, Node, Size
 from frameworks.torque.engine import Engine
 from frameworks.torque.options import TorqueOptions
+from frameworks.torque.state_file import Book, read
 from mesos_py import TASK_KILLED, TASK_RUNNING, Need, Offer, Resources, TaskInfo, TaskStatus
 
 

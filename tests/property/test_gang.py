@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from frameworks.common.gang import Ask, Gang, Piece, Placement, never_fits, times
-from frameworks.mpi.core.contest import Contest
+from frameworks.mpi.core.contention import Contest
 from mesos_py import Resources
 
 HOLD_S = 0.7

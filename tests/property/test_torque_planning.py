@@ -3,9 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from frameworks.torque.core.feasibility import Bounds, never
 from frameworks.torque.core.planning import Limits, Plan, Room, plan
 from frameworks.torque.core.records import Job, Size, size_of
-from frameworks.torque.core.verdicts import Bounds, never
 
 SIZES = st.builds(Size, st.integers(1, 8), st.integers(0, 800))
 JOBS = st.lists(

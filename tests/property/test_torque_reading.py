@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from frameworks.torque.backend import BatchError
 from frameworks.torque.core.records import Job
-from frameworks.torque.pbs import reading as pbs
-from frameworks.torque.slurm import reading as slurm
+from frameworks.torque.pbs import parser as pbs
+from frameworks.torque.slurm import parser as slurm
 
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=8),

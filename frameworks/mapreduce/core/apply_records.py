@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from functools import singledispatch
 
-from frameworks.common.blame import Blame
+from frameworks.common.exclusion import Blame
 from frameworks.mapreduce.core.cluster import Cluster
 from frameworks.mapreduce.core.job_options import rules_of
 from frameworks.mapreduce.core.jobs import Job, Phase

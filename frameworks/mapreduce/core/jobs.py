@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from frameworks.common.blame import Blame
 from frameworks.common.commits import Commits
 from frameworks.common.delay import Delay
+from frameworks.common.exclusion import Blame
 from frameworks.mapreduce.core.job_options import JobRules, PhaseRules
 from frameworks.mapreduce.core.outputs import Outputs
 from frameworks.mapreduce.core.pending import Waiting

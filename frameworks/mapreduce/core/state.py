@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from frameworks.common.blame import Blame
+from frameworks.common.exclusion import Blame
 from frameworks.mapreduce.core import apply_records
 from frameworks.mapreduce.core.cluster import Cluster
 from frameworks.mapreduce.core.effects import AnyOrder, Journal, KillAttempt

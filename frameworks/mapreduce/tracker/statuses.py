@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from frameworks.common.endings import NO_FAULT, has_ended
+from frameworks.common.task_outcomes import NO_FAULT, has_ended
 from frameworks.mapreduce.core.effects import End, Failed, Finished, Killed, Lost, Preempted
 from frameworks.mapreduce.model.codec import decode
 from frameworks.mapreduce.model.ids import AttemptName

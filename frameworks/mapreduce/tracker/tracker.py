@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from frameworks.common.endings import is_framework_removed
+from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.mapreduce.core.views import JobView, TaskState, TaskView
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.data.input.splits import plan
@@ -28,7 +28,7 @@ from frameworks.mapreduce.tracker.state.directory import Place
 from frameworks.mapreduce.tracker.state.store import Store, Summary
 from frameworks.mapreduce.tracker.term import Tenure
 from frameworks.mapreduce.tracker.wire import TrackerInfo
-from frameworks.runtime.rounds import Rounds
+from frameworks.runtime.core_thread import Rounds
 from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import (

@@ -10,7 +10,7 @@ from typing import Final, Literal
 
 from frameworks.mapreduce.model.job import Split
 from frameworks.mapreduce.model.work import Counters, Failure
-from frameworks.runtime.exits import exit_worded
+from frameworks.runtime.exit_status import exit_worded
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
 
 Blame = Literal["program", "data", "fetch", "place", "job"]

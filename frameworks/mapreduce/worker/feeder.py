@@ -17,7 +17,7 @@ from frameworks.mapreduce.model.job import Split
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import Blame
 from frameworks.mapreduce.worker.programs import pipe
-from frameworks.runtime import exits
+from frameworks.runtime import exit_status
 from frameworks.runtime.processes import Child, forked
 
 _EVERY_S: Final = 0.25
@@ -78,7 +78,9 @@ class Feeder:
             raise failures.AttemptFailed(self.fed.blame, self.fed.message)
         if not data and not self.fed.done:
             code = self.child.ended(wait=True) or 0
-            raise failures.AttemptFailed("place", f"reading the input {exits.exit_worded(code)}")
+            raise failures.AttemptFailed(
+                "place", f"reading the input {exit_status.exit_worded(code)}"
+            )
         return bool(data)
 
     def finish(self) -> Fed:

@@ -19,7 +19,7 @@ from frameworks.mapreduce.model.job import JobSpec, Shipped
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import AttemptFailed, Blame
 from frameworks.mapreduce.worker.work_dir import Place, removed
-from frameworks.runtime import exits
+from frameworks.runtime import exit_status
 from frameworks.runtime.processes import forked
 
 _SPEC: Final = "job.json"
@@ -83,7 +83,7 @@ def _fetched_elsewhere(directory: Path, job_url: str, log: int) -> None:
         trouble = msgspec.json.decode(said, type=_Trouble)
         raise AttemptFailed(trouble.blame, trouble.message)
     if code:
-        raise AttemptFailed("place", f"fetching the job's files {exits.exit_worded(code)}")
+        raise AttemptFailed("place", f"fetching the job's files {exit_status.exit_worded(code)}")
 
 
 def _fetch(directory: Path, job_url: str, report: int) -> int:

@@ -20,7 +20,7 @@ from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.channel import Channel, Ended, FromAttempt, Said, for_worker
 from frameworks.mapreduce.worker.work_dir import AttemptPlace, Place
 from frameworks.mapreduce.worker.zygote import Gone, Zygote
-from frameworks.runtime import exits
+from frameworks.runtime import exit_status
 from mesos_py.errors import Unavailable
 from mesos_py.telemetry import logs
 
@@ -193,8 +193,8 @@ class Host:
             self._selector.unregister(self._zygote)
         code = self._zygote.ended_how()
         return Unavailable(
-            f"the process that starts attempts (zygote) {exits.exit_worded(code)}"
-            f"{exits.memory_hint(code)}"
+            f"the process that starts attempts (zygote) {exit_status.exit_worded(code)}"
+            f"{exit_status.memory_hint(code)}"
         )
 
     def _look_for_silent(self) -> None:
@@ -255,8 +255,8 @@ class Host:
 def _without_word(gone: Gone, hangs: str) -> failures.AttemptFailed:
     if hangs:
         return failures.AttemptFailed("place", f"the attempt's process {hangs}, and was ended")
-    how = exits.exit_worded(gone.code)
-    hint = exits.memory_hint(gone.code)
+    how = exit_status.exit_worded(gone.code)
+    hint = exit_status.memory_hint(gone.code)
     return failures.AttemptFailed("place", f"the attempt's process {how}{hint}")
 
 

@@ -25,7 +25,7 @@ from frameworks.rdd.driver.backend import BlockServer, Listener
 from frameworks.rdd.driver.executor_links import Link
 from frameworks.rdd.executor.settings import HASHES, Settings
 from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Leave
-from frameworks.runtime import exits
+from frameworks.runtime import exit_status
 from mesos_py.errors import MesosPyError, shortened
 from mesos_py.telemetry import logs
 
@@ -189,7 +189,7 @@ class LocalBackend:
                 self._here = ""
                 if self._stopping:
                     return
-            how = f"the executor {exits.exit_worded(code)}{exits.memory_hint(code)}"
+            how = f"the executor {exit_status.exit_worded(code)}{exit_status.memory_hint(code)}"
             _log.info("executor has ended", executor=number, code=code)
             false_starts = 0 if here else false_starts + 1
             if here:

@@ -25,7 +25,7 @@ from frameworks.rdd.driver.executor_links import Link
 from frameworks.rdd.executor.settings import HASHES, Settings
 from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Leave
 from frameworks.runtime.addresses import address_of, own_address
-from frameworks.runtime.rounds import Rounds
+from frameworks.runtime.core_thread import Rounds
 from mesos_py import (
     AskedBack,
     FrameworkInfo,

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from frameworks.common.endings import AGENT_LOST, has_ended, is_fault, words_of
 from frameworks.common.pool import Member, Phase, Pool, PoolRules
+from frameworks.common.task_outcomes import AGENT_LOST, has_ended, is_fault, words_of
 from mesos_py import (
     AskedBack,
     InvalidResources,

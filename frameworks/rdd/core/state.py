@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from frameworks.common.blame import Blame
 from frameworks.common.delay import Delay
+from frameworks.common.exclusion import Blame
 from frameworks.common.fairness import Turns
 from frameworks.rdd.compute.lineage import ShuffleDependency
 from frameworks.rdd.core.cache_locations import Kept

@@ -37,7 +37,7 @@ from frameworks.rdd.driver.job_handle import End, Event, Partition, Run, Sums
 from frameworks.rdd.protocol.block_files import named_and_sized
 from frameworks.rdd.protocol.messages import AddFiles, BlockId, FromExecutor, Hello
 from frameworks.rdd.ui.server import Page
-from frameworks.runtime.rounds import Rounds
+from frameworks.runtime.core_thread import Rounds
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.telemetry import logs
 

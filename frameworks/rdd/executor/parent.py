@@ -41,7 +41,7 @@ from frameworks.rdd.protocol.messages import (
     RunTask,
     TaskEnded,
 )
-from frameworks.runtime import exits
+from frameworks.runtime import exit_status
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
@@ -372,7 +372,7 @@ class Executor:
         if not worker.ready:
             self._false_starts += 1
             if self._false_starts >= _MAX_FALSE_STARTS:
-                self.leave(f"workers cannot start: one {exits.exit_worded(gone.code)}", 1)
+                self.leave(f"workers cannot start: one {exit_status.exit_worded(gone.code)}", 1)
                 return
         # Not at once if something is wrong, which may pass.
         asyncio.get_running_loop().call_later(_AGAIN_S * self._false_starts, self._add)
@@ -446,5 +446,5 @@ def _end_of(worker: Worker, gone: Gone) -> Outcome:
         return Died(f"its worker was ended: {worker.leaving}")
     if gone.code == UNPLUGGED:
         return Died(f"its worker process {gone.pid} lost its connection: {_CLOSED}")
-    how = exits.exit_worded(gone.code)
-    return Died(f"its worker process {gone.pid} {how}{exits.memory_hint(gone.code)}")
+    how = exit_status.exit_worded(gone.code)
+    return Died(f"its worker process {gone.pid} {how}{exit_status.memory_hint(gone.code)}")

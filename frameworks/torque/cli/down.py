@@ -17,7 +17,7 @@ def command(state_dir: Path, force: bool) -> None:
 
     What is queued stays in the state directory: the next `up` goes on with it.
     """
-    from frameworks.torque.serving import end
+    from frameworks.torque.lifecycle import end
 
     end(state_dir, force)
     click.echo("down")

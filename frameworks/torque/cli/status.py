@@ -21,7 +21,7 @@ def command(state_dir: Path, as_json: bool) -> int:
     that are there, and no others come) or the batch server does not answer.
     """
     from frameworks.torque import views
-    from frameworks.torque.running import STATUS
+    from frameworks.torque.wrapper import STATUS
     from mesos_py.cli.output import Column, show, show_json
 
     view = views.read(state_dir / STATUS)

@@ -29,6 +29,6 @@ def command(**options: Any) -> None:
     environ = environ_with_master(ENV_PREFIX)
     flags = config.from_command(UpFlags, ENV_PREFIX, options, environ)
     logs.setup(flags.log_level, flags.log_format)
-    from frameworks.torque.serving import serve
+    from frameworks.torque.lifecycle import serve
 
     serve(options_of(flags), ready=lambda path: click.echo(f"ready {path}"))

@@ -7,8 +7,8 @@ from typing import Final
 
 from frameworks.torque.backend import BatchError, Daemon, run
 from frameworks.torque.core.records import Job, Node, Size
-from frameworks.torque.pbs import reading
-from frameworks.torque.pbs.reading import PROPERTY
+from frameworks.torque.pbs import parser
+from frameworks.torque.pbs.parser import PROPERTY
 
 _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _NO_NODE: Final = ("Unknown node", "cannot locate specified nodes", "No nodes found")
@@ -56,7 +56,7 @@ class Torque:
     # ---- Jobs and nodes -----------------------------------------------------------
 
     def jobs(self) -> list[Job]:
-        return reading.read_jobs(self._run("qstat", "-x"))
+        return parser.read_jobs(self._run("qstat", "-x"))
 
     def nodes(self) -> list[Node]:
         return [node for _, node, _ in self._nodes()]
@@ -102,7 +102,7 @@ class Torque:
 
     def _nodes(self) -> list[tuple[str, Node, list[str]]]:
         try:
-            return reading.read_nodes(self._run("pbsnodes", "-x"))
+            return parser.read_nodes(self._run("pbsnodes", "-x"))
         except BatchError as error:
             # So it says when there is not one.
             if any(words in error.message for words in _NO_NODE):

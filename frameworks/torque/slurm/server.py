@@ -17,7 +17,7 @@ import psutil
 from frameworks.runtime.liveness import is_alive, wait_for_exit
 from frameworks.torque.backend import BatchError, Daemon, run
 from frameworks.torque.core.records import Job, Node, Size
-from frameworks.torque.slurm import config, reading
+from frameworks.torque.slurm import config, parser
 from mesos_py import InvalidValue
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.telemetry import logs
@@ -141,13 +141,13 @@ class Slurm:
     def _answers(self) -> bool:
         try:
             # Without munged it would try for half a minute.
-            reading.read_nodes(run(("sinfo", "--json"), self._environment, _ANSWERS_S))
+            parser.read_nodes(run(("sinfo", "--json"), self._environment, _ANSWERS_S))
         except BatchError:
             return False
         return True
 
     def _have_room_node(self) -> None:
-        if not reading.has_room_node(self._run("sinfo", "--json")):
+        if not parser.has_room_node(self._run("sinfo", "--json")):
             size = Size(config.ROOM_CPUS, config.ROOM_MEM_MB)
             why = "stands for nodes that may come"
             self._create(config.ROOM_NODE, size, config.ROOM_ADDRESS, why)
@@ -175,10 +175,10 @@ class Slurm:
     # ---- Jobs and nodes -----------------------------------------------------------
 
     def jobs(self) -> list[Job]:
-        return reading.read_jobs(self._run("squeue", "--json"))
+        return parser.read_jobs(self._run("squeue", "--json"))
 
     def nodes(self) -> list[Node]:
-        return reading.read_nodes(self._run("sinfo", "--json"))
+        return parser.read_nodes(self._run("sinfo", "--json"))
 
     def place(self, number: int, hostname: str) -> str:
         return "" if self.one_per_agent else config.loopback_address(number)

@@ -60,7 +60,7 @@ def up(master: str | None, **options: Any) -> None:
     """
     flags = config.from_command(FarmFlags, ENV_PREFIX, options)
     logs.setup(flags.log_level, flags.log_format)
-    from frameworks.webfarm.cli.acts import run_farm
+    from frameworks.webfarm.cli.actions import run_farm
 
     run_farm(master, flags)
 
@@ -108,7 +108,7 @@ def deploy(state_dir: Path, timeout_s: float, site: str) -> None:
     mesos-py webfarm deploy 'https://host/site.tar.gz#sha256=9f86d08...'
     mesos-py webfarm deploy /srv/site/
     """
-    from frameworks.webfarm.cli.acts import deploy_site
+    from frameworks.webfarm.cli.actions import deploy_site
 
     deploy_site(state_dir, site, timeout_s)
 
@@ -130,7 +130,7 @@ def down(state_dir: Path, master: str | None, timeout_s: float) -> None:
     Whether `up` runs or not.  The master is the one that `up` was given, if none is named.
     To end `up` alone, and leave the farm as it is, send it SIGTERM.
     """
-    from frameworks.webfarm.cli.acts import end_farm
+    from frameworks.webfarm.cli.actions import end_farm
 
     end_farm(state_dir, master, timeout_s)
 

@@ -10,7 +10,7 @@ def served(monkeypatch):
     """The options that a wrapper would have been started with."""
     seen = []
     monkeypatch.setattr(
-        "frameworks.torque.serving.serve", lambda options, ready: seen.append(options)
+        "frameworks.torque.lifecycle.serve", lambda options, ready: seen.append(options)
     )
     monkeypatch.setattr("mesos_py.telemetry.logs.setup", lambda *_: None)
     return seen

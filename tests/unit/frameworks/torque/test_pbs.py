@@ -6,7 +6,7 @@ import pytest
 
 from frameworks.torque.backend import BatchError
 from frameworks.torque.core.records import Job, Node
-from frameworks.torque.pbs.reading import read_jobs, read_nodes
+from frameworks.torque.pbs.parser import read_jobs, read_nodes
 
 JOB = """<Job><Job_Id>{id}.server.example.org</Job_Id><Job_Name>hello</Job_Name>
 <Job_Owner>ann@login.example.org</Job_Owner><job_state>{state}</job_state><queue>batch</queue>

@@ -7,7 +7,7 @@ import pytest
 
 from frameworks.torque.backend import BatchError
 from frameworks.torque.core.records import Job, Node
-from frameworks.torque.slurm.reading import array_size, has_room_node, read_jobs, read_nodes
+from frameworks.torque.slurm.parser import array_size, has_room_node, read_jobs, read_nodes
 
 PENDING = {
     "job_id": 8,

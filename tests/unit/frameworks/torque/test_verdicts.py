@@ -1,7 +1,7 @@
 import pytest
 
+from frameworks.torque.core.feasibility import Bounds, never
 from frameworks.torque.core.records import Job, Size
-from frameworks.torque.core.verdicts import Bounds, never
 
 AGENTS = [Size(4, 1000), Size(2, 4000)]
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from frameworks.runtime.rounds import Rounds
+from frameworks.runtime.core_thread import Rounds
 from mesos_py.errors import NotFound, Unavailable
 
 

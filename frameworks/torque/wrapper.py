@@ -9,8 +9,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from frameworks.common.endings import is_framework_removed
-from frameworks.torque import book
+from frameworks.common.task_outcomes import is_framework_removed
+from frameworks.torque import state_file
 from frameworks.torque.backend import Backend
 from frameworks.torque.cluster import limit_of, size_in
 from frameworks.torque.engine import Census, Engine
@@ -103,7 +103,7 @@ class Wrapper:
         """
         self._backend.start()
         ready()
-        kept = book.read(self._options.state_dir / BOOK)
+        kept = state_file.read(self._options.state_dir / BOOK)
         while not self._stopping:
             callbacks = _Callbacks(self._events)
             try:
@@ -120,7 +120,7 @@ class Wrapper:
                 log.warning("framework was removed, registering again", id=expired)
                 self._events = queue.SimpleQueue()
 
-    def _drive(self, kept: book.Book, callbacks: _Callbacks) -> None:
+    def _drive(self, kept: state_file.Book, callbacks: _Callbacks) -> None:
         framework = self._framework(kept.framework_id)
         driver = SchedulerDriver(callbacks, framework, self._options.master)
         engine = Engine(self._options, self._backend, kept, driver, time.monotonic())

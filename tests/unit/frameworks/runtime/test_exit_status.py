@@ -1,6 +1,6 @@
 import pytest
 
-from frameworks.runtime import exits
+from frameworks.runtime import exit_status
 
 
 @pytest.mark.parametrize(
@@ -17,4 +17,4 @@ from frameworks.runtime import exits
     ],
 )
 def test_exits_in_words(code, words):
-    assert exits.exit_worded(code) == words
+    assert exit_status.exit_worded(code) == words

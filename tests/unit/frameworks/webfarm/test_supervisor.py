@@ -3,7 +3,7 @@
 import asyncio
 
 from frameworks.webfarm.core.report import Report
-from frameworks.webfarm.guard import guard
+from frameworks.webfarm.supervisor import guard
 from mesos_py.errors import PortInUse
 from tests.kit.webfarm_others import ListBalancer
 

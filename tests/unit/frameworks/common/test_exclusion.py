@@ -1,4 +1,4 @@
-from frameworks.common.blame import Blame
+from frameworks.common.exclusion import Blame
 
 
 def test_an_agent_is_excluded_for_a_while_after_so_many_failures():

@@ -1,6 +1,6 @@
 import pytest
 
-from frameworks.common.endings import has_ended, is_fault, words_of
+from frameworks.common.task_outcomes import has_ended, is_fault, words_of
 from mesos_py import (
     TASK_DROPPED,
     TASK_FAILED,

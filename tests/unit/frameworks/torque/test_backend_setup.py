@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from frameworks.torque.bringing import backend_of, environment_text
+from frameworks.torque.backend_setup import backend_of, environment_text
 from frameworks.torque.options import TorqueOptions
 from mesos_py import InvalidValue
 

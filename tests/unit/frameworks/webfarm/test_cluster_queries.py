@@ -2,7 +2,7 @@
 
 import pytest
 
-from frameworks.webfarm.places import Places
+from frameworks.webfarm.cluster_queries import Places
 from mesos_py.errors import Unavailable
 
 NOBODY = "127.0.0.1:1"

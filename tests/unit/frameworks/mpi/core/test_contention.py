@@ -3,7 +3,7 @@
 import pytest
 
 from frameworks.common.gang import Ask
-from frameworks.mpi.core.contest import CONTEND_S, MOST_DOUBLINGS, Contest, Turn
+from frameworks.mpi.core.contention import CONTEND_S, MOST_DOUBLINGS, Contest, Turn
 from mesos_py import Resources
 
 ASK = Ask(4, Resources.of(cpus=1))

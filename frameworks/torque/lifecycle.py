@@ -14,11 +14,11 @@ from types import FrameType
 from typing import Any, Final
 
 from frameworks.runtime import failover
-from frameworks.torque import book
+from frameworks.torque import state_file
 from frameworks.torque.backend import Backend, BatchError
-from frameworks.torque.bringing import backend_of, environment_file, environment_text
+from frameworks.torque.backend_setup import backend_of, environment_file, environment_text
 from frameworks.torque.options import TorqueOptions
-from frameworks.torque.running import BOOK, STATUS, Wrapper
+from frameworks.torque.wrapper import BOOK, STATUS, Wrapper
 from mesos_py import (
     TASK_UNREACHABLE,
     Conflict,
@@ -76,7 +76,7 @@ def end(state_dir: Path, force: bool) -> None:
             )
     lock = _wrapper_left(state_dir)
     try:
-        kept = book.read(state_dir / BOOK)
+        kept = state_file.read(state_dir / BOOK)
         if kept.framework_id:
             try:
                 _tear_down(options.master, kept.framework_id)
