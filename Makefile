@@ -15,7 +15,7 @@ SLOW_TESTS := $(wildcard tests/integration tests/system)
 FACE_TESTS := $(addprefix tests/integration/test_,$(addsuffix .py,frameworks offers launch kill reconciliation needs roles \
     executors standbys offer_timeouts field_cases_links field_cases_offers field_cases_tasks field_cases_sandboxes drain \
     maintenance health short_tasks)) \
-    tests/system/test_masters.py::test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched
+    tests/system/master/test_masters.py::test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched
 # make test PYTEST_ARGS='-k offers -x'
 PYTEST_ARGS ?=
 # make bench NAME=launch

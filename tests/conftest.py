@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from mesos_py.telemetry import logs
-from tests.kit import faces
+from tests.kit import transports
 
 CI = os.environ.get("CI") == "true"
 
@@ -54,7 +54,7 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE") or ("ci" if CI else "
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--face", choices=faces.FACES, default="grpc", help="how frameworks come to masters"
+        "--face", choices=transports.FACES, default="grpc", help="how frameworks come to masters"
     )
     parser.addoption(
         "--part", type=_part, metavar="K/N", help="of the test files every Nth only, from the Kth"
@@ -62,12 +62,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    faces.choose(config.getoption("--face"))
+    transports.choose(config.getoption("--face"))
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """What only one face can do is not tried by another."""
-    if faces.is_http():
+    if transports.is_http():
         kept = [item for item in items if item.get_closest_marker("only_over_grpc") is None]
         config.hook.pytest_deselected(items=[item for item in items if item not in kept])
         items[:] = kept

@@ -30,7 +30,7 @@ def lacks() -> str | None:
 def measure(root: str, runs: int, launches: int) -> tuple[Parts, list[list[float]]]:
     """Of an agent's docker containers; and of `docker run`, on the same dockerd."""
     from bench.isolation.startup import start_ours
-    from tests.kit.dockerd import IMAGE, PrivateDockerd
+    from tests.kit.agent.dockerd import IMAGE, PrivateDockerd
 
     with tempfile.TemporaryDirectory(prefix="bench-") as directory:
         with PrivateDockerd(Path(directory, "dockerd")) as dockerd:

@@ -28,7 +28,7 @@ from mesos_py.operator import OperatorClient
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit import faces
+from tests.kit import transports
 from tests.kit.local import LIMIT_S, MESOS_PY, Ended, environment
 from tests.kit.waiting import until
 
@@ -75,12 +75,14 @@ class Daemon:
         if self._tells_http_port:
             # The next one, on a restart, has to be found at the same address.
             port = self.flags["http_port"] = self._http_port_file.read_text().strip()
-            faces.serves(f"{LOOPBACK}:{self.port}", f"{LOOPBACK}:{port}")
+            transports.serves(f"{LOOPBACK}:{self.port}", f"{LOOPBACK}:{port}")
         return self
 
     @property
     def _tells_http_port(self) -> bool:
-        return self._kind == "master" and faces.is_http() and "http_port_file" not in self.flags
+        return (
+            self._kind == "master" and transports.is_http() and "http_port_file" not in self.flags
+        )
 
     def launch(self) -> Self:
         """Start it, and wait for nothing."""

@@ -8,8 +8,8 @@ import subprocess
 from pathlib import Path
 from typing import Any, Final, Self
 
-from tests.kit import images
-from tests.kit.dockerd import PrivateDockerd
+from tests.kit.agent import images
+from tests.kit.agent.dockerd import PrivateDockerd
 
 DEPLOY: Final = Path(__file__).parents[2] / "deploy"
 ZOOKEEPERS: Final = ("zk1", "zk2", "zk3")

@@ -25,8 +25,8 @@ from mesos_py.v1.types_pb2 import (
     TaskInfo,
     TaskStatus,
 )
-from tests.kit.faces import seen_by_frameworks
 from tests.kit.recorder import PATIENCE_S, Recorder
+from tests.kit.transports import seen_by_frameworks
 
 State: TypeAlias = TaskState.ValueType
 

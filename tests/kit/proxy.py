@@ -7,7 +7,7 @@ import socket
 import threading
 from typing import Final, Self
 
-from tests.kit import faces
+from tests.kit import transports
 
 _CHUNK: Final = 1 << 16
 
@@ -33,9 +33,9 @@ class Proxy:
         self._selector = selectors.DefaultSelector()
         self._woken, self._waker = socket.socketpair()
         self.address = self._listen_for(target)
-        http = faces.http_of(target)
+        http = transports.http_of(target)
         if http is not None:
-            faces.serves(self.address, self._listen_for(http))
+            transports.serves(self.address, self._listen_for(http))
         self._selector.register(self._woken, selectors.EVENT_READ, None)
         self._ended = False
         self._thread = threading.Thread(target=self._run, daemon=True)

@@ -28,7 +28,7 @@ SOURCES: Final = (
     "mesos_py",
     "agent",
     "tests/kit",
-    "tests/system/test_cgroups.py",
+    "tests/system/agent/test_cgroups.py",
     "tests/conftest.py",
 )
 

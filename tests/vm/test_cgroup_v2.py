@@ -15,7 +15,7 @@ TESTS = "python3 -m pytest -q -p no:cacheprovider -o addopts=--import-mode=impor
 @pytest.mark.needs("qemu-system-x86_64", "debootstrap", "mke2fs", "root")
 def test_the_contract_and_the_limits_hold_on_cgroup_v2(tmp_path: Path):
     vm.build()
-    status, output = vm.run(f"{TESTS} tests/system/test_cgroups.py", tmp_path, WITHIN_S)
+    status, output = vm.run(f"{TESTS} tests/system/agent/test_cgroups.py", tmp_path, WITHIN_S)
     assert status == 0, output[-8000:]
 
 

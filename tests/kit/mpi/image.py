@@ -8,7 +8,7 @@ import tarfile
 from pathlib import Path
 from typing import Any, Final
 
-from tests.kit.dockerd import add_busybox
+from tests.kit.agent.dockerd import add_busybox
 
 IMAGE: Final = "mpich-here:1"
 PROGRAM: Final = "/parts"

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.kit import images
-from tests.kit.dockerd import PrivateDockerd
+from tests.kit.agent import images
+from tests.kit.agent.dockerd import PrivateDockerd
 
 
 @pytest.fixture(scope="package")

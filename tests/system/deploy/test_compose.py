@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from docker.errors import APIError
 
-from tests.kit import dockerd as kit
-from tests.kit import images
+from tests.kit.agent import dockerd as kit
+from tests.kit.agent import images
 from tests.kit.compose import MASTERS, Compose
 from tests.kit.waiting import until
 

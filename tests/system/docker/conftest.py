@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from tests.kit.agent_master import AgentProcess, FakeMaster, running_agent
-from tests.kit.dockerd import PrivateDockerd
+from tests.kit.agent.dockerd import PrivateDockerd
+from tests.kit.agent.fake_master import AgentProcess, FakeMaster, running_agent
 
 
 @pytest.fixture(scope="package")

@@ -7,11 +7,11 @@ import pytest
 
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import CAPABILITY, command, framework_info
-from tests.kit.agent_master import AgentProcess, eventually, running_agent, until_gone
+from tests.kit.agent.core import CAPABILITY, command, framework_info
+from tests.kit.agent.docker_tasks import Docker, container_info, docker_task
+from tests.kit.agent.dockerd import IMAGE, NEEDS
+from tests.kit.agent.fake_master import AgentProcess, eventually, running_agent, until_gone
 from tests.kit.cluster import Cluster
-from tests.kit.docker_tasks import Docker, container_info, docker_task
-from tests.kit.dockerd import IMAGE, NEEDS
 
 pytestmark = pytest.mark.needs(*NEEDS)
 

@@ -10,9 +10,9 @@ from mesos_py.transport import rpc
 from mesos_py.v1 import agent_operator_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call
-from tests.kit.agent_master import eventually
-from tests.kit.docker_tasks import docker_task
-from tests.kit.dockerd import NEEDS
+from tests.kit.agent.docker_tasks import docker_task
+from tests.kit.agent.dockerd import NEEDS
+from tests.kit.agent.fake_master import eventually
 
 pytestmark = pytest.mark.needs(*NEEDS)
 

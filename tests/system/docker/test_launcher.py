@@ -12,9 +12,9 @@ from agent.core.state.records import Exit
 from mesos_py.errors import Refused, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_master import eventually
-from tests.kit.docker_tasks import Docker, Rig, container_info, container_spec, rig
-from tests.kit.dockerd import NEEDS
+from tests.kit.agent.docker_tasks import Docker, Rig, container_info, container_spec, rig
+from tests.kit.agent.dockerd import NEEDS
+from tests.kit.agent.fake_master import eventually
 
 pytestmark = pytest.mark.needs(*NEEDS)
 

@@ -10,9 +10,9 @@ from agent.containers.docker.launcher import GONE, NOT_MADE
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from mesos_py.resources import Resources
-from tests.kit.agent_master import eventually
-from tests.kit.docker_tasks import Rig, container_spec, rig, saved_container
-from tests.kit.dockerd import NEEDS, PrivateDockerd
+from tests.kit.agent.docker_tasks import Rig, container_spec, rig, saved_container
+from tests.kit.agent.dockerd import NEEDS, PrivateDockerd
+from tests.kit.agent.fake_master import eventually
 
 pytestmark = pytest.mark.needs(*NEEDS)
 

@@ -5,10 +5,10 @@ import pytest
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import FRAMEWORK, command
-from tests.kit.docker_tasks import docker_task
-from tests.kit.dockerd import NEEDS
-from tests.kit.reserving import amount, by, create, reserve, volume
+from tests.kit.agent.core import FRAMEWORK, command
+from tests.kit.agent.docker_tasks import docker_task
+from tests.kit.agent.dockerd import NEEDS
+from tests.kit.master.reserving import amount, by, create, reserve, volume
 
 pytestmark = pytest.mark.needs(*NEEDS)
 

@@ -18,14 +18,8 @@ from mesos_py.base.clock import SystemClock
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import (
-    CountingIds,
-    agent_info,
-    command,
-    for_executor,
-    framework_info,
-)
-from tests.kit.reserving import amount, by, reserve
+from tests.kit.agent.core import CountingIds, agent_info, command, for_executor, framework_info
+from tests.kit.master.reserving import amount, by, reserve
 
 Event = agent_pb2.Event
 

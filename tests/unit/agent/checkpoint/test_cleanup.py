@@ -9,7 +9,7 @@ from agent.core.state.journal import RESERVED_KEY, VOLUMES_KEY, Change, Kind
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import checkpoint_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.reserving import amount, by
+from tests.kit.master.reserving import amount, by
 
 OWN = checkpoint_pb2.Agent(info=pb.AgentInfo(id=pb.AgentID(value="A1"))).SerializeToString()
 RESERVED = checkpoint_pb2.Reserved(resources=amount(by("ads"), cpus=1).to_proto())

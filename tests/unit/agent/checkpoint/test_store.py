@@ -12,9 +12,9 @@ from agent.core.recovery import Record
 from agent.core.state.journal import Change, Kind
 from agent.core.state.volume_mounts import VolumeKey
 from mesos_py.errors import InvalidValue
-from tests.kit import agent_core
-from tests.kit.agent_core import AgentWorld
-from tests.kit.agent_volumes import agent_with_disk
+from tests.kit.agent import core
+from tests.kit.agent.core import AgentWorld
+from tests.kit.agent.volumes import agent_with_disk
 
 TASK, UPDATE = Kind.TASK, Kind.UPDATE
 FIXTURES = Path(__file__).parents[3] / "fixtures"
@@ -185,7 +185,7 @@ def test_an_end_that_cannot_be_written_says_so_and_forgets_nothing(tmp_path):
 @pytest.mark.parametrize("format", range(1, store.FORMAT + 1))
 def test_a_checkpoint_of_each_format_is_readable(tmp_path, format, monkeypatch):
     """Made once by the version that had the format; never made anew."""
-    monkeypatch.setattr(agent_core, "agent_info", agent_with_disk)
+    monkeypatch.setattr(core, "agent_info", agent_with_disk)
     shutil.copy(FIXTURES / f"checkpoint-format-{format}.sqlite", tmp_path / store.NAME)
     checkpoint = Checkpoint(tmp_path)
     records = checkpoint.read()

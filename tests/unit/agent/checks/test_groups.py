@@ -20,7 +20,7 @@ from mesos_py.builders.tasks import health_command
 from mesos_py.errors import Refused
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor, status
+from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor, status
 
 WITHIN_S = 60
 LOOK = pb.CommandInfo(value="look")

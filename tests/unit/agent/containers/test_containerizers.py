@@ -6,7 +6,7 @@ import pytest
 
 from agent.containers import containerizers
 from mesos_py.errors import InvalidValue
-from tests.kit.docker_tasks import saved_container
+from tests.kit.agent.docker_tasks import saved_container
 
 
 @pytest.mark.parametrize("names", [("posix",), ("posix", "docker"), ("docker", "posix")])

@@ -3,7 +3,7 @@
 from agent.containers.router import Router
 from agent.core.state.effects import Signal
 from mesos_py.resources import Resources
-from tests.kit.docker_tasks import container_spec
+from tests.kit.agent.docker_tasks import container_spec
 
 
 class Noted:

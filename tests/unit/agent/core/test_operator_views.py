@@ -3,7 +3,7 @@
 from agent.core import operator_views
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor
+from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
 
 
 def ids(tasks):

@@ -28,7 +28,7 @@ from mesos_py.builders.tasks import health_tcp
 from mesos_py.model.task_states import is_terminal
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import (
+from tests.kit.agent.core import (
     CAPABILITY,
     AgentWorld,
     command,

@@ -7,7 +7,7 @@ from agent.core.state.status_streams import MAX_REMEMBERED
 from mesos_py.resources import Resources
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import FRAMEWORK, AgentWorld, command, for_executor, status
+from tests.kit.agent.core import FRAMEWORK, AgentWorld, command, for_executor, status
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import pytest
 
 from agent.core.state.effects import Signal
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import AgentWorld, command, for_executor, status
+from tests.kit.agent.core import AgentWorld, command, for_executor, status
 
 
 @pytest.fixture

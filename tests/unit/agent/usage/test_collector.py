@@ -11,7 +11,7 @@ import pytest
 from agent.usage import collector as collecting
 from agent.usage.collector import UsageCollector
 from mesos_py.base.clock import ManualClock
-from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor
+from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
 
 CGROUPS = {"cpu_user_seconds": 1.0, "cpu_system_seconds": 2.0, "memory_rss_bytes": 3, "pids": 4}
 

@@ -12,9 +12,9 @@ import pytest
 
 from agent.core.state.volume_mounts import VolumeKey
 from agent.volumes.store import VolumeStore
-from tests.kit import agent_core
-from tests.kit.agent_volumes import VolumeWorld, agent_with_disk, made
-from tests.kit.reserving import create, destroy
+from tests.kit.agent import core
+from tests.kit.agent.volumes import VolumeWorld, agent_with_disk, made
+from tests.kit.master.reserving import create, destroy
 
 WRITES = ("mkdir", "rename", "rmdir", "fsync", "unlink")
 BOTH = made() + made("v2")
@@ -79,7 +79,7 @@ class Fate:
 
 @pytest.fixture
 def fate(monkeypatch):
-    monkeypatch.setattr(agent_core, "agent_info", agent_with_disk)
+    monkeypatch.setattr(core, "agent_info", agent_with_disk)
     return Fate(monkeypatch)
 
 

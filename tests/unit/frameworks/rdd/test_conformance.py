@@ -1,5 +1,5 @@
 """The documented behaviour of every operator, on a plain runner of one process; the same is
-tested on real executors in tests/integration/test_rdd_conformance.py."""
+tested on real executors in tests/integration/rdd/test_conformance.py."""
 
 from collections.abc import Iterator
 

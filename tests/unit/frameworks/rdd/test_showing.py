@@ -21,7 +21,7 @@ from frameworks.rdd.ui.pages import html
 from frameworks.rdd.ui.progress import Bars
 from frameworks.rdd.ui.server import Page
 from mesos_py.errors import Conflict, InvalidValue
-from tests.kit.rdd_world import World, raised
+from tests.kit.rdd.world import World, raised
 
 
 def busy() -> World:

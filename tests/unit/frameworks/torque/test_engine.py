@@ -13,7 +13,7 @@ from mesos_py import (
     Resources,
 )
 from mesos_py.v1.types_pb2 import Role
-from tests.kit.torque_fakes import Scene
+from tests.kit.torque.fakes import Scene
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import asyncio
 from frameworks.webfarm.core.report import Report
 from frameworks.webfarm.supervisor import guard
 from mesos_py.errors import PortInUse
-from tests.kit.webfarm_others import ListBalancer
+from tests.kit.webfarm.alternatives import ListBalancer
 
 
 class Mortal(ListBalancer):

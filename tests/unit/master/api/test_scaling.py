@@ -7,8 +7,8 @@ import pytest
 from master.api.metrics.role_metrics import share_families
 from master.api.v0.pages import Pages
 from mesos_py.resources.reservation_keys import Reservation
-from tests.kit.operators import machine, window
-from tests.kit.reserving import amount, volume
+from tests.kit.master.operators import machine, window
+from tests.kit.master.reserving import amount, volume
 from tests.unit.master.api.operator.test_service import Scene
 from tests.unit.master.api.v0.test_pages import ABOUT, AS_JSON
 

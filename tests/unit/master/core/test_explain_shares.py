@@ -7,8 +7,8 @@ from master.core import explain_shares
 from mesos_py.errors import NotFound
 from mesos_py.policy import RolePolicy
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.standings import ToldStandings
+from tests.kit.master.core import World
+from tests.kit.master.standings import ToldStandings
 
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
 

@@ -9,7 +9,7 @@ from google.protobuf.descriptor import FieldDescriptor as Field
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 DOUBLES = [0.0, -0.0, 1.0, 0.1, -1.0, 1e-9, 1e300, math.nan, math.inf, -math.inf, 2.0**63]
 WHOLE = [0, 1, 2, 5, 80, 2**31 - 1]

@@ -9,7 +9,7 @@ from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 class Scene:

@@ -13,7 +13,7 @@ from mesos_py.policy import RolePolicy
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import RecordingOutbox, World
+from tests.kit.master.core import RecordingOutbox, World
 
 Call = agent_pb2.Call
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
 from mesos_py.allocation import Failure
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 class Failing(DrfAllocator):

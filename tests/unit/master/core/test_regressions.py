@@ -1,4 +1,4 @@
-"""Faults that random histories (tests/property/test_master_core.py) found, each alone."""
+"""Faults that random histories (tests/property/master/test_core.py) found, each alone."""
 
 import pytest
 
@@ -14,7 +14,7 @@ from mesos_py.model.task_states import (
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 AWARE = [pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.PARTITION_AWARE)]
 AWAY_S = Options().agent_timeout_s

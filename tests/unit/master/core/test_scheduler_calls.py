@@ -5,7 +5,7 @@ import pytest
 from master.core.scheduler_calls import HANDLERS
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 Call = sched.Call
 

@@ -8,7 +8,7 @@ import zstandard
 from master.registry import buckets
 from master.registry.buckets import MAX_TRANSACTION, SPLIT_BYTES, Buckets, decoded
 from mesos_py.errors import InvalidValue, TooLarge
-from tests.kit.agents_records import agent_records
+from tests.kit.master.agents_records import agent_records
 
 
 class Nodes:

@@ -3,7 +3,7 @@
 import pytest
 
 from master.registry.memory import MemoryStorage, Shelf
-from tests.kit.storage_contract import StorageContract
+from tests.kit.master.storage_contract import StorageContract
 
 
 class TestMemory(StorageContract):

@@ -10,7 +10,7 @@ import pytest
 from master.registry import sqlite
 from master.registry.sqlite import NAME, SqliteStorage
 from mesos_py.errors import InvalidValue, Unavailable
-from tests.kit.storage_contract import StorageContract
+from tests.kit.master.storage_contract import StorageContract
 
 FIXTURES = Path(__file__).parents[3] / "fixtures"
 

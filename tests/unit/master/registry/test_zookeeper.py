@@ -1,6 +1,6 @@
 """The registry in ZooKeeper, over a tree in memory that loses, delays and lags.
 
-The real one is in tests/system/test_registry_zookeeper.py.
+The real one is in tests/system/master/test_registry_zookeeper.py.
 """
 
 import asyncio
@@ -20,9 +20,9 @@ from mesos_py.errors import (
     Unavailable,
 )
 from mesos_py.v1.registry_pb2 import Head
-from tests.kit.fake_tree import Fault, World
-from tests.kit.on_fake_tree import PATH, OnFake
-from tests.kit.storage_contract import StorageContract
+from tests.kit.master.fake_tree import Fault, World
+from tests.kit.master.on_fake_tree import PATH, OnFake
+from tests.kit.master.storage_contract import StorageContract
 
 
 def script(call: str, faults: Iterable[Fault]) -> Callable[[str], Fault]:

@@ -7,7 +7,7 @@ from mesos_py.builders.volumes import volume_at
 from mesos_py.errors import InvalidResources
 from mesos_py.resources import Resources
 from mesos_py.testing.builders import make_offer
-from tests.kit.reserving import amount, by, volume
+from tests.kit.master.reserving import amount, by, volume
 
 ADS = by("ads", "alice")
 

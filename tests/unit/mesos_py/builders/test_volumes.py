@@ -25,8 +25,8 @@ from mesos_py.resources.vector import EMPTY
 from mesos_py.resources.volume_info import MAX_PATH_BYTES, MAX_PRINCIPAL_BYTES, Volume
 from mesos_py.testing.builders import make_offer
 from mesos_py.v1.types_pb2 import Offer
-from tests.kit import reserving
-from tests.kit.reserving import amount, by
+from tests.kit.master import reserving
+from tests.kit.master.reserving import amount, by
 
 ADS = by("ads", "alice")
 DISK = amount(ADS, disk=64)

@@ -14,7 +14,7 @@ from mesos_py.http.recordio import framed
 from mesos_py.http.server import HttpServer, Routes
 from mesos_py.http.stream import Heartbeat, cutter, respond
 from mesos_py.transport.outbox import Outbox
-from tests.kit.raw_http import Connection, connected, request
+from tests.kit.http.raw_http import Connection, connected, request
 
 HEADERS = {"Content-Type": "application/json"}
 

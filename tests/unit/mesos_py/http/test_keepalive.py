@@ -10,7 +10,7 @@ from aiohttp import web
 
 from mesos_py.http import keepalive
 from mesos_py.http.server import HttpServer, Limits, Routes, empty
-from tests.kit.raw_http import connected
+from tests.kit.http.raw_http import connected
 
 TCP = socket.IPPROTO_TCP
 

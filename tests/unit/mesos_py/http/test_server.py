@@ -12,7 +12,7 @@ from aiohttp import web
 from mesos_py.errors import InvalidValue, NotFound, PortInUse
 from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.server import HttpServer, Limits, Routes, empty, text
-from tests.kit.raw_http import PATIENCE_S, connected, request
+from tests.kit.http.raw_http import PATIENCE_S, connected, request
 
 
 @contextlib.asynccontextmanager

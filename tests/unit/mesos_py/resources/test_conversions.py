@@ -16,7 +16,7 @@ from mesos_py.resources.conversions import (
 from mesos_py.resources.reservation_keys import Reservation, key_of
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.reserving import (
+from tests.kit.master.reserving import (
     amount,
     by,
     create,

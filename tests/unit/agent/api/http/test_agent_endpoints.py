@@ -16,10 +16,10 @@ from mesos_py.http.media import Media
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call
-from tests.kit.agent_core import FRAMEWORK, command
-from tests.kit.agent_http import SANDBOX, ServedAgent, served
-from tests.kit.fuzz import Fuzz
-from tests.kit.http_fuzz import Client, Endpoint, check, requests
+from tests.kit.agent.core import FRAMEWORK, command
+from tests.kit.agent.http_app import SANDBOX, ServedAgent, served
+from tests.kit.http.fuzz import Client, Endpoint, check, requests
+from tests.kit.master.fuzz import Fuzz
 
 ExecutorCall = executor_pb2.Call
 ROUNDS = 1

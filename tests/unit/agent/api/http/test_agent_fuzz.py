@@ -9,9 +9,9 @@ import pytest
 from mesos_py.http.media import Media
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call
-from tests.kit.agent_core import command
-from tests.kit.agent_http import SANDBOX, served
-from tests.kit.fuzz import Fuzz
+from tests.kit.agent.core import command
+from tests.kit.agent.http_app import SANDBOX, served
+from tests.kit.master.fuzz import Fuzz
 
 ROUNDS = 30
 # Of letters: a null, a line end, "%", ".", "/" and some that are no ASCII.

@@ -19,8 +19,8 @@ from agent.sandboxes.removals import Removals
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import FRAMEWORK
-from tests.kit.http_executor import PATH, HttpExecutor
+from tests.kit.agent.core import FRAMEWORK
+from tests.kit.http.executor import PATH, HttpExecutor
 
 Event = executor_pb2.Event
 KEY = (FRAMEWORK, "ex")

@@ -17,7 +17,7 @@ from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.http.file_queries import MAX_READ_BYTES
 from mesos_py.http.log_file import OwnLog
 from mesos_py.telemetry.metrics import Metrics
-from tests.kit.agent_core import AgentWorld, command
+from tests.kit.agent.core import AgentWorld, command
 
 
 class Place:

@@ -9,8 +9,8 @@ from mesos_py.http.binary import dumps as binary
 from mesos_py.http.recordio import framed
 from mesos_py.telemetry import logs
 from mesos_py.v1.agent_operator_pb2 import Call, Response
-from tests.kit.agent_core import command
-from tests.kit.agent_http import JSON, SANDBOX, served
+from tests.kit.agent.core import command
+from tests.kit.agent.http_app import JSON, SANDBOX, served
 
 PROTOBUF = {"Content-Type": "application/x-protobuf"}
 RECORDS = {"Content-Type": "application/recordio", "Message-Content-Type": "application/json"}

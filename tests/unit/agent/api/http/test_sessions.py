@@ -25,10 +25,10 @@ from mesos_py.http.media import Media
 from mesos_py.http.recordio import Reader, framed
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_operator_pb2 import Call, ProcessIO
-from tests.kit.agent_core import command
-from tests.kit.agent_http import JSON, ServedAgent, served
-from tests.kit.nested_calls import body
-from tests.kit.raw_http import Connection, Head, connected, request
+from tests.kit.agent.core import command
+from tests.kit.agent.http_app import JSON, ServedAgent, served
+from tests.kit.agent.nested_calls import body
+from tests.kit.http.raw_http import Connection, Head, connected, request
 
 WITHIN_S = 60
 LAUNCH = "LAUNCH_NESTED_CONTAINER_SESSION"

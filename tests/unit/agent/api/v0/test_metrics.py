@@ -4,7 +4,7 @@ import pytest
 
 from agent.api.v0.metrics import Recovery, snapshot
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import AgentWorld, command, for_executor, status
+from tests.kit.agent.core import AgentWorld, command, for_executor, status
 
 # What an agent of Apache Mesos 1.11 was seen to have and this one has not: what is peculiar to
 # its make.

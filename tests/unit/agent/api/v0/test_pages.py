@@ -14,8 +14,8 @@ from mesos_py.http.jsonpb import as_object
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor, status
-from tests.kit.reserving import amount, by, volume
+from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor, status
+from tests.kit.master.reserving import amount, by, volume
 
 ABOUT = About(version="1.2.3", started_wall_s=100.0, flags={"work_dir": "/srv/agent"})
 STATE_KEYS = (

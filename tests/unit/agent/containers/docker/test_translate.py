@@ -9,7 +9,7 @@ from agent.core.state.volume_mounts import VolumeKey, VolumeUse
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.docker_tasks import Docker, container_info, container_spec
+from tests.kit.agent.docker_tasks import Docker, container_info, container_spec
 
 PLACE = Place("/srv", 1001, 1002, (1002, 20), "/srv/docker/socket")
 SANDBOX = MountPoint("/srv/agents/A1/runs/c1", "/mnt/mesos/sandbox")

@@ -21,8 +21,8 @@ from agent.core.tasks.nested import MAX_DEPTH, Allowed, Size
 from agent.sandboxes.tree_removal import Trash
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Refused
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import command
-from tests.kit.nested import WANTED, NestedScene
+from tests.kit.agent.core import command
+from tests.kit.agent.nested import WANTED, NestedScene
 
 WITHIN_S = 60
 KILL, TERM = int(signal.SIGKILL), int(signal.SIGTERM)

@@ -12,9 +12,9 @@ from mesos_py.resources.reservation_keys import key_of
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit import agent_core
-from tests.kit.agent_core import FRAMEWORK, AgentWorld, command, framework_info
-from tests.kit.reserving import amount, by, reserve, unreserve
+from tests.kit.agent import core
+from tests.kit.agent.core import FRAMEWORK, AgentWorld, command, framework_info
+from tests.kit.master.reserving import amount, by, reserve, unreserve
 
 Event = agent_pb2.Event
 Call = agent_pb2.Call
@@ -248,7 +248,7 @@ def test_a_task_on_what_is_reserved_runs_on_over_a_restart(world):
 def test_the_agent_does_not_start_with_less_than_is_reserved(world, monkeypatch):
     apply(world, reserve(amount(ADS, cpus=7)))
     less = pb.AgentInfo(hostname="host", resources=amount(cpus=6, mem=1024).to_proto())
-    monkeypatch.setattr(agent_core, "agent_info", lambda: less)
+    monkeypatch.setattr(core, "agent_info", lambda: less)
     with pytest.raises(InvalidValue, match=r"7 wanted, 6 there.*--recover forget"):
         world.restart()
 
@@ -256,7 +256,7 @@ def test_the_agent_does_not_start_with_less_than_is_reserved(world, monkeypatch)
 def test_more_than_before_is_welcome(world, monkeypatch):
     apply(world, reserve(amount(ADS, cpus=7)))
     more = pb.AgentInfo(hostname="host", resources=amount(cpus=10).to_proto())
-    monkeypatch.setattr(agent_core, "agent_info", lambda: more)
+    monkeypatch.setattr(core, "agent_info", lambda: more)
     world.restart()
     assert has(world) == amount(ADS, cpus=7) + amount(cpus=3)
 

@@ -10,11 +10,11 @@ from agent.core.state.volume_mounts import VolumeKey
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit import agent_core
-from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor
-from tests.kit.agent_core import status as status_of
-from tests.kit.agent_volumes import ADS, DISK, Listed, VolumeWorld, agent_with_disk, made, using
-from tests.kit.reserving import amount, create, destroy, grow, shrink, unreserve, volume
+from tests.kit.agent import core as agent_core
+from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
+from tests.kit.agent.core import status as status_of
+from tests.kit.agent.volumes import ADS, DISK, Listed, VolumeWorld, agent_with_disk, made, using
+from tests.kit.master.reserving import amount, create, destroy, grow, shrink, unreserve, volume
 
 KEY = VolumeKey("ads", "v1")
 CREATE_2 = create(made() + made("v2"), "op")

@@ -7,8 +7,8 @@ from agent.core.state.records import Executor, Framework, Task
 from mesos_py.base.clock import Now
 from mesos_py.model.task_states import short_name
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import FRAMEWORK, AgentWorld, command, for_executor, framework_info
-from tests.kit.agent_core import status as reported
+from tests.kit.agent.core import FRAMEWORK, AgentWorld, command, for_executor, framework_info
+from tests.kit.agent.core import status as reported
 
 
 def executor(container_id="c1"):

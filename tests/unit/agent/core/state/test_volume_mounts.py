@@ -6,25 +6,18 @@ from agent.core.state.effects import LinkVolumes, UnlinkVolumes
 from agent.core.state.volume_mounts import VolumeKey, VolumeUse
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
-from tests.kit import agent_core
-from tests.kit.agent_core import command, executor_info, for_executor
-from tests.kit.agent_core import status as status_of
-from tests.kit.agent_volumes import (
-    ADS,
-    Listed,
-    VolumeWorld,
-    agent_with_disk,
-    made,
-    using,
-)
-from tests.kit.reserving import create, destroy, volume
+from tests.kit.agent import core
+from tests.kit.agent.core import command, executor_info, for_executor
+from tests.kit.agent.core import status as status_of
+from tests.kit.agent.volumes import ADS, Listed, VolumeWorld, agent_with_disk, made, using
+from tests.kit.master.reserving import create, destroy, volume
 
 KEY = VolumeKey("ads", "v1")
 
 
 @pytest.fixture
 def world(monkeypatch):
-    monkeypatch.setattr(agent_core, "agent_info", agent_with_disk)
+    monkeypatch.setattr(core, "agent_info", agent_with_disk)
     return VolumeWorld(Listed())
 
 

@@ -7,7 +7,7 @@ from agent.core.tasks.check_results import MAX_WAITING
 from mesos_py.builders.tasks import health_command, health_http, health_tcp
 from mesos_py.model.check_specs import CommandProbe, HttpProbe
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import (
+from tests.kit.agent.core import (
     CAPABILITY,
     AgentWorld,
     command,

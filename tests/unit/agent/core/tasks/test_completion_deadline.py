@@ -2,7 +2,7 @@
 
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import FRAMEWORK, AgentWorld, command, for_executor, status
+from tests.kit.agent.core import FRAMEWORK, AgentWorld, command, for_executor, status
 
 REASON = pb.TaskStatus
 

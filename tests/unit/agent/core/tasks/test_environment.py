@@ -4,7 +4,7 @@ import pytest
 
 from agent.core.tasks.environment import NUMBERED_PORTS, duration_text, of_ports
 from mesos_py.resources import Resources
-from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor
+from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
 
 
 @pytest.mark.parametrize(

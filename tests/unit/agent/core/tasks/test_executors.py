@@ -5,7 +5,7 @@ import pytest
 from agent.core.tasks.executors import Standing
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import (
+from tests.kit.agent.core import (
     CAPABILITY,
     AgentWorld,
     command,

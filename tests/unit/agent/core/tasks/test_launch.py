@@ -3,7 +3,7 @@
 import pytest
 
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import (
+from tests.kit.agent.core import (
     CAPABILITY,
     FRAMEWORK,
     AgentWorld,

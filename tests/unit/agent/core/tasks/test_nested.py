@@ -7,7 +7,7 @@ from agent.core.tasks import nested
 from agent.core.tasks.nested import Outer, names_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.agent_core import AgentWorld, command, executor_info, for_executor
+from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
 
 COMMAND = pb.CommandInfo(value="sleep 1")
 Variable = pb.Environment.Variable

@@ -19,7 +19,7 @@ from agent.isolation.cgroups.pids import Pids
 from agent.isolation.cgroups.stat_parsing import MIB
 from mesos_py.errors import InsufficientResources, InvalidValue
 from mesos_py.resources import Resources
-from tests.kit.cgroup_tree import FakeTree, container
+from tests.kit.agent.cgroup_tree import FakeTree, container
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from agent.isolation.cgroups.teardown import Ending
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.cgroup_tree import FakeTree, container, facts
+from tests.kit.agent.cgroup_tree import FakeTree, container, facts
 
 OOM = {
     1: ("memory", "memory.oom_control", "oom_kill_disable 0\nunder_oom 0\noom_kill {}\n"),

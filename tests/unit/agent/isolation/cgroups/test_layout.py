@@ -11,7 +11,7 @@ from agent.isolation.cgroups.files import CgroupError
 from agent.isolation.cgroups.layout import LEAF
 from agent.isolation.cgroups.options import Options
 from mesos_py.errors import InvalidValue
-from tests.kit.cgroup_tree import FakeTree
+from tests.kit.agent.cgroup_tree import FakeTree
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 
 from agent.isolation.cgroups.teardown import Ending, remove
 from mesos_py.errors import Unavailable
-from tests.kit.cgroup_tree import FakeTree
+from tests.kit.agent.cgroup_tree import FakeTree
 
 
 @pytest.fixture(params=[1, 2])

@@ -13,7 +13,7 @@ from frameworks.mapreduce.client.embedded import OwnClient
 from frameworks.mapreduce.tracker.state import journal
 from mesos_py import Resources
 from mesos_py.errors import MesosPyError, Unavailable
-from tests.kit.mapreduce_workers import JOB, FakeWorkers, job
+from tests.kit.mapreduce.workers import JOB, FakeWorkers, job
 from tests.kit.waiting import until
 
 AGENTS = {"a1": Resources.of(cpus=4, mem=4096)}

@@ -3,7 +3,7 @@
 from frameworks.mapreduce.core.effects import Failed, Lost
 from frameworks.mapreduce.model.messages import FetchFailed, Maps, WantMaps
 from frameworks.mapreduce.model.work import Failure
-from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
+from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
 
 def attempt(kind: str, task: int, number: int = 0) -> str:

@@ -12,7 +12,7 @@ import random
 import pytest
 
 from frameworks.mapreduce.core.journal import Launched
-from tests.kit.mapreduce_brain import Shell, options, spec, splits
+from tests.kit.mapreduce.core import Shell, options, spec, splits
 
 HOSTS = 40
 JOBS = 25

@@ -5,7 +5,7 @@ from __future__ import annotations
 from frameworks.mapreduce.core.effects import Failed
 from frameworks.mapreduce.core.results import MISSING_ON
 from frameworks.mapreduce.model.work import Failure
-from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
+from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
 MISSING = Failure(blame="place", message="mapper: nothere: there is none", missing="nothere")
 

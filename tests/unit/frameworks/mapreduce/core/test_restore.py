@@ -7,7 +7,7 @@ from frameworks.mapreduce.core.journal import Committed, Launched, Submitted, Wo
 from frameworks.mapreduce.core.scheduler import Brain
 from frameworks.mapreduce.model.messages import Forget, Progress
 from mesos_py.errors import InvalidValue
-from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
+from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
 
 def attempt(kind: str, task: int, number: int = 0) -> str:

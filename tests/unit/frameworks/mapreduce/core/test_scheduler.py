@@ -8,7 +8,7 @@ from frameworks.mapreduce.core.scheduler import Brain
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.work import MapDone
 from mesos_py.errors import AlreadyExists, Conflict, InvalidValue, NotFound
-from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
+from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
 
 def shell_with(agents: int = 1, cpus: float = 2.1) -> Shell:

@@ -3,7 +3,7 @@
 from typing import Any
 
 from frameworks.mapreduce.model.messages import Progress, Running
-from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
+from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
 
 def attempt(kind: str, task: int, number: int = 0) -> str:

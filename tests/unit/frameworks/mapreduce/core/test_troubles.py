@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from frameworks.mapreduce.core.views import Trouble
 from frameworks.mapreduce.model.work import Failure
-from tests.kit.mapreduce_brain import Shell, job_id, options, spec, splits
+from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
 WHAT = "completing it"
 

@@ -8,7 +8,7 @@ from frameworks.mapreduce.model.messages import Forget, Forgotten, Progress
 from frameworks.mapreduce.model.work import Failure
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
-from tests.kit.mapreduce_brain import WORKER_NEEDS, Shell, job_id, options, spec, splits
+from tests.kit.mapreduce.core import WORKER_NEEDS, Shell, job_id, options, spec, splits
 
 
 def attempt(kind: str, task: int, number: int = 0) -> str:

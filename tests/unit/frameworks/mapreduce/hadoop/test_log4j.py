@@ -8,7 +8,7 @@ from frameworks.mapreduce.core.views import AttemptView, JobView, PhaseView, Tas
 from frameworks.mapreduce.hadoop.log4j import Log, displayed
 from frameworks.mapreduce.hadoop.tasklogs import TaskLogs
 from frameworks.mapreduce.model.work import Failure
-from tests.kit.mrjob_logs import pick_error, read_step, read_task_stderr, read_task_syslog
+from tests.kit.mapreduce.mrjob_logs import pick_error, read_step, read_task_stderr, read_task_syslog
 
 JOB = "job_20261128141500_0001"
 ATTEMPT = "attempt_20261128141500_0001_m_000002_1"

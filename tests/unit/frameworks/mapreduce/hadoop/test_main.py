@@ -10,7 +10,7 @@ import pytest
 
 from frameworks.mapreduce.hadoop import home, main
 from frameworks.mapreduce.hadoop.arguments import Streams
-from tests.kit.mrjob_logs import STREAMING_JAR
+from tests.kit.mapreduce.mrjob_logs import STREAMING_JAR
 
 
 def run(*words):

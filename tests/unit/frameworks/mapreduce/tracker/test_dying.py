@@ -12,7 +12,7 @@ from frameworks.mapreduce.tracker.state.directory import Place
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources
 from mesos_py.errors import MesosPyError
-from tests.kit.mapreduce_workers import JOB, FakeWorkers, job, written
+from tests.kit.mapreduce.workers import JOB, FakeWorkers, job, written
 from tests.kit.waiting import until
 
 AGENTS = {"a1": Resources.of(cpus=4, mem=4096)}

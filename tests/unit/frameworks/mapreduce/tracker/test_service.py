@@ -19,7 +19,7 @@ from frameworks.mapreduce.tracker.service import Server
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources
 from mesos_py.errors import PortInUse
-from tests.kit.mapreduce_workers import JOB, FakeWorkers, job, succeed
+from tests.kit.mapreduce.workers import JOB, FakeWorkers, job, succeed
 from tests.kit.waiting import until
 
 

@@ -23,7 +23,7 @@ from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound, Superseded, Unavailable
 from mesos_py.v1.scheduler_pb2 import Call
-from tests.kit.mapreduce_workers import JOB, FakeWorkers, Result, fail, job, succeed, written
+from tests.kit.mapreduce.workers import JOB, FakeWorkers, Result, fail, job, succeed, written
 from tests.kit.waiting import until
 
 AGENTS = {"a1": Resources.of(cpus=4, mem=4096)}

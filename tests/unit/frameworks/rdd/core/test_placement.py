@@ -6,7 +6,7 @@ import pytest
 
 from frameworks.rdd.core.options import Pool, Rules
 from frameworks.rdd.protocol.messages import CancelTask, Raised, RunTask
-from tests.kit.rdd_world import World, raised
+from tests.kit.rdd.world import World, raised
 
 
 @pytest.fixture

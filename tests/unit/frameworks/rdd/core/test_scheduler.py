@@ -19,7 +19,7 @@ from frameworks.rdd.protocol.messages import (
     WhereIs,
 )
 from mesos_py.errors import InvalidValue
-from tests.kit.rdd_world import LARGE, World, raised
+from tests.kit.rdd.world import LARGE, World, raised
 
 
 @pytest.fixture

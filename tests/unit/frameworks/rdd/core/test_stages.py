@@ -8,7 +8,7 @@ from frameworks.rdd.compute.lineage import Node, Slices
 from frameworks.rdd.core.cache_locations import Kept
 from frameworks.rdd.core.stages import NO_PAYLOADS, Plan, unmade
 from frameworks.rdd.protocol.messages import LeftOut
-from tests.kit.rdd_world import World
+from tests.kit.rdd.world import World
 
 
 class Files(Node):

@@ -18,7 +18,7 @@ from frameworks.rdd.driver import closures
 from frameworks.rdd.errors import NotPicklable
 from frameworks.rdd.executor.blocks import frames
 from tests.kit.rdd.plain import PlainRunner
-from tests.kit.rdd_world import World
+from tests.kit.rdd.world import World
 
 LOCK = threading.Lock()
 

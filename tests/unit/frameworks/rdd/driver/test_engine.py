@@ -21,8 +21,8 @@ from frameworks.rdd.errors import JobCancelled, JobFailed, NotPicklable
 from frameworks.rdd.protocol.messages import Forget
 from frameworks.rdd.storage import StorageLevel
 from mesos_py.errors import Conflict, InvalidValue
-from tests.kit.rdd_executors import ThreadBackend
-from tests.kit.rdd_world import Modulo
+from tests.kit.rdd.executors import ThreadBackend
+from tests.kit.rdd.world import Modulo
 
 PYTHON = sys.version_info[:3]
 

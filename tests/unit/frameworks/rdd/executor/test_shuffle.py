@@ -12,8 +12,8 @@ import pytest
 
 from frameworks.rdd.compute.lineage import Aggregator, Ordering
 from frameworks.rdd.errors import FetchFailed, Unstable
-from tests.kit.rdd_drivers import dependency, slices
-from tests.kit.rdd_tasks import Place
+from tests.kit.rdd.drivers import dependency, slices
+from tests.kit.rdd.tasks import Place
 
 GROUPS = Aggregator(lambda x: [x], lambda xs, x: [*xs, x], lambda xs, ys: xs + ys)
 

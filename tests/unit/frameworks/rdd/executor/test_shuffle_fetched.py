@@ -9,9 +9,9 @@ import pytest
 
 from frameworks.rdd.errors import FetchFailed
 from frameworks.rdd.executor.shuffle import reader
-from tests.kit.map_server import MapServer
-from tests.kit.rdd_drivers import dependency, slices
-from tests.kit.rdd_tasks import Place
+from tests.kit.mapreduce.map_server import MapServer
+from tests.kit.rdd.drivers import dependency, slices
+from tests.kit.rdd.tasks import Place
 
 PARTS = [[(number, f"{part} {number}") for number in range(500)] for part in range(2)]
 

@@ -6,7 +6,7 @@ from frameworks.common.pool import Phase
 from frameworks.webfarm.core.balancer import Mode
 from frameworks.webfarm.core.farm import Farm
 from frameworks.webfarm.core.rollout import Rollout
-from tests.kit.webfarm_world import World
+from tests.kit.webfarm.world import World
 
 
 def words(orders):

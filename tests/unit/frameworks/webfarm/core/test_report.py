@@ -5,7 +5,7 @@ import time
 from frameworks.webfarm.cli.view import headline
 from frameworks.webfarm.core.policy import Decision
 from frameworks.webfarm.core.report import Report
-from tests.kit.webfarm_world import World
+from tests.kit.webfarm.world import World
 
 
 def shown(world, report, **more):

@@ -2,7 +2,7 @@
 
 from mesos_py.policy import RolePolicy
 from mesos_py.testing.allocator_harness import only_hosts
-from tests.kit.revocable import RevocableHarness, need
+from tests.kit.master.revocable import RevocableHarness, need
 
 
 def test_what_is_kept_on_an_agent_that_is_away_takes_nothing_from_others_elsewhere():

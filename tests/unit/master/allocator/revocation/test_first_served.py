@@ -3,7 +3,7 @@
 from master.allocator.drf import DrfAllocator
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import winners
-from tests.kit.revocable import RevocableHarness, need
+from tests.kit.master.revocable import RevocableHarness, need
 
 SLOT = "cpus:1;mem:64"
 

@@ -1,7 +1,7 @@
 import pytest
 
 from mesos_py.policy import RolePolicy
-from tests.kit.revocable import RevocableHarness, need
+from tests.kit.master.revocable import RevocableHarness, need
 
 
 def cluster(policies=None, agents=2, resources="cpus:4;mem:4096", **options):

@@ -3,7 +3,7 @@
 from master.allocator.revocation.needs import Bundle, demands
 from mesos_py.allocation import FrameworkRow
 from mesos_py.resources import Resources
-from tests.kit.revocable import need
+from tests.kit.master.revocable import need
 
 
 def demand(*needs):

@@ -9,7 +9,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import only_hosts
-from tests.kit.revocable import RevocableHarness, need, victims
+from tests.kit.master.revocable import RevocableHarness, need, victims
 
 
 def full(agents=1, tasks=8, size="cpus:1;mem:64", total="cpus:8;mem:512", **options):

@@ -3,7 +3,7 @@
 from master.allocator.drf import DrfAllocator
 from master.allocator.priority import PriorityAllocator
 from mesos_py.policy import RolePolicy
-from tests.kit.revocable import RevocableHarness, need, victims
+from tests.kit.master.revocable import RevocableHarness, need, victims
 
 
 def full(make=PriorityAllocator, preempt=True, priority=5, **options):

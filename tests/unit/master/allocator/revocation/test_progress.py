@@ -2,7 +2,7 @@
 
 from master.allocator.engine import MAX_AGENTS
 from mesos_py.testing.allocator_harness import winners
-from tests.kit.revocable import RevocableHarness, need, victims
+from tests.kit.master.revocable import RevocableHarness, need, victims
 
 
 def taken_back(**options):

@@ -6,7 +6,7 @@ from mesos_py.allocation import FrameworkRemoved, RevocationEnded
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import winners
-from tests.kit.revocable import RevocableHarness, need, victims
+from tests.kit.master.revocable import RevocableHarness, need, victims
 
 
 def full(tasks=8, **options):

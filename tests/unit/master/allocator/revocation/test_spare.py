@@ -1,7 +1,7 @@
 """What is free stays free for whom it was left."""
 
 from master.allocator.drf import DrfAllocator
-from tests.kit.revocable import RevocableHarness, need
+from tests.kit.master.revocable import RevocableHarness, need
 
 
 def test_what_its_victim_could_have_of_what_is_free_is_not_used_for_the_next_bundle():

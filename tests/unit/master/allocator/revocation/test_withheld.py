@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.kit.revocable import RevocableHarness, need, victims
+from tests.kit.master.revocable import RevocableHarness, need, victims
 
 TASK = "cpus:1;mem:32"
 

@@ -9,8 +9,8 @@ from master.api.http.responses import event_as_mesos
 from master.core.state.cluster import Options
 from mesos_py.http import recordio
 from mesos_py.v1 import operator_pb2 as op
-from tests.kit.master_http import JSON, http_master
-from tests.kit.raw_http import PATIENCE_S, connected, request
+from tests.kit.http.raw_http import PATIENCE_S, connected, request
+from tests.kit.master.http_app import JSON, http_master
 
 PROTOBUF = "application/x-protobuf"
 SUBSCRIBE = b'{"type":"SUBSCRIBE"}'

@@ -17,13 +17,13 @@ from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import quota_pb2 as qt
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.fuzz import Fuzz
-from tests.kit.http_fuzz import FORM, Bodies, Client, Endpoint, check, requests
-from tests.kit.master_http import HttpMaster, http_master
+from tests.kit.http.fuzz import FORM, Bodies, Client, Endpoint, check, requests
+from tests.kit.master.fuzz import Fuzz
+from tests.kit.master.http_app import HttpMaster, http_master
 
 Call = op.Call
 ROUNDS = 1
-# Is asked for in tests/integration/test_http_fuzz.py, where there are streams.
+# Is asked for in tests/integration/http/test_fuzz.py, where there are streams.
 SCHEDULER = "/api/v1/scheduler"
 # What only is read.
 PAGES = (

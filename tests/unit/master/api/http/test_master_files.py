@@ -9,7 +9,7 @@ import pytest
 from master.api.http.files import OWN_LOG
 from mesos_py.http.file_queries import MAX_READ_BYTES
 from mesos_py.http.log_file import OwnLog
-from tests.kit.master_http import http_master
+from tests.kit.master.http_app import http_master
 
 
 @pytest.fixture

@@ -13,9 +13,9 @@ from mesos_py.telemetry import logs
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION
-from tests.kit.master_http import JSON, http_master
-from tests.kit.raw_http import connected
-from tests.kit.reserving import amount, by, create, destroy, grow, reserve, shrink, volume
+from tests.kit.http.raw_http import connected
+from tests.kit.master.http_app import JSON, http_master
+from tests.kit.master.reserving import amount, by, create, destroy, grow, reserve, shrink, volume
 
 GET_HEALTH = b'{"type":"GET_HEALTH"}'
 PROTOBUF = "application/x-protobuf"

@@ -6,7 +6,7 @@ import urllib.parse
 
 import pytest
 
-from tests.kit.master_http import http_master
+from tests.kit.master.http_app import http_master
 
 WINDOW = {
     "machine_ids": [{"hostname": "host1"}],

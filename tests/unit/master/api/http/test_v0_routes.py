@@ -7,7 +7,7 @@ import pytest
 
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION
-from tests.kit.master_http import http_master
+from tests.kit.master.http_app import http_master
 
 LED = ("state", "state-summary", "slaves", "frameworks", "tasks", "roles")
 LOCAL = ("flags", "metrics/snapshot")

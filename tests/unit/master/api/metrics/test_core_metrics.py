@@ -6,7 +6,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from master.api.metrics.core_metrics import Numbers
 from mesos_py.telemetry.metrics import rendered
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 def samples(numbers):

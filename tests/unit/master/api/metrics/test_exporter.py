@@ -5,7 +5,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from master.api.metrics.exporter import families, gauges, registry_families
 from master.registry.registrar import Figures
 from mesos_py.telemetry.metrics import rendered
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 def test_gauges_and_counters_with_states_and_reasons_as_labels():

@@ -19,7 +19,7 @@ from mesos_py.v1.agent_operator_pb2_grpc import (
     AgentOperatorServiceServicer,
     add_AgentOperatorServiceServicer_to_server,
 )
-from tests.kit.core import FakeAgent, FakeFramework, World
+from tests.kit.master.core import FakeAgent, FakeFramework, World
 
 Container = Response.GetContainers.Container
 

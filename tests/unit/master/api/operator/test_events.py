@@ -7,7 +7,7 @@ import pytest
 from master.api.operator.events import MAX_SUBSCRIBERS, Events, Subscriber
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 Event = op.Event
 

@@ -6,7 +6,7 @@ from master.api.operator import explain
 from mesos_py.constraints import hosts_only
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import scheduler_pb2 as sched
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 @pytest.fixture

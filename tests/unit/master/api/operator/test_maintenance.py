@@ -13,7 +13,7 @@ from master.api.runtime.shell import Shell
 from master.core.state.cluster import Options
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 from tests.unit.master.api.operator.test_service import Aborted, context
 
 Call = op.Call

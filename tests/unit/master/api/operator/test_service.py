@@ -18,7 +18,7 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import VERSION
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 Call = op.Call
 

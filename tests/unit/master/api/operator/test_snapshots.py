@@ -8,7 +8,7 @@ from master.api.operator.snapshots import Snapshots
 from master.core.agents import decommission
 from mesos_py.errors import NotFound
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 @pytest.fixture

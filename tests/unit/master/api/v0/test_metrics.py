@@ -4,7 +4,7 @@ import pytest
 
 from master.api.v0.metrics import snapshot
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 @pytest.fixture

@@ -13,8 +13,8 @@ from master.core.agents import decommission
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.reserving import create, volume
+from tests.kit.master.core import World
+from tests.kit.master.reserving import create, volume
 
 AS_JSON = partial(MessageToDict, preserving_proto_field_name=True)
 ABOUT = About(

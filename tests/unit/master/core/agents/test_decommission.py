@@ -8,9 +8,9 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.operators import Operator
-from tests.kit.scenes import PARTITION_AWARE
+from tests.kit.master.core import World
+from tests.kit.master.operators import Operator
+from tests.kit.master.scenes import PARTITION_AWARE
 
 Event = agent_pb2.Event
 GONE = pb.TaskStatus.REASON_AGENT_REMOVED_BY_OPERATOR

@@ -6,9 +6,9 @@ from master.core import explain
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.draining import Scene
-from tests.kit.operators import Operator
+from tests.kit.master.core import World
+from tests.kit.master.draining import Scene
+from tests.kit.master.operators import Operator
 
 Event = agent_pb2.Event
 

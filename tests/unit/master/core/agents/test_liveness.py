@@ -6,7 +6,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import FakeAgent, World
+from tests.kit.master.core import FakeAgent, World
 
 Call = agent_pb2.Call
 Event = agent_pb2.Event

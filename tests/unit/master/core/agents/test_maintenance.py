@@ -9,9 +9,9 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.operators import Operator, machine, window
-from tests.kit.scenes import PARTITION_AWARE
+from tests.kit.master.core import World
+from tests.kit.master.operators import Operator, machine, window
+from tests.kit.master.scenes import PARTITION_AWARE
 
 Event = agent_pb2.Event
 AT = 2e9

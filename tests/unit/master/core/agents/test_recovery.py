@@ -8,8 +8,8 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import maintenance_pb2 as maintenance
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import FakeAgent
-from tests.kit.scenes import LeaderScene, agent_record, recovered
+from tests.kit.master.core import FakeAgent
+from tests.kit.master.scenes import LeaderScene, agent_record, recovered
 
 Event = agent_pb2.Event
 

@@ -10,8 +10,8 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import FakeAgent, World
-from tests.kit.scenes import PARTITION_AWARE
+from tests.kit.master.core import FakeAgent, World
+from tests.kit.master.scenes import PARTITION_AWARE
 
 Call = agent_pb2.Call
 Event = agent_pb2.Event

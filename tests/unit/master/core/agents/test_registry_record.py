@@ -5,7 +5,7 @@ from typing import Any
 from master.core.agents import registry_record
 from master.core.state.cluster import Options
 from mesos_py.v1 import registry_pb2 as reg
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 def altered(**fields):

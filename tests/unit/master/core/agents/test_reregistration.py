@@ -6,7 +6,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.scenes import ReturningScene
+from tests.kit.master.scenes import ReturningScene
 
 Event = agent_pb2.Event
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)

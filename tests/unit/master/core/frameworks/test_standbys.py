@@ -11,7 +11,7 @@ from master.core.state.cluster import Options
 from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import FakeFramework, FCall, World
+from tests.kit.master.core import FakeFramework, FCall, World
 
 Event = sched.Event
 HOLD_S = Options().standby_hold_s

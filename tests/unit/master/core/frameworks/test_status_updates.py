@@ -10,8 +10,8 @@ from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.scenes import TaskScene
+from tests.kit.master.core import World
+from tests.kit.master.scenes import TaskScene
 
 WHOLE = Resources.parse("cpus:4;mem:4096")
 ONE = Resources.parse("cpus:1;mem:32")

@@ -7,8 +7,8 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.scenes import WHOLE, LaunchScene
+from tests.kit.master.core import World
+from tests.kit.master.scenes import WHOLE, LaunchScene
 
 Operation = pb.Offer.Operation
 Reason = pb.TaskStatus

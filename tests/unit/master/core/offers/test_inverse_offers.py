@@ -7,8 +7,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.operators import Operator, machine, window
+from tests.kit.master.core import World
+from tests.kit.master.operators import Operator, machine, window
 
 Call = sched.Call
 Event = sched.Event

@@ -6,7 +6,7 @@ from master.core.offers import offer_metrics
 from master.core.state.cluster import Options
 from master.core.state.records import OfferNumbers
 from mesos_py.v1 import scheduler_pb2 as sched
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 @pytest.fixture

@@ -12,8 +12,17 @@ from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import FakeAgent, World
-from tests.kit.reserving import Operation, amount, by, launch, ordered, reserve, statuses, unreserve
+from tests.kit.master.core import FakeAgent, World
+from tests.kit.master.reserving import (
+    Operation,
+    amount,
+    by,
+    launch,
+    ordered,
+    reserve,
+    statuses,
+    unreserve,
+)
 
 Capability = pb.FrameworkInfo.Capability
 REFINES = [Capability(type=Capability.RESERVATION_REFINEMENT)]

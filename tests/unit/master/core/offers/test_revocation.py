@@ -5,8 +5,8 @@ import pytest
 from master.core.state.cluster import Options
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.revoking import PREEMPTED, Call, Event, Scene
-from tests.kit.scripted import ScriptedWorld
+from tests.kit.master.revoking import PREEMPTED, Call, Event, Scene
+from tests.kit.master.scripted import ScriptedWorld
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 from master.core.roles import guarantees
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
-from tests.kit.scripted import ScriptedWorld
+from tests.kit.master.scripted import ScriptedWorld
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from mesos_py.allocation import Need
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.scripted import ScriptedWorld
+from tests.kit.master.core import World
+from tests.kit.master.scripted import ScriptedWorld
 
 Call = sched.Call
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)

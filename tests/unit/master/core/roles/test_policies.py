@@ -8,8 +8,8 @@ from mesos_py.errors import Conflict, InsufficientResources, InvalidValue, TooLa
 from mesos_py.policy import RolePolicy, policy_to_proto
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
-from tests.kit.scenes import agent_record, recovered
+from tests.kit.master.core import World
+from tests.kit.master.scenes import agent_record, recovered
 
 ANY_ROLE = [pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)]
 

@@ -7,7 +7,7 @@ from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import FakeAgent, World
+from tests.kit.master.core import FakeAgent, World
 
 
 def test_nothing_is_sent_to_who_is_away():

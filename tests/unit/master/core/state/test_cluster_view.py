@@ -5,7 +5,7 @@ import math
 import pytest
 
 from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from master.core.state.machines import MODE, Machines
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.operators import machine, window
+from tests.kit.master.operators import machine, window
 
 
 def agent(hostname="web1", ip="10.0.0.1"):

@@ -9,8 +9,8 @@ from master.core.state.offer_timeout import DUTY, Patience
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.policy import RolePolicy
 from mesos_py.v1 import scheduler_pb2 as sched
-from tests.kit.core import World
-from tests.kit.scripted import ScriptedWorld
+from tests.kit.master.core import World
+from tests.kit.master.scripted import ScriptedWorld
 
 
 def rescinded(framework):

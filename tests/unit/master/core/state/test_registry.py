@@ -7,7 +7,7 @@ from master.core.state.registry import MAX_RECORD_BYTES, MAX_WRITE_BYTES, Regist
 from mesos_py.base.clock import Now
 from mesos_py.errors import TooLarge
 from mesos_py.v1 import registry_pb2 as reg
-from tests.kit.core import RecordingOutbox, World
+from tests.kit.master.core import RecordingOutbox, World
 
 NOW = Now(1.0, 2.0)
 

@@ -9,7 +9,7 @@ from mesos_py.base.clock import Now
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.core import World
+from tests.kit.master.core import World
 
 
 @pytest.mark.parametrize("aware", [False, True])

@@ -18,7 +18,7 @@ from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.model.job import JobSpec, Program
 from frameworks.mapreduce.model.messages import MapOutput, Maps
 from mesos_py.errors import InvalidValue, Unavailable
-from tests.kit.map_server import MapServer
+from tests.kit.mapreduce.map_server import MapServer
 
 PARTITION = 1
 LARGE = 10**8

@@ -9,7 +9,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule
 from mesos_py.v1.types_pb2 import FrameworkID, MachineID, TimeInfo
-from tests.kit.operators import machine, window
+from tests.kit.master.operators import machine, window
 
 
 @pytest.fixture

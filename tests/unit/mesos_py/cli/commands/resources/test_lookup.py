@@ -10,7 +10,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.types_pb2 import TASK_FINISHED, AgentID
-from tests.kit.reserving import amount, by, volume
+from tests.kit.master.reserving import amount, by, volume
 from tests.unit.mesos_py.cli import fake_master as fake
 
 A0 = f"{fake.CLUSTER}-S0"
