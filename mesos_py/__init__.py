@@ -19,7 +19,7 @@ import importlib
 import os
 from typing import TYPE_CHECKING, Any
 
-from mesos_py import version
+from mesos_py import moved, version
 
 if TYPE_CHECKING:
     from mesos_py.builders.containers import docker_container
@@ -126,11 +126,13 @@ if TYPE_CHECKING:
 
 __version__ = version.VERSION
 
+moved.install()
+
 # Before anything of ours loads gRPC, which reads it once.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 _HOMES = {
-    "containers": "docker_container",
+    "builders.containers": "docker_container",
     "errors": (
         "AlreadyExists Conflict InsufficientResources InternalError InvalidResources "
         "InvalidValue MasterUnreachable MesosPyError NotFound NotLeader PortInUse Refused "
@@ -140,24 +142,24 @@ _HOMES = {
     "executor.api": "Executor",
     "executor.driver": "ExecutorDriver",
     "executor.environment": "ExecutorEnvironment",
-    "matching": "Room match_offers resources_of",
-    "plain_containers": "plain_container",
-    "reservations": "reserve reserved_for reserved_in unreserve",
+    "builders.offer_matching": "Room match_offers resources_of",
+    "builders.plain_containers": "plain_container",
+    "builders.reservations": "reserve reserved_for reserved_in unreserve",
     "resources": "Resources",
     "scheduler.aio": "SchedulerClient",
     "scheduler.api": "Scheduler",
     "scheduler.driver": "SchedulerDriver",
     "scheduler.needs": "AskedBack Need asked_back",
-    "states": (
+    "model.task_states": (
         "TASK_DROPPED TASK_ERROR TASK_FAILED TASK_FINISHED TASK_GONE TASK_GONE_BY_OPERATOR "
         "TASK_KILLED TASK_KILLING TASK_LOST TASK_RUNNING TASK_STAGING TASK_STARTING "
         "TASK_UNKNOWN TASK_UNREACHABLE TaskState is_preempted is_terminal short_name"
     ),
-    "tasks": (
+    "builders.tasks": (
         "command_info command_task custom_executor default_executor executor_task "
         "health_command health_http health_tcp launch task_status uri"
     ),
-    "volumes": (
+    "builders.volumes": (
         "create_volume destroy_volume disk_of_volume grow_volume resized_volume shrink_volume "
         "volume_at volume_on volumes_in"
     ),

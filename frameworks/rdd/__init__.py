@@ -17,6 +17,8 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
+from mesos_py import moved
+
 if TYPE_CHECKING:
     from frameworks.rdd.accumulators import Accumulator, AccumulatorParam
     from frameworks.rdd.api.context import SparkContext
@@ -30,19 +32,21 @@ if TYPE_CHECKING:
     from frameworks.rdd.storage import StorageLevel
     from frameworks.rdd.taskcontext import TaskContext
 
+moved.install()
+
 _HOMES = {
     "Accumulator": "accumulators",
     "AccumulatorParam": "accumulators",
     "Broadcast": "broadcasts",
-    "InheritableThread": "threads",
-    "RDD": "rdd",
+    "InheritableThread": "api.threads",
+    "RDD": "api.rdd",
     "SparkConf": "conf",
-    "SparkContext": "context",
+    "SparkContext": "api.context",
     "SparkFiles": "sparkfiles",
-    "SparkJobInfo": "status",
-    "SparkStageInfo": "status",
+    "SparkJobInfo": "api.status",
+    "SparkStageInfo": "api.status",
     "StatCounter": "statcounter",
-    "StatusTracker": "status",
+    "StatusTracker": "api.status",
     "StorageLevel": "storage",
     "TaskContext": "taskcontext",
 }

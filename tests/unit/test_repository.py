@@ -125,7 +125,9 @@ def test_cores_import_nothing_that_does_io_or_tells_time():
 
 
 def test_the_rule_for_cores_sees_every_way_to_import():
-    source = "def f():\n    import os.path\n    from time import monotonic as now\nimport mesos_py.base.ids"
+    source = (
+        "def f():\n    import os.path\n    from time import monotonic as now\nimport mesos_py.ids"
+    )
     assert _imports(source) == {"os", "time", "mesos_py"}
 
 

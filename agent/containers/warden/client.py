@@ -260,7 +260,7 @@ def _started(
             "-X",
             "utf8",
             "-m",
-            "agent.containers.warden.server",
+            "agent.containers.warden",
             *arguments,
         ],
         env={"PATH": os.environ.get("PATH", ""), "PYTHONPATH": root},

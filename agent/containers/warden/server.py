@@ -1,6 +1,6 @@
 """The warden: the small process that starts an agent's tasks and waits for them.
 
-One per agent, `python -m agent.containers.warden.server`.  It is the parent of all tasks, so
+One per agent, `python -m agent.containers.warden`.  It is the parent of all tasks, so
 it gets their true wait status, and their subreaper, so it gets what they leave behind.
 It outlives the agent as long as any of them runs, and tells the next one how they ended.
 It is single-threaded, holds a few megabytes, and knows nothing of masters and
@@ -408,7 +408,3 @@ def main() -> None:
     gc.freeze()
     gc.disable()
     warden.run()
-
-
-if __name__ == "__main__":
-    main()

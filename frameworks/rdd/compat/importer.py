@@ -21,10 +21,10 @@ API_VERSION: Final = "4.0.0"
 # PySpark module -> (our module, the names that it provides).
 _CORE: Final = {
     "broadcast": ("broadcasts", "Broadcast"),
-    "context": ("context", "SparkContext"),
+    "context": ("api.context", "SparkContext"),
     "files": ("sparkfiles", "SparkFiles"),
-    "rdd": ("rdd", "RDD"),
-    "status": ("status", "SparkJobInfo SparkStageInfo StatusTracker"),
+    "rdd": ("api.rdd", "RDD"),
+    "status": ("api.status", "SparkJobInfo SparkStageInfo StatusTracker"),
 }
 _TOP: Final = {
     **_CORE,
@@ -33,7 +33,7 @@ _TOP: Final = {
     "serializers": ("compat.serializers", "CPickleSerializer MarshalSerializer PickleSerializer"),
     "storagelevel": ("storage", "StorageLevel"),
     "taskcontext": ("taskcontext", "TaskContext"),
-    "util": ("threads", "InheritableThread inheritable_thread_target"),
+    "util": ("api.threads", "InheritableThread inheritable_thread_target"),
 }
 _SQL: Final = {
     "conf": ("compat.session", "RuntimeConfig"),
@@ -43,10 +43,10 @@ _SQL: Final = {
     "types": ("compat.row", "Row"),
 }
 _RDD: Final = [
-    ("rdd", "RDD PipelinedRDD"),
-    ("approximate", "BoundedFloat"),
-    ("hashing", "portable_hash"),
-    ("partitioners", "Partitioner"),
+    ("api.rdd", "RDD PipelinedRDD"),
+    ("api.approximate", "BoundedFloat"),
+    ("compute.hashing", "portable_hash"),
+    ("compute.partitioners", "Partitioner"),
 ]
 MODULES: Final[dict[str, list[tuple[str, str]]]] = {
     "pyspark": [*_TOP.values(), _SQL["types"]],
@@ -59,7 +59,7 @@ MODULES: Final[dict[str, list[tuple[str, str]]]] = {
     "pyspark.context": [_TOP["context"], _TOP["conf"]],
     "pyspark.core.rdd": _RDD,
     "pyspark.rdd": _RDD,
-    "pyspark.resultiterable": [("pairs", "ResultIterable")],
+    "pyspark.resultiterable": [("api.pairs", "ResultIterable")],
     "pyspark.statcounter": [("statcounter", "StatCounter")],
     "pyspark.version": [],
 }

@@ -17,7 +17,7 @@ from tests.kit.agent.fake_master import FakeMaster, eventually, processes_of
 from tests.kit.agent.host import Host, told
 from tests.kit.http.executor import HttpExecutor
 
-PROGRAM = Path(__file__).parents[2] / "kit/plain_http_executor.py"
+PROGRAM = Path(__file__).parents[2] / "kit/http/plain_http_executor.py"
 ARGUMENTS = [sys.executable, "-IS", str(PROGRAM)]
 EXECUTOR = executor_info(
     command=pb.CommandInfo(

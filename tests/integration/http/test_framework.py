@@ -16,7 +16,7 @@ from tests.kit.agent.fake_master import AgentProcess, eventually, processes_of
 from tests.kit.agent.host import clean_up
 from tests.kit.http.scheduler import Client, HttpMaster, Stream, serving, welcomed
 
-PROGRAM = Path(__file__).parents[2] / "kit/plain_http_executor.py"
+PROGRAM = Path(__file__).parents[2] / "kit/http/plain_http_executor.py"
 EXECUTOR = {
     "executor_id": {"value": "ex"},
     "name": "plain",

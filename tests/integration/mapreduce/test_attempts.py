@@ -291,7 +291,7 @@ def test_with_its_holder_killed_nothing_stays(tmp_path):
     program = (
         "import sys\n"
         "from pathlib import Path\n"
-        "from tests.kit.mapreduce_local import Jobs\n"
+        "from tests.kit.mapreduce.local import Jobs\n"
         f"Jobs(Path({str(tmp_path)!r})).run('a\\n', {STUBBORN!r}, env={{'MARK': {mark!r}}})\n"
     )
     with subprocess.Popen([sys.executable, "-c", program]) as holder:

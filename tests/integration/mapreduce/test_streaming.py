@@ -426,7 +426,7 @@ def test_a_full_disk_is_the_machine_s_fault(jobs, reduces, tmp_path):
     program = (
         "import resource, sys\n"
         "from pathlib import Path\n"
-        "from tests.kit.mapreduce_local import Jobs\n"
+        "from tests.kit.mapreduce.local import Jobs\n"
         "resource.setrlimit(resource.RLIMIT_FSIZE, (300_000, 300_000))\n"
         "jobs = Jobs(Path(sys.argv[1]))\n"
         "outcome = jobs.run('a\\n', \"awk 'BEGIN {for (i = 0; i < 100000; i++) print i}'\",\n"

@@ -94,7 +94,7 @@ KEYS = """[
 
 HASHES = f"""
 import dataclasses, datetime, decimal, enum, fractions, pathlib, uuid
-from frameworks.rdd.hashing import portable_hash
+from frameworks.rdd.compute.hashing import portable_hash
 
 E = enum.Enum("E", "ONE TWO")
 P = dataclasses.make_dataclass("P", ["a", "b"], frozen=True)

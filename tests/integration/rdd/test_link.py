@@ -7,7 +7,7 @@ from tests.kit.local import LIMIT_S
 PROGRAM = """
 import asyncio, time
 from frameworks.rdd.driver.executor_links import Link
-from mesos_py import rpc
+from mesos_py.transport import rpc
 
 async def abandon():
     channel = rpc.open_channel(link.address)

@@ -271,7 +271,7 @@ class PrivateDockerd:
         root = self.directory / "root.tar"
         root.write_bytes(_root())
         argv = ["nsenter", f"--target={self._holder.pid}", "--net", "--", sys.executable]
-        argv += [str(Path(__file__).with_name("registry.py")), mode, str(root)]
+        argv += [str(Path(__file__).with_name("image_registry.py")), mode, str(root)]
         with subprocess.Popen(argv, stdout=subprocess.PIPE, cwd="/") as process:
             assert process.stdout is not None
             yield f"127.0.0.1:{int(process.stdout.readline())}"

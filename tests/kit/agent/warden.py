@@ -28,7 +28,7 @@ class Warden:
         with theirs:
             self.process = subprocess.Popen(
                 [
-                    *(sys.executable, "-S", "-X", "utf8", "-m", "agent.containers.warden.server"),
+                    *(sys.executable, "-S", "-X", "utf8", "-m", "agent.containers.warden"),
                     *(str(theirs.fileno()), str(work_dir)),
                     *(on_agent_loss, str(recovery_timeout_s)),
                 ],
