@@ -6,7 +6,7 @@
 #   docker-compose down                         # --volumes: and forget everything
 #
 # For Compose v2 (`docker compose`) and for docker-compose from 1.29 on.  What can be set in the environment
-# or in a file `.env`: MESOS_PY_IMAGE, BASE, ZOOKEEPER_IMAGE, AGENT_RESOURCES.  More in docs/operations.md.
+# or in a file `.env`: MESOS_PY_IMAGE, BASE, ZOOKEEPER_IMAGE, AGENT_RESOURCES.  More in docs/operations/install.md.
 
 x-zookeeper: &zookeeper
   image: ${ZOOKEEPER_IMAGE:-zookeeper:3.9}

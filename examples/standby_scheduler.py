@@ -4,7 +4,7 @@
     python -m examples.standby_scheduler jobs.txt --state zk1:2181,zk2:2181,zk3:2181/nightly
 
 Each job of the list is run once, whatever becomes of the instances: kill the active one
-in the middle, and the next goes on.  How that works is told in docs/schedulers.md; in
+in the middle, and the next goes on.  How that works is told in docs/sdk/schedulers.md; in
 short, what is intended is written before it is done, who has been replaced cannot write
 any more, and who takes over asks what has become of every task before it launches one.
 """

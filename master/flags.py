@@ -79,7 +79,7 @@ class MasterFlags(AllocationFlags):
         "grpc",
         kind=config.choice("grpc", "lean"),
         help="Who serves the port: gRPC's own server, or one that is made for tens of"
-        " thousands of busy agents (same clients; see docs/performance.md)",
+        " thousands of busy agents (same clients; see docs/benchmarks/index.md)",
     )
     advertise_ip: str | None = flag(
         None,

@@ -4,7 +4,7 @@ Each step of the core is one transaction, which is with the kernel (not on the p
 when `write` returns: it outlives the agent, however that ends, and when the machine
 goes down its tasks are gone as well.  What does not end with them (reservations, volumes) is on
 the platter.  Every record has a checksum, so that one that is
-damaged is noticed and costs no other.  Why SQLite: docs/decisions/0003-checkpoint.md.
+damaged is noticed and costs no other.  Why SQLite: docs/internals/decisions/0003-checkpoint.md.
 """
 
 from __future__ import annotations

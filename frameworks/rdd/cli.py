@@ -114,7 +114,7 @@ def _options(function: F) -> F:
             "-c",
             multiple=True,
             metavar="NAME=VALUE",
-            help="A property (docs/configuration.md lists them).  Repeatable.",
+            help="A property (docs/reference/configuration.md lists them).  Repeatable.",
         ),
         click.option(
             "--properties-file",
@@ -161,7 +161,7 @@ def submit(script: Path, arguments: Sequence[str], **options: Any) -> None:
         --executor-memory 8g --conf spark.speculation=true pagerank.py links.txt
 
     In the program, `import pyspark` resolves to this engine.  Properties that it sets override
-    those given here.  Other spark-submit options are reported or refused (docs/rdd.md).  The
+    those given here.  Other spark-submit options are reported or refused (docs/frameworks/rdd.md).  The
     exit code is the program's.
     """
     if script.suffix in (".jar", ".R"):

@@ -68,7 +68,7 @@ def _page(paths: list[str]) -> web.Response:
     rows = "".join(f"<li><code>{escape(path)}</code></li>\n" for path in paths)
     page = (
         "<!DOCTYPE html>\n<html><head><title>Help</title></head><body>\n"
-        "<p>What each answers is in docs/mesos-compatibility.md.</p>\n"
+        "<p>What each answers is in docs/reference/http-api.md.</p>\n"
         f"<ul>\n{rows}</ul>\n</body></html>\n"
     )
     headers = {"Content-Type": "text/html; charset=utf-8", "X-Content-Type-Options": "nosniff"}

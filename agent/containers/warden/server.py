@@ -4,7 +4,7 @@ One per agent, `python -m agent.containers.warden`.  It is the parent of all tas
 it gets their true wait status, and their subreaper, so it gets what they leave behind.
 It outlives the agent as long as any of them runs, and tells the next one how they ended.
 It is single-threaded, holds a few megabytes, and knows nothing of masters and
-frameworks.  Why it exists: docs/decisions/0002-warden.md.
+frameworks.  Why it exists: docs/internals/decisions/0002-warden.md.
 
 It must stay small: nothing but the standard library's light modules is imported.
 """

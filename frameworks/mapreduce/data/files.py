@@ -274,7 +274,7 @@ def _scan(path: str) -> Iterator[Entry]:
 
 
 def _served(fs: FileSystem, url: str) -> Iterator[Entry]:
-    # What an agent says of a directory of a sandbox (docs/sandboxes.md).
+    # What an agent says of a directory of a sandbox (docs/tasks/sandboxes.md).
     try:
         found = msgspec.json.decode(fs.cat_file(url), type=_Directory)
     except msgspec.MsgspecError:

@@ -61,7 +61,7 @@ class Locator(ABC):
 
 
 class Published(Locator):
-    """Files in sandboxes that agents serve by HTTP (docs/sandboxes.md) are on the agent's host."""
+    """Files in sandboxes that agents serve by HTTP (docs/tasks/sandboxes.md) are on the agent's host."""
 
     def hosts(self, files: Sequence[InputFile]) -> list[list[Block]]:
         return [self._of(file) for file in files]

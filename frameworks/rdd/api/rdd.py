@@ -13,7 +13,7 @@ T = TypeVar("T")
 class RDD(Saving[T]):
     """A data set in partitions, which tasks compute when an action needs them.
 
-    Its methods are PySpark's, with the same names, parameters and defaults: docs/rdd.md says
+    Its methods are PySpark's, with the same names, parameters and defaults: docs/frameworks/rdd.md says
     where they differ.  They stand by theme in the classes that this one is made of.
     """
 

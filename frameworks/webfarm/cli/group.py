@@ -37,7 +37,7 @@ def command() -> None:
     mesos-py webfarm down
 
     Users come to port 8080 of this machine.  All that a farm is known by is in its --state-dir:
-    with one for each there may be several, with ports of their own.  docs/webfarm.md tells how
+    with one for each there may be several, with ports of their own.  docs/frameworks/webfarm.md tells how
     many servers there are when, and what survives what.
     """
 

@@ -18,7 +18,7 @@ SITE: Final = ".served"
 LINGER_S: Final = 3.0
 # What a command exits with whose port somebody else has: errno's EADDRINUSE.
 PORT_IN_USE: Final = 98
-# Of archives the fetcher unpacks: docs/fetcher.md.
+# Of archives the fetcher unpacks: docs/tasks/fetcher.md.
 _ARCHIVES: Final = (
     *(".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz"),
     *(".tar.zst", ".tzst", ".zip"),
