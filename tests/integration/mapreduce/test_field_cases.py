@@ -148,6 +148,7 @@ def test_input_that_is_empty(shared, reduces):
     assert len(list((here / "out").glob("part-*"))) == (reduces or view.maps.total)
 
 
+@pytest.mark.extended
 def test_a_hundred_thousand_files(shared):
     here = shared.directory()
     for group in range(100):

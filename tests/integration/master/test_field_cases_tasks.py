@@ -187,6 +187,7 @@ def processes_below(pid: int) -> dict[int, str]:
     return found
 
 
+@pytest.mark.extended
 def test_two_thousand_short_tasks_leave_nothing_though_half_of_them_fork_away(tmp_path):
     """Neither processes nor zombies nor open files, at the agent and its warden."""
     with Cluster(tmp_path) as cluster:

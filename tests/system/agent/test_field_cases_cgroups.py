@@ -290,6 +290,7 @@ def traces(agent: AgentProcess) -> dict[str, int]:
     }
 
 
+@pytest.mark.extended
 async def test_after_2000_short_tasks_with_stray_children_nothing_is_left(master, agent):
     async def run(first: int, count: int) -> None:
         names = [f"t{number}" for number in range(first, first + count)]

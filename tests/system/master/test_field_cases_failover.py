@@ -30,6 +30,7 @@ def pids(cluster: ChaosCluster) -> dict[str, int]:
     return {run.task_id: run.pid for run in cluster.runs() if run.ended is None}
 
 
+@pytest.mark.extended
 def test_2000_short_tasks_with_lost_packets_and_two_cuts_are_all_known_to_have_ended(tmp_path):
     plan = Plan("", "", short=2000, long=0, seconds=0.2, cpus=0.25)
     with ChaosCluster(tmp_path, plan) as cluster:
@@ -72,6 +73,7 @@ def test_a_first_connect_into_the_void_and_a_link_that_dies_without_a_word(tmp_p
         cluster.prove()
 
 
+@pytest.mark.extended
 def test_a_master_that_stood_still_for_30_s_removes_nobody(tmp_path):
     with ChaosCluster(tmp_path, Plan("", "", short=100_000, long=4, seconds=0.5)) as cluster:
         cluster.wait_for("update", 5, state="FINISHED")
@@ -91,6 +93,7 @@ def test_a_master_that_stood_still_for_30_s_removes_nobody(tmp_path):
         cluster.prove()
 
 
+@pytest.mark.extended
 def test_20_failovers_of_master_and_scheduler_leave_long_tasks_alone(tmp_path):
     dice = random.Random(4)
     with ChaosCluster(tmp_path, Plan("", "", short=100_000, long=4, seconds=0.5)) as cluster:

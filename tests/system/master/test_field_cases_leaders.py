@@ -98,6 +98,7 @@ def test_a_leader_that_stood_still_and_goes_on_leads_no_more(tmp_path):
         assert cluster.count("update", state="UNREACHABLE") == 0
 
 
+@pytest.mark.extended
 def test_the_same_process_leads_again_and_again_and_nothing_runs_twice(tmp_path):
     with three_masters(tmp_path, masters=1) as cluster:
         (master,) = cluster.masters
