@@ -61,6 +61,7 @@ _METADATA: Final = "mesos_py.flag"
 _UNITS: Final = {"duration_s": "_s", "size_bytes": "_bytes"}
 # Never the name of a flag: the option that names the file.
 CONFIG: Final = "config"
+DEFAULT_GROUP: Final = "Options"
 # Commands that may share one configuration file.
 _TABLES: Final = ("master", "agent", "mapreduce-tracker", "torque", "webfarm")
 # `mesos-py local` sets this for clients; it only looks like a flag of the master.
@@ -79,6 +80,7 @@ class Flag(Generic[T]):
     help: str
     check: Check | None
     secret: bool
+    group: str = DEFAULT_GROUP
 
     @property
     def default_text(self) -> str:
@@ -98,6 +100,7 @@ class _Declared:
     help: str
     check: Check | None
     secret: bool
+    group: str
 
 
 class _Required:
@@ -116,6 +119,7 @@ def flag(
     name: str | None = ...,
     check: Check | None = ...,
     secret: bool = ...,
+    group: str = ...,
 ) -> T: ...
 @overload
 def flag(
@@ -126,6 +130,7 @@ def flag(
     name: str | None = ...,
     check: Check | None = ...,
     secret: bool = ...,
+    group: str = ...,
 ) -> T | None: ...
 @overload
 def flag(
@@ -136,6 +141,7 @@ def flag(
     name: str | None = ...,
     check: Check | None = ...,
     secret: bool = ...,
+    group: str = ...,
 ) -> T: ...
 def flag(
     default: Any,
@@ -145,6 +151,7 @@ def flag(
     name: str | None = None,
     check: Check | None = None,
     secret: bool = False,
+    group: str = DEFAULT_GROUP,
 ) -> Any:
     """Declare a flag as the default of a dataclass field.
 
@@ -153,7 +160,7 @@ def flag(
     what must hold.  Default None: the flag may be left out, and an empty text
     means that it is.  Default REQUIRED: it may not.  A `secret` is never shown.
     """
-    metadata = {_METADATA: _Declared(name, kind, help, check, secret)}
+    metadata = {_METADATA: _Declared(name, kind, help, check, secret, group)}
     if isinstance(default, _Required):
         # Keyword-only: it may then follow fields that have defaults.
         return dataclasses.field(kw_only=True, metadata=metadata)
@@ -187,9 +194,15 @@ def flags_of(cls: type[Any]) -> list[Flag[Any]]:
                 help=declared.help,
                 check=declared.check,
                 secret=declared.secret,
+                group=declared.group,
             )
         )
     return found
+
+
+def groups_of(cls: type[Any]) -> list[str]:
+    """Return the headings of the flag groups of `cls`, in order of first use."""
+    return list(dict.fromkeys(each.group for each in flags_of(cls)))
 
 
 def print_warning(message: str) -> None:
@@ -240,6 +253,27 @@ def load(
                 f"or {each.name} in [{table_of(env_prefix)}] of a configuration file",
             )
     return cls(**values)
+
+
+class _GroupedOption(click.Option):
+    def __init__(self, *args: Any, group: str, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.group = group
+
+
+class GroupedCommand(click.Command):
+    """A command whose --help has one section per flag group, with ungrouped options first."""
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        sections: dict[str, list[tuple[str, str]]] = {DEFAULT_GROUP: []}
+        for param in self.get_params(ctx):
+            if isinstance(param, click.Option) and (record := param.get_help_record(ctx)):
+                group = param.group if isinstance(param, _GroupedOption) else DEFAULT_GROUP
+                sections.setdefault(group, []).append(record)
+        for heading, records in sections.items():
+            if records:
+                with formatter.section(heading):
+                    formatter.write_dl(records)
 
 
 def click_options(cls: type[Any], env_prefix: str = "") -> Callable[[F], F]:
@@ -315,11 +349,13 @@ def unknown_variables(cls: type[Any], env_prefix: str, environ: Mapping[str, str
     return sorted(name for name in environ if name.startswith(env_prefix) and name not in known)
 
 
-def reference_table(cls: type[Any], env_prefix: str = "") -> str:
+def reference_table(cls: type[Any], env_prefix: str = "", *, group: str | None = None) -> str:
     """The flags as a Markdown table, for the documentation."""
     heads = ["flag", *(["environment"] if env_prefix else []), "value", "default", "what it does"]
     rows = [heads, ["---"] * len(heads)]
     for each in flags_of(cls):
+        if group is not None and each.group != group:
+            continue
         row = [f"`--{each.name}`"]
         if env_prefix:
             row.append(f"`{variable_of(env_prefix, each.name)}`")
@@ -347,9 +383,21 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
         notes.append(f"environment: {variable_of(env_prefix, each.name)}")
     described = f"{each.help}  [{'; '.join(notes)}]"
     if each.kind.name == boolean.name:
-        return click.option(f"--{each.name}/--no-{each.name}", default=None, help=described)
+        return click.option(
+            f"--{each.name}/--no-{each.name}",
+            default=None,
+            help=described,
+            cls=_GroupedOption,
+            group=each.group,
+        )
     # Texts, parsed by us: so a bad value reads the same wherever it was given.
-    return click.option(f"--{each.name}", metavar=each.kind.metavar, help=described)
+    return click.option(
+        f"--{each.name}",
+        metavar=each.kind.metavar,
+        help=described,
+        cls=_GroupedOption,
+        group=each.group,
+    )
 
 
 def _with_file_uris(each: Flag[Any]) -> Flag[Any]:
@@ -455,6 +503,7 @@ def _unknown(name: str, known: Iterable[str], where: str) -> InvalidValue:
 __all__ = [
     "REQUIRED",
     "Flag",
+    "GroupedCommand",
     "Kind",
     "Rate",
     "as_texts",
@@ -468,6 +517,7 @@ __all__ = [
     "flag",
     "flags_of",
     "from_command",
+    "groups_of",
     "host_port",
     "integer",
     "load",

@@ -240,7 +240,7 @@ def _check_refused(found: MesosFlag, field: str, value: str) -> MesosFlag:
     return replace(found, note=f"{found.unless} is the only supported value")
 
 
-class MesosCommand(click.Command):
+class MesosCommand(config.GroupedCommand):
     """A daemon's command that knows Mesos' flags: give it a `table` after it was made."""
 
     table: Table | None = None
