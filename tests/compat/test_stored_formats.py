@@ -1,0 +1,311 @@
+"""Data written by the release (see write_fixtures.py) is still read in full.
+
+tests/integration/upgrade covers the work directories, the gRPC protocol and the warden socket.
+"""
+
+import json
+import os
+import pickle
+import shutil
+import subprocess
+import sys
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+import mesos_py
+from agent.containers.docker import settings as docker_settings
+from agent.containers.docker.logs import Entry, Positions
+from agent.containers.warden.client import left_word
+from agent.core.state.journal import Kind
+from agent.default_executor.program import limits_of
+from agent.sandboxes.removals import Removals
+from frameworks.mapreduce import functions
+from frameworks.mapreduce.data.input.listing import InputFile
+from frameworks.mapreduce.data.input.manifests import Manifest
+from frameworks.mapreduce.data.locations import Block
+from frameworks.mapreduce.data.shuffle.hashing import of_bytes, of_parts
+from frameworks.mapreduce.data.shuffle.map_output import MapOutput
+from frameworks.mapreduce.data.shuffle.segments import codec_of, read_segment
+from frameworks.mapreduce.model.codec import decode, from_worker, to_worker
+from frameworks.mapreduce.model.job import JobSpec
+from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Segment, Work
+from frameworks.mapreduce.tracker.state.journal import Journal
+from frameworks.mapreduce.tracker.state.store import Store, lines_of
+from frameworks.rdd import SparkContext, StorageLevel
+from frameworks.rdd.api.checkpoints import read as read_checkpoint
+from frameworks.rdd.compute.hashing import portable_hash
+from frameworks.torque.backend_setup import _ports as read_ports
+from frameworks.torque.lifecycle import _remembered as read_options
+from frameworks.torque.options import TorqueOptions
+from frameworks.torque.state_file import read as read_wrapper_state
+from frameworks.webfarm.state import StateDirectory
+from master.registry.sqlite import SqliteStorage
+from mesos_py.cli.main import run as run_cli
+from mesos_py.election.zookeeper import layout
+from tests.compat import samples
+from tests.compat.samples import FIXTURES, JOB_ID
+from tests.kit.master.fake_tree import World
+from tests.kit.master.on_fake_tree import OnFake
+
+
+@pytest.fixture
+def stored(tmp_path: Path) -> Path:
+    """Return a writable copy of the fixtures."""
+    return Path(shutil.copytree(FIXTURES, tmp_path / "stored"))
+
+
+def load(name: str) -> Any:
+    return json.loads((FIXTURES / name).read_bytes())
+
+
+def assert_retains(value: object, original: object) -> None:
+    """Assert that `value`, encoded as JSON, has every field of `original`; it may have more."""
+    current = json.loads(msgspec.json.encode(value, enc_hook=str))
+    if isinstance(original, dict):
+        assert original.keys() <= current.keys()
+        for key in original:
+            assert_retains(current[key], original[key])
+    elif isinstance(original, list):
+        for pair in zip(current, original, strict=True):
+            assert_retains(*pair)
+    else:
+        assert current == original
+
+
+# ---- Master
+
+
+@pytest.mark.parametrize("backend", ["sqlite", "zookeeper"])
+async def test_registry(stored, backend):
+    nodes = {
+        path: (bytes.fromhex(data), 0)
+        for path, data in load("cluster/zookeeper-nodes.json").items()
+    }
+    storage = SqliteStorage(stored / "cluster") if backend == "sqlite" else OnFake(World([nodes]))
+    try:
+        records = (await storage.claim()).records
+    finally:
+        await storage.close()
+    assert {k: data.hex() for k, data in records.items()} == load("cluster/registry-records.json")
+    assert {key.split("/")[0] for key in records} == {"agent", "weight", "role", "maintenance"}
+
+
+def test_zookeeper_candidate_node():
+    node = FIXTURES / "cluster/json.info_0000000007"
+    assert layout.sequence_of(node.name) == 7
+    assert str(layout.decode(node.read_bytes())) == "127.0.0.1:5060"
+    assert_retains(json.loads(layout.encode(samples.MASTER_INFO)), json.loads(node.read_bytes()))
+
+
+# ---- Agent
+
+
+def test_checkpoint_record_kinds():
+    assert set(load("agent/checkpoint-kinds.json")) <= {kind.value for kind in Kind}
+
+
+def test_warden_exit_statuses(stored):
+    assert left_word(str(stored / "agent")) == samples.WARDEN_RESULTS
+
+
+def test_removed_sandboxes(stored):
+    removal = Removals(stored / "agent/removed").of_container("container")
+    assert_retains(removal, ["container", "framework", "executor", 1.5])
+
+
+def test_docker_labels():
+    for label in load("agent/docker-labels.json"):
+        assert label in vars(docker_settings).values()
+
+
+def test_docker_log_positions():
+    positions = Positions.resumed((FIXTURES / "agent/docker-positions.json").read_text(), [4, 4])
+    positions.resume()
+    assert positions.since() == "1767225601.000000000"
+    assert positions.take([Entry(*entry) for entry in samples.DOCKER_LOG]) == [b"new\n", b""]
+
+
+def test_default_executor_arguments():
+    text = (FIXTURES / "agent/executor-limits.json").read_text()
+    assert_retains(limits_of(text), json.loads(text))
+
+
+def test_fetcher_job(tmp_path):
+    (tmp_path / "input").write_text("content")
+    job = load("agent/fetcher-job.json")
+    job["items"][0]["uri"] = (tmp_path / "input").as_uri()
+    job["sandbox"] = os.open(tmp_path, os.O_RDONLY)
+    with subprocess.Popen(
+        [sys.executable, "-m", "agent.fetcher"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        pass_fds=[job["sandbox"]],
+        bufsize=0,
+    ) as fetcher:
+        os.close(job["sandbox"])
+        assert fetcher.stdin is not None
+        assert fetcher.stdout is not None
+        # The fetcher exits when stdin closes, so communicate() cannot be used.
+        fetcher.stdin.write(json.dumps(job).encode() + b"\n")
+        events = [json.loads(line)["what"] for line in fetcher.stdout]
+    assert [event for event in events if event != "bytes"] == ["start", "got", "done"]
+    assert (tmp_path / "bin/tool").read_text() == "content"
+    assert (tmp_path / "bin/tool").stat().st_mode & 0o100
+
+
+# ---- MapReduce
+
+
+def test_mapreduce_journal(stored):
+    written = [
+        json.loads(line.partition(" ")[2])
+        for path in sorted(stored.glob("mapreduce/state/journal/*/*"))
+        for line in path.read_text().splitlines()[1:-1]
+    ]
+    assert len({record["type"] for record in written}) == 14
+    _, entries = Journal.take_over(Store(str(stored / "mapreduce/state")).place, "third")
+    assert_retains(lines_of(entries), written)
+
+
+def test_mapreduce_state_files(stored):
+    state = stored / "mapreduce/state"
+    store = Store(str(state))
+    assert store.framework_id() == load("mapreduce/state/framework.json")["id"]
+    assert_retains(store.tracker(2), load("mapreduce/state/trackers/000002.json"))
+    assert_retains(store.summary(JOB_ID), load(f"mapreduce/state/history/{JOB_ID}.json"))
+    tasks = (state / f"history/{JOB_ID}.tasks.json").read_text().splitlines()
+    assert_retains(store.tasks(JOB_ID), [json.loads(task) for task in tasks])
+    job = (state / f"jobs/{JOB_ID}/job.json").read_bytes()
+    assert_retains(decode(JobSpec, job, "job.json"), json.loads(job))
+
+
+_MESSAGE_DECODERS: dict[str, Any] = {
+    "from-worker": from_worker,
+    "to-worker": to_worker,
+    "work": lambda data: decode(Work, data, "work"),
+    "map-done": lambda data: decode(MapDone, data, "result"),
+    "reduce-done": lambda data: decode(ReduceDone, data, "result"),
+    "failure": lambda data: decode(Failure, data, "result"),
+}
+
+
+@pytest.mark.parametrize("name", _MESSAGE_DECODERS)
+def test_mapreduce_worker_messages(name):
+    for line in (FIXTURES / f"mapreduce/{name}.jsonl").read_bytes().splitlines():
+        assert_retains(_MESSAGE_DECODERS[name](line), json.loads(line))
+
+
+@pytest.mark.parametrize("name", ["plain", "compressed"])
+def test_map_output_matches_what_a_current_worker_writes(name, tmp_path):
+    spec, segments = msgspec.convert(
+        load(f"mapreduce/map-{name}.json"), tuple[JobSpec, list[Segment]]
+    )
+
+    def partitions(path, index):
+        return [b"".join(read_segment(path, segment, codec_of(spec))) for segment in index]
+
+    old = partitions(FIXTURES / f"mapreduce/map-{name}.out", segments)
+    assert b"".join(old).count(b"\n") == len(samples.MAP_LINES)
+    output = MapOutput(tmp_path / "new", spec, 1 << 24, tmp_path)
+    output.add(b"".join(samples.MAP_LINES))
+    assert partitions(tmp_path / "new", output.finish()) == old
+    output.close()
+
+
+def test_mapreduce_partition_hashes():
+    hashes = [[of_bytes(key), of_parts([key, b"x"])] for key in samples.BYTE_KEYS]
+    assert hashes == load("mapreduce/hashes.json")
+
+
+def test_mapreduce_intermediate_values():
+    lines = (FIXTURES / "mapreduce/values.txt").read_bytes().split(b"\n")
+    assert [functions.decoded_value(line) for line in lines] == samples.MAP_VALUES
+
+
+def test_mapreduce_function_pickled_by_reference():
+    assert functions.unpacked((FIXTURES / "mapreduce/count.pickle").read_bytes()) is functions.count
+
+
+def test_mapreduce_function_pickled_by_value(capsys):
+    path = FIXTURES / f"mapreduce/mapper.{sys.implementation.cache_tag}.pickle"
+    if not path.exists():
+        pytest.skip("the fixture contains bytecode of another Python version")
+    assert list(functions.unpacked(path.read_bytes())("word")) == [("word", 1)]
+    assert capsys.readouterr().err == "reporter:status:mapping\nreporter:counter:demo,words,1\n"
+
+
+def test_location_manifest():
+    manifest = Manifest(f"manifest:{FIXTURES}/mapreduce/manifest.json", {})
+    whole, blocks = manifest.hosts(
+        [InputFile(f"file://{url}", 20, True) for url in ("/data/x", "/big")]
+    )
+    assert [block.hosts for block in whole] == [("node1",)]
+    assert blocks == [Block(5, 10, ("node2",))]
+
+
+# ---- RDD
+
+
+def test_rdd_pickle_files():
+    with SparkContext("local[1]", "compat") as context:
+        grouped, results, values = (
+            context.pickleFile(str(FIXTURES / "rdd" / name), 1).collect()
+            for name in ("grouped", "results", "sdk")
+        )
+    assert {key: list(group) for key, group in grouped} == {"a": [1, 3], "b": [2]}
+    stats, total, level = results
+    assert (stats.count(), stats.mean(), stats.min(), stats.max()) == (3, 3.0, 1.0, 6.0)
+    assert stats.sampleVariance() == pytest.approx(7)
+    assert (total, total.low, total.high) == (9.0, 9.0, 9.0)
+    assert level == StorageLevel.MEMORY_ONLY
+    assert values == samples.sdk_values()
+    assert list(mesos_py.volumes_in(values[1])) == ["orders"]
+
+
+def test_rdd_checkpoint():
+    directory = str(FIXTURES / "rdd/checkpoint")
+    groups = {
+        key: list(group) for part in (0, 1) for key, group in read_checkpoint(directory, part)
+    }
+    assert groups == {"a": [1, 3], "b": [2]}
+
+
+def test_rdd_partition_hashes():
+    assert [portable_hash(key) for key in samples.RDD_KEYS] == load("rdd/hashes.json")
+
+
+def test_pickled_error():
+    error = pickle.loads((FIXTURES / "rdd/error.pickle").read_bytes())
+    assert type(error) is mesos_py.NotFound
+    assert error.fields.keys() == mesos_py.NotFound("task", "t1").fields.keys()
+
+
+# ---- Torque and the web farm
+
+
+def test_torque_state(stored):
+    state = stored / "torque"
+    wrapper = asdict(read_wrapper_state(state / "wrapper.json"))
+    assert_retains({**wrapper, "nodes": [*wrapper["nodes"].values()]}, load("torque/wrapper.json"))
+    assert_retains(read_options(state), {**load("torque/options.json"), "state_dir": str(state)})
+    assert read_ports(TorqueOptions(master="", state_dir=state)) == (6817, 6818)
+
+
+def test_torque_status(stored, capsys):
+    run_cli(["torque", "status", "--state-dir", str(stored / "torque"), "--json"])
+    (status,) = json.loads(capsys.readouterr().out)
+    # The command replaces `problem`, because the wrapper is not running.
+    assert_retains(status, {**load("torque/status.json"), "problem": status["problem"]})
+
+
+def test_webfarm_state(stored):
+    state = StateDirectory(stored / "webfarm")
+    farm = load("webfarm/farm.json")
+    assert farm.pop("format") == 1
+    assert_retains(state.record(), farm)
+    assert_retains(state.wish(), load("webfarm/wish.json"))
+    assert_retains(state.status(), load("webfarm/status.json"))
