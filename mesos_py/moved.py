@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 import sys
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Final
 
 # Old path -> current path. Programs and stored pickles use these, so never remove an entry.
@@ -103,20 +103,49 @@ MOVED: Final = {
     "mesos_py.verbosity": "mesos_py.telemetry.log_level",
     "mesos_py.volumes": "mesos_py.builders.volumes",
 }
+_OLD_PACKAGE: Final = {new: old.rpartition(".")[0] for old, new in MOVED.items()}
+
+
+class _PackageAttributes:
+    """A package's `__getattr__`, extended with the old names of its moved modules."""
+
+    def __init__(self, package: ModuleType) -> None:
+        self._package = package.__name__
+        self._fallback = vars(package).get("__getattr__")
+
+    def __call__(self, name: str) -> object:
+        if (path := f"{self._package}.{name}") in MOVED:
+            return importlib.import_module(path)
+        if self._fallback is None:
+            raise AttributeError(f"module {self._package!r} has no attribute {name!r}")
+        return self._fallback(name)
 
 
 class _AliasImporter:
     """Finder and loader that resolves an old path to the same module object as the new one."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        # Loading a module, even indirectly, used to make it an attribute of its old package.
+        package = sys.modules.get(_OLD_PACKAGE.get(name, ""))
+        if package and not isinstance(vars(package).get("__getattr__"), _PackageAttributes):
+            vars(package)["__getattr__"] = _PackageAttributes(package)
         # Not an importlib.abc.Loader: importing that module slows down every process start.
         return ModuleSpec(name, self) if name in MOVED else None  # type: ignore[arg-type]
 
-    def create_module(self, spec: ModuleSpec) -> None:
-        return None
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        # Another thread can find this placeholder in sys.modules before it is replaced.
+        target = importlib.import_module(MOVED[spec.name])
+        placeholder = ModuleType(spec.name)
+        vars(placeholder)["__getattr__"] = lambda name: getattr(target, name)
+        return placeholder
 
     def exec_module(self, module: ModuleType) -> None:
-        sys.modules[module.__name__] = importlib.import_module(MOVED[module.__name__])
+        sys.modules[module.__name__] = sys.modules[MOVED[module.__name__]]
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the code that `python -m OLD_PATH` runs."""
+        source = f"import runpy; runpy.run_module({MOVED[name]!r}, None, '__main__', True)"
+        return compile(source, f"<alias {name}>", "exec")
 
 
 _IMPORTER: Final = _AliasImporter()
