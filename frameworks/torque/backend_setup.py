@@ -17,6 +17,7 @@ from frameworks.torque.slurm.config import Settings
 from frameworks.torque.slurm.server import Slurm
 from mesos_py import InvalidValue, MesosPyError
 from mesos_py.base.atomic_files import write_atomically
+from mesos_py.formats import FORMAT_KEY, pop_format
 
 CHOSEN: Final = "chosen.json"
 
@@ -63,6 +64,7 @@ def _ports(options: TorqueOptions) -> tuple[int, int]:
     path = options.state_dir / CHOSEN
     try:
         kept = json.loads(path.read_text())
+        pop_format(path, kept)
         before = int(kept["port"]), int(kept["node_port"])
     except FileNotFoundError:
         before = 0, 0
@@ -72,7 +74,9 @@ def _ports(options: TorqueOptions) -> tuple[int, int]:
     port = options.port or before[0] or free[0]
     node_port = options.node_port or before[1] or free[1]
     if (port, node_port) != before:
-        write_atomically(path, json.dumps({"port": port, "node_port": node_port}) + "\n")
+        write_atomically(
+            path, json.dumps({FORMAT_KEY: 1, "port": port, "node_port": node_port}) + "\n"
+        )
     return port, node_port
 
 

@@ -29,6 +29,7 @@ from mesos_py import (
 )
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.operator import OperatorClient
 from mesos_py.telemetry import logs
 
@@ -139,13 +140,17 @@ def _wrapper_left(state_dir: Path) -> DirectoryLock:
 
 
 def _remember(options: TorqueOptions) -> None:
-    write_atomically(options.state_dir / OPTIONS, json.dumps(asdict(options), default=str) + "\n")
+    write_atomically(
+        options.state_dir / OPTIONS,
+        json.dumps({FORMAT_KEY: 1, **asdict(options)}, default=str) + "\n",
+    )
 
 
 def _remembered(state_dir: Path) -> TorqueOptions:
     path = state_dir / OPTIONS
     try:
         content: dict[str, Any] = json.loads(path.read_text())
+        pop_format(path, content)
         content["state_dir"] = state_dir
         socket = content["munge_socket"]
         content["munge_socket"] = None if socket is None else Path(socket)

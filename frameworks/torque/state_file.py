@@ -10,6 +10,7 @@ from typing import Any
 from frameworks.torque.core.records import Size
 from mesos_py import MesosPyError
 from mesos_py.base.atomic_files import write_atomically
+from mesos_py.formats import FORMAT_KEY, pop_format
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +40,7 @@ class Book:
     def save(self) -> None:
         """Raises OSError; what was there is there then."""
         content = {
+            FORMAT_KEY: 1,
             "framework_id": self.framework_id,
             "last": self.last,
             "nodes": [asdict(entry) for entry in self.nodes.values()],
@@ -52,6 +54,7 @@ def read(path: Path) -> Book:
     book = Book(path)
     try:
         content: Any = json.loads(path.read_text())
+        pop_format(path, content)
         book.framework_id = str(content["framework_id"])
         book.last = int(content["last"])
         for each in content["nodes"]:

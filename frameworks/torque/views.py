@@ -11,6 +11,7 @@ import psutil
 
 from mesos_py import MesosPyError
 from mesos_py.base.atomic_files import write_atomically
+from mesos_py.formats import FORMAT_KEY, pop_format
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,13 +62,14 @@ class View:
         """As this process's.  Raises OSError."""
         self.pid = os.getpid()
         self.since_s = psutil.Process().create_time()
-        write_atomically(path, json.dumps(asdict(self), indent=1) + "\n")
+        write_atomically(path, json.dumps({FORMAT_KEY: 1, **asdict(self)}, indent=1) + "\n")
 
 
 def read(path: Path) -> View:
     """Raises MesosPyError if there is none."""
     try:
         content = json.loads(path.read_text())
+        pop_format(path, content)
         content["nodes"] = [NodeView(**each) for each in content["nodes"]]
         return View(**content)
     except FileNotFoundError:

@@ -19,6 +19,7 @@ from frameworks.webfarm.core.farm import Instance
 from frameworks.webfarm.core.rollout import Rollout
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import InvalidValue, NotFound
+from mesos_py.formats import FORMAT_KEY, UnsupportedFormat, pop_format
 
 FARM: Final = "farm.json"
 WISH: Final = "wish.json"
@@ -61,15 +62,13 @@ class StateDirectory:
         if found is None:
             return None
         try:
-            if found.pop("format") != _FORMAT:
-                raise ValueError("it is of another version of mesos-py")
             instances = [Instance(**each) for each in found.pop("instances")]
             return Record(rollout=Rollout(**found.pop("rollout")), instances=instances, **found)
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise self._broken(FARM, error) from error
 
     def keep(self, record: Record) -> None:
-        write_atomically(self.path / FARM, json.dumps({"format": _FORMAT, **asdict(record)}))
+        write_atomically(self.path / FARM, json.dumps({FORMAT_KEY: _FORMAT, **asdict(record)}))
 
     def wish(self) -> Wish | None:
         """The last one.  Raises InvalidValue naming the file."""
@@ -84,6 +83,7 @@ class StateDirectory:
         last, record = self.wish(), self.record()
         number = max(last.number if last else 0, record.handled if record else 0) + 1
         wish = Wish(number, site, down)
+        # Version 1 stays implicit: a wrapper started before the upgrade rejects unknown keys.
         write_atomically(self.path / WISH, json.dumps(asdict(wish)))
         return wish
 
@@ -94,7 +94,7 @@ class StateDirectory:
 
     def show(self, status: dict[str, Any]) -> None:
         """The farm as it is now, for `status`."""
-        told = {"pid": os.getpid(), "at_s": time.time(), **status}
+        told = {FORMAT_KEY: _FORMAT, "pid": os.getpid(), "at_s": time.time(), **status}
         write_atomically(self.path / STATUS, json.dumps(told))
 
     def status(self) -> dict[str, Any] | None:
@@ -121,6 +121,12 @@ class StateDirectory:
             raise self._broken(name, error) from error
         if not isinstance(found, dict):
             raise self._broken(name, ValueError("it holds no object"))
+        try:
+            pop_format(FORMAT_KEY, found, _FORMAT)
+        except UnsupportedFormat as error:
+            raise UnsupportedFormat(
+                "state-dir", str(self.path / name), f"cannot be read: {error}"
+            ) from None
         return found
 
     def _broken(self, name: str, error: Exception) -> InvalidValue:

@@ -8,25 +8,27 @@ The output describes the release, not the checkout, so regenerating never fixes 
 """
 
 import argparse
-import importlib
+import runpy
 import tempfile
 from pathlib import Path
 
 from tests.compat import interfaces, python_api, release, snapshot
 
-_WRITERS = {"responses": "tests.compat.responses", "fixtures": "tests.compat.write_fixtures"}
-
 
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("what", choices=["snapshots", *_WRITERS])
+    parser.add_argument("what", choices=["snapshots", "responses", "fixtures"])
     what = parser.parse_args().what
-    if Path(__file__).resolve().is_relative_to(python_api.SOURCE.resolve()):
+    if what == "responses":
+        from tests.compat import responses
+
+        responses.record()
+    elif Path(__file__).resolve().is_relative_to(python_api.SOURCE.resolve()):
         # This interpreter imports the checkout: start again under the release.
         with tempfile.TemporaryDirectory() as directory:
             release.install(Path(directory)).run_module("tests.compat.generate", what)
-    elif what in _WRITERS:
-        importlib.import_module(_WRITERS[what]).write()
+    elif what == "fixtures":
+        runpy.run_path(str(Path(__file__).with_name("write_fixtures.py.txt")))["write"]()
     else:
         snapshot.write("python_api", python_api.record())
         snapshot.write("literals", interfaces.record_literals())

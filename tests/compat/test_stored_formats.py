@@ -1,4 +1,4 @@
-"""Data written by the release (see write_fixtures.py) is still read in full.
+"""Data written by the release (see write_fixtures.py.txt) is still read in full.
 
 tests/integration/upgrade covers the work directories, the gRPC protocol and the warden socket.
 """
@@ -42,10 +42,12 @@ from frameworks.torque.backend_setup import _ports as read_ports
 from frameworks.torque.lifecycle import _remembered as read_options
 from frameworks.torque.options import TorqueOptions
 from frameworks.torque.state_file import read as read_wrapper_state
+from frameworks.torque.views import read as read_status
 from frameworks.webfarm.state import StateDirectory
 from master.registry.sqlite import SqliteStorage
 from mesos_py.cli.main import run as run_cli
 from mesos_py.election.zookeeper import layout
+from mesos_py.formats import UnsupportedFormat, pop_format
 from tests.compat import samples
 from tests.compat.samples import FIXTURES, JOB_ID
 from tests.kit.master.fake_tree import World
@@ -309,3 +311,71 @@ def test_webfarm_state(stored):
     assert_retains(state.record(), farm)
     assert_retains(state.wish(), load("webfarm/wish.json"))
     assert_retains(state.status(), load("webfarm/status.json"))
+
+
+# ---- Format versions
+
+_READERS: dict[str, Any] = {
+    "mapreduce/state/framework.json": lambda path: Store(str(path.parent)).framework_id(),
+    "mapreduce/state/trackers/000002.json": lambda path: Store(str(path.parents[1])).tracker(2),
+    "mapreduce/state/journal/000002/00000002": lambda path: Journal.take_over(
+        Store(str(path.parents[2])).place, "third"
+    ),
+    f"mapreduce/state/history/{JOB_ID}.json": lambda path: Store(str(path.parents[1])).summary(
+        JOB_ID
+    ),
+    f"mapreduce/state/history/{JOB_ID}.tasks.json": lambda path: Store(str(path.parents[1])).tasks(
+        JOB_ID
+    ),
+    f"mapreduce/state/jobs/{JOB_ID}/job.json": lambda path: decode(
+        JobSpec, path.read_bytes(), path.name
+    ),
+    "torque/wrapper.json": read_wrapper_state,
+    "torque/status.json": read_status,
+    "torque/options.json": lambda path: read_options(path.parent),
+    "torque/chosen.json": lambda path: read_ports(TorqueOptions(master="", state_dir=path.parent)),
+    "webfarm/farm.json": lambda path: StateDirectory(path.parent).record(),
+    "webfarm/wish.json": lambda path: StateDirectory(path.parent).make_wish(down=True),
+    "webfarm/status.json": lambda path: StateDirectory(path.parent).status(),
+}
+
+
+@pytest.mark.parametrize("name", _READERS)
+def test_a_newer_format_is_refused_and_left_unchanged(stored, name):
+    def contents():
+        return {path: path.read_bytes() for path in stored.rglob("*") if path.is_file()}
+
+    path = stored / name
+    path.write_text('{"format": 2, ' + path.read_text().replace('"format": 1, ', "")[1:])
+    before = contents()
+    with pytest.raises(UnsupportedFormat, match=rf"{path.name}.*newer.*upgrade mesos-py"):
+        _READERS[name](path)
+    assert contents() == before
+
+
+@pytest.mark.parametrize("name", _MESSAGE_DECODERS)
+def test_a_newer_worker_message_is_refused(name):
+    with pytest.raises(UnsupportedFormat):
+        _MESSAGE_DECODERS[name](b'{"format": 2}')
+
+
+@pytest.mark.parametrize("version", [0, "1", 1.0, True, None])
+def test_an_invalid_version_is_refused(version):
+    with pytest.raises(UnsupportedFormat, match="not a valid format version"):
+        pop_format("state.json", {"format": version})
+
+
+def test_new_files_record_their_version(tmp_path):
+    store = Store(str(tmp_path))
+    store.framework_id()
+    Journal.take_over(store.place, "first")
+    read_wrapper_state(tmp_path / "wrapper.json").save()
+    for name in ("framework.json", "journal/000001/00000000", "wrapper.json"):
+        assert json.JSONDecoder().raw_decode((tmp_path / name).read_text())[0]["format"] == 1
+
+
+def test_a_running_webfarm_wrapper_of_the_release_can_read_new_requests(tmp_path):
+    StateDirectory(tmp_path).make_wish(down=True)
+    assert (
+        json.loads((tmp_path / "wish.json").read_text()).keys() == load("webfarm/wish.json").keys()
+    )

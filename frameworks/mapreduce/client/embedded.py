@@ -16,6 +16,7 @@ from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InternalError, MasterUnreachable, MesosPyError, Unavailable
+from mesos_py.formats import UnsupportedFormat
 from mesos_py.operator import OperatorClient
 from mesos_py.telemetry import logs
 from mesos_py.v1.operator_pb2 import Call
@@ -58,6 +59,10 @@ class OwnClient(Client):
                 raise MasterUnreachable(
                     f"the master {master} has not taken the tracker on within {ACTIVE_S:.0f} s"
                 )
+        except UnsupportedFormat:
+            # A newer release can still resume this job: keep its state and its framework.
+            self._tracker.stop()
+            raise
         except BaseException:
             self._tracker.stop(end=True)
             self._remove_state()

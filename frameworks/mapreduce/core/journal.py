@@ -18,13 +18,13 @@ from mesos_py.errors import InvalidValue
 Level = Literal["host", "rack", "any"]
 
 
-class Submitted(msgspec.Struct, frozen=True, tag=True):
+class Submitted(msgspec.Struct, frozen=True, tag="Submitted"):
     spec: JobSpec
     splits: tuple[Split, ...]
     at_s: float
 
 
-class Launched(msgspec.Struct, frozen=True, tag=True):
+class Launched(msgspec.Struct, frozen=True, tag="Launched"):
     """An attempt is about to be launched.  Its number is never given again.
 
     level: how near its input is; "any" for reduces.  twin: beside another one that runs.
@@ -39,7 +39,7 @@ class Launched(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class AttemptEnded(msgspec.Struct, frozen=True, tag=True):
+class AttemptEnded(msgspec.Struct, frozen=True, tag="AttemptEnded"):
     """An attempt has ended without a result that counts.  `failure` is set with "failed"."""
 
     attempt: str
@@ -49,7 +49,7 @@ class AttemptEnded(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class MapOutputKept(msgspec.Struct, frozen=True, tag=True):
+class MapOutputKept(msgspec.Struct, frozen=True, tag="MapOutputKept"):
     """A map is done, and this attempt's output is the one that reduces fetch."""
 
     attempt: str
@@ -57,7 +57,7 @@ class MapOutputKept(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class OutputsLost(msgspec.Struct, frozen=True, tag=True):
+class OutputsLost(msgspec.Struct, frozen=True, tag="OutputsLost"):
     """Of these attempts (of one job) the kept outputs cannot be fetched any more.
 
     fetch: because reduces have said so; else their agent is gone.
@@ -69,7 +69,7 @@ class OutputsLost(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class CommitChosen(msgspec.Struct, frozen=True, tag=True):
+class CommitChosen(msgspec.Struct, frozen=True, tag="CommitChosen"):
     """Of this attempt, and of no other of its task, the part file becomes output.
     part: its size."""
 
@@ -79,12 +79,12 @@ class CommitChosen(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class Committed(msgspec.Struct, frozen=True, tag=True):
+class Committed(msgspec.Struct, frozen=True, tag="Committed"):
     attempt: str
     at_s: float
 
 
-class CommitFailed(msgspec.Struct, frozen=True, tag=True):
+class CommitFailed(msgspec.Struct, frozen=True, tag="CommitFailed"):
     """The part was not there: the choice is void, and the attempt has failed."""
 
     attempt: str
@@ -92,7 +92,7 @@ class CommitFailed(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class Stopping(msgspec.Struct, frozen=True, tag=True):
+class Stopping(msgspec.Struct, frozen=True, tag="Stopping"):
     """The outcome is decided.  With "failed": the first cause and, if any, its attempt."""
 
     job_id: str
@@ -103,7 +103,7 @@ class Stopping(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class OutputFailed(msgspec.Struct, frozen=True, tag=True):
+class OutputFailed(msgspec.Struct, frozen=True, tag="OutputFailed"):
     """Of a job that would have succeeded: all was done, and its output could not be completed."""
 
     job_id: str
@@ -111,14 +111,14 @@ class OutputFailed(msgspec.Struct, frozen=True, tag=True):
     at_s: float
 
 
-class JobEnded(msgspec.Struct, frozen=True, tag=True):
+class JobEnded(msgspec.Struct, frozen=True, tag="JobEnded"):
     """The job's output is as it is to be, and nothing else is left of it."""
 
     job_id: str
     at_s: float
 
 
-class WorkerGone(msgspec.Struct, frozen=True, tag=True):
+class WorkerGone(msgspec.Struct, frozen=True, tag="WorkerGone"):
     """A worker was lost, or is being released."""
 
     agent_id: str

@@ -13,7 +13,7 @@ import msgspec
 from frameworks.mapreduce.model.work import Counters, Segment
 
 
-class Progress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+class Progress(msgspec.Struct, frozen=True, kw_only=True, tag="Progress"):
     """Of attempts that run, from the worker, every second or two: 0 to 1, what phase they
     are in ("map", "sort", "copy", "merge", "reduce"), counters so far, and the status text
     that the program has set."""
@@ -28,7 +28,7 @@ class Running(msgspec.Struct, frozen=True):
     counters: Counters = {}
 
 
-class WantMaps(msgspec.Struct, frozen=True, tag=True):
+class WantMaps(msgspec.Struct, frozen=True, tag="WantMaps"):
     """A reduce asks for the map outputs that it does not know yet: all from `since` on.
     Said again every second or so until it has all."""
 
@@ -47,7 +47,7 @@ class MapOutput(msgspec.Struct, frozen=True):
     segment: Segment
 
 
-class Maps(msgspec.Struct, frozen=True, tag=True):
+class Maps(msgspec.Struct, frozen=True, tag="Maps"):
     """The answer to WantMaps: entries `since` to `since + len(outputs)` of the job's list of
     outputs.  A later entry for the same map replaces an earlier one, whose output is lost."""
 
@@ -56,7 +56,7 @@ class Maps(msgspec.Struct, frozen=True, tag=True):
     outputs: tuple[MapOutput, ...]
 
 
-class FetchFailed(msgspec.Struct, frozen=True, tag=True):
+class FetchFailed(msgspec.Struct, frozen=True, tag="FetchFailed"):
     """A reduce could not have the output of these map attempts, after retries; it goes on
     asking, and fetches what replaces them."""
 
@@ -65,13 +65,13 @@ class FetchFailed(msgspec.Struct, frozen=True, tag=True):
     why: str
 
 
-class Forget(msgspec.Struct, frozen=True, tag=True):
+class Forget(msgspec.Struct, frozen=True, tag="Forget"):
     """To a worker: the job has ended; remove its files.  Answered by Forgotten."""
 
     job_id: str
 
 
-class Forgotten(msgspec.Struct, frozen=True, tag=True):
+class Forgotten(msgspec.Struct, frozen=True, tag="Forgotten"):
     job_id: str
 
 

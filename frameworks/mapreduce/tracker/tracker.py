@@ -16,7 +16,7 @@ from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.mapreduce.core.views import JobView, TaskState, TaskView
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.data.input.splits import plan
-from frameworks.mapreduce.model.codec import encode
+from frameworks.mapreduce.model.codec import encode_versioned
 from frameworks.mapreduce.model.ids import Kind, checked_job_id
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker.metrics import Numbers
@@ -257,7 +257,7 @@ class Tracker:
         output = Output(spec)
         try:
             if spec.staging.rstrip("/") != self.store.staging(spec.job_id):
-                Place(spec.staging).replace("job.json", encode(spec))
+                Place(spec.staging).replace("job.json", encode_versioned(spec))
             splits = plan(spec)
             output.prepare(again, self.store.place.url, self._is_abandoned)
             self._ask(lambda tenure: tenure.submit(spec, splits))

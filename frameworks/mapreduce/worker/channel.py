@@ -12,13 +12,13 @@ from frameworks.mapreduce.model.messages import FetchFailed, Maps, Running, Want
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
 
-class Said(msgspec.Struct, frozen=True, tag=True):
+class Said(msgspec.Struct, frozen=True, tag="Said"):
     """How far the attempt is; about once a second."""
 
     running: Running
 
 
-class Ended(msgspec.Struct, frozen=True, tag=True):
+class Ended(msgspec.Struct, frozen=True, tag="Ended"):
     """The last that an attempt says; one of them is set."""
 
     map: MapDone | None = None

@@ -227,7 +227,7 @@ class _LocalJob:
     def run(self) -> LocalOutcome:
         staged = Path(self._job_url)
         staged.parent.mkdir()
-        staged.write_bytes(codec.encode(self._spec))
+        staged.write_bytes(codec.encode_versioned(self._spec))
         self._tell(Planned(len(self._maps), len(self._reduces)))
         host = Host(Place(self._root))
         try:

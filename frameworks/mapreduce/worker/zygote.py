@@ -30,7 +30,7 @@ _THREADS: Final = "OPENBLAS_NUM_THREADS"
 _MODULE: Final = "frameworks.mapreduce.worker.zygote"
 
 
-class Start(msgspec.Struct, frozen=True, tag=True):
+class Start(msgspec.Struct, frozen=True, tag="Start"):
     """With a socket for the attempt's channel.  The directories are made."""
 
     root: str
@@ -38,11 +38,11 @@ class Start(msgspec.Struct, frozen=True, tag=True):
     attempt: str
 
 
-class Kill(msgspec.Struct, frozen=True, tag=True):
+class Kill(msgspec.Struct, frozen=True, tag="Kill"):
     attempt: str
 
 
-class Gone(msgspec.Struct, frozen=True, tag=True):
+class Gone(msgspec.Struct, frozen=True, tag="Gone"):
     """code: as subprocess has it; nothing of the attempt runs any more."""
 
     attempt: str

@@ -26,6 +26,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from frameworks.mapreduce.model.codec import FORMAT, check_version
 from frameworks.mapreduce.tracker.state.directory import Place
 from mesos_py.errors import (
     AlreadyExists,
@@ -60,6 +61,7 @@ class Entry(NamedTuple):
 class _Header(msgspec.Struct, frozen=True):
     kind: Literal["begin", "snapshot", "log", "seal"]
     writer: str
+    format: int = FORMAT
 
 
 class _File(NamedTuple):
@@ -95,6 +97,7 @@ class Journal:
         entries, before anything is appended.  Raises InvalidValue for a journal that cannot be
         read, Superseded if another one takes over at the same time and was later.
         """
+        _check_format(place)
         epoch = _claim(place, writer)
         return cls(place, writer, epoch, pause), _before(place, writer, epoch)
 
@@ -197,6 +200,14 @@ def knows(place: Place, owner: str) -> bool:
 # ---- Taking over ---------------------------------------------------------------------------
 
 
+def _check_format(place: Place) -> None:
+    """Refuse a journal in a newer format before a claim or seal fences off its tracker."""
+    for epoch in reversed(_epochs(place)):
+        for number in reversed(_numbers(place, epoch)):
+            if _read(place, epoch, number) is not None:
+                return
+
+
 def _claim(place: Place, writer: str) -> int:
     begin = _packed(_Header("begin", writer), ())
     while True:
@@ -285,6 +296,8 @@ def _read(place: Place, epoch: int, number: int) -> _File | None:
         data = place.read(name)
     except NotFound:
         return None
+    # Check the version first: a newer format may have another trailer and look torn.
+    check_version(data.partition(b"\n")[0], place.url_of(name))
     if not _whole(data):
         log.warning("torn file in a journal left out", url=place.url_of(name), size=len(data))
         return None

@@ -24,7 +24,7 @@ import msgspec
 
 from frameworks.mapreduce.core.journal import Launched, Record, WorkerGone, job_of
 from frameworks.mapreduce.core.views import JobView, TaskView
-from frameworks.mapreduce.model.codec import decode, encode
+from frameworks.mapreduce.model.codec import decode, encode, encode_versioned
 from frameworks.mapreduce.model.ids import checked_job_id
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker.state.directory import Place
@@ -57,13 +57,13 @@ class TrackerRecord(msgspec.Struct, frozen=True):
     worker: WorkerStart
 
 
-class Cleaned(msgspec.Struct, frozen=True, tag=True):
+class Cleaned(msgspec.Struct, frozen=True, tag="Cleaned"):
     """Of the tracker, beside the brain's records: nothing of the job is left to be done."""
 
     job_id: str
 
 
-class WorkerKept(msgspec.Struct, frozen=True, tag=True):
+class WorkerKept(msgspec.Struct, frozen=True, tag="WorkerKept"):
     """Of the tracker: a worker that lives on when the jobs that it was launched for are over."""
 
     agent_id: str
@@ -98,7 +98,7 @@ class Store:
         """Of the framework; chosen by whoever asks first."""
         try:
             mine = _Framework(f"mapreduce-{secrets.token_hex(8)}")
-            self.place.create("framework.json", encode(mine))
+            self.place.create("framework.json", encode_versioned(mine))
         except AlreadyExists:
             data = self.place.read("framework.json")
             return decode(_Framework, data, self.place.url_of("framework.json")).id
@@ -109,7 +109,7 @@ class Store:
         self.place.remove("framework.json")
 
     def add_tracker(self, record: TrackerRecord) -> None:
-        self.place.replace(f"trackers/{record.epoch:06}.json", encode(record))
+        self.place.replace(f"trackers/{record.epoch:06}.json", encode_versioned(record))
 
     def tracker(self, epoch: int) -> TrackerRecord | None:
         """None if nothing is known of it."""
@@ -130,7 +130,7 @@ class Store:
         one with its id."""
         name = f"jobs/{checked_job_id('job_id', spec.job_id)}/job.json"
         try:
-            self.place.create(name, encode(spec))
+            self.place.create(name, encode_versioned(spec))
         except AlreadyExists:
             if decode(JobSpec, self.place.read(name), self.place.url_of(name)) != spec:
                 raise AlreadyExists(
@@ -150,12 +150,12 @@ class Store:
 
     def put_history(self, summary: Summary, tasks: Sequence[TaskView]) -> None:
         job_id = summary.view.job_id
-        lines = (encode(task) for task in tasks)
+        lines = (encode_versioned(task) for task in tasks)
         self.place.replace(f"history/{job_id}.tasks.json", b"".join(one + b"\n" for one in lines))
-        self.place.replace(f"history/{job_id}.json", encode(summary))
+        self.place.replace(f"history/{job_id}.json", encode_versioned(summary))
 
     def put_summary(self, summary: Summary) -> None:
-        self.place.replace(f"history/{summary.view.job_id}.json", encode(summary))
+        self.place.replace(f"history/{summary.view.job_id}.json", encode_versioned(summary))
 
     def summary(self, job_id: str) -> Summary:
         """Raises NotFound."""
