@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Generates mesos_py/v1/*_pb2*.py and their type stubs from proto/mesos_py/v1/*.proto.
+# Generate mesos_py/v1/*_pb2*.py and their type stubs from proto/mesos_py/v1/*.proto.
 #
-#   tools/proto.sh           what `make proto` runs
-#   tools/proto.sh --check   fails when the committed stubs are not what the protos give
+#   tools/proto.sh           update the generated files (`make proto`)
+#   tools/proto.sh --check   fail if the generated files are out of date
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -23,7 +23,10 @@ mapfile -t services < <(grep -l '^service ' "${protos[@]}")
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
-protoc() { "$BIN/python" -m grpc_tools.protoc -I proto "$@"; }
+# Generated code requires runtimes at least as new as its generator, so this version sets the
+# floors in pyproject.toml. It is installed outside .venv because it requires protobuf 5.
+generator=$(tools/overlay.sh grpcio-tools==1.71.0)
+protoc() { PYTHONPATH=$generator "$BIN/python" -m grpc_tools.protoc -I proto "$@"; }
 protoc --python_out="$out" "${protos[@]}" \
     --plugin="$BIN/protoc-gen-mypy" --mypy_out="quiet:$out"
 protoc --grpc_python_out="$out" "${services[@]}" \
@@ -31,9 +34,9 @@ protoc --grpc_python_out="$out" "${services[@]}" \
 
 if [ "${1:-}" = --check ]; then
     diff -r -q --exclude=__init__.py --exclude=__pycache__ "$out/$PACKAGE" "$PACKAGE" ||
-        die "$PACKAGE is not what the protos give; run: make proto"
+        die "$PACKAGE is out of date; run: make proto"
 else
-    # Only what has changed is written: nobody's build or editor sees files move for nothing.
+    # Write only changed files, so that modification times stay meaningful.
     for old in "$PACKAGE"/*_pb2*.py*; do
         [ -e "$out/$old" ] || rm "$old"
     done

@@ -5,7 +5,7 @@ import warnings
 
 from mesos_py.v1 import agent_operator_pb2 as mesos__py_dot_v1_dot_agent__operator__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in mesos_py/v1/agent_operator_pb2_grpc.py depends on'
+        + f' but the generated code in mesos_py/v1/agent_operator_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class AgentOperatorServiceStub:
+class AgentOperatorServiceStub(object):
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -41,7 +41,7 @@ class AgentOperatorServiceStub:
                 _registered_method=True)
 
 
-class AgentOperatorServiceServicer:
+class AgentOperatorServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Execute(self, request, context):
@@ -66,7 +66,7 @@ def add_AgentOperatorServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AgentOperatorService:
+class AgentOperatorService(object):
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -5,7 +5,7 @@ import warnings
 
 from mesos_py.v1 import agent_pb2 as mesos__py_dot_v1_dot_agent__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in mesos_py/v1/agent_pb2_grpc.py depends on'
+        + f' but the generated code in mesos_py/v1/agent_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class AgentServiceStub:
+class AgentServiceStub(object):
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -41,11 +41,11 @@ class AgentServiceStub:
                 _registered_method=True)
 
 
-class AgentServiceServicer:
+class AgentServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Connect(self, request_iterator, context):
-        """The first call must be REGISTER; the answer to it is REGISTERED or REFUSED.
+        """The first call must be REGISTER. The master responds with REGISTERED or REFUSED.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -67,7 +67,7 @@ def add_AgentServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AgentService:
+class AgentService(object):
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -98,9 +98,8 @@ class AgentService:
             _registered_method=True)
 
 
-class AgentFilesStub:
-    """Served by each agent; the master relays to it, so that a client needs to
-    reach the master only.
+class AgentFilesStub(object):
+    """Served by each agent. The master proxies it, so clients only need to reach the master.
     """
 
     def __init__(self, channel):
@@ -121,9 +120,8 @@ class AgentFilesStub:
                 _registered_method=True)
 
 
-class AgentFilesServicer:
-    """Served by each agent; the master relays to it, so that a client needs to
-    reach the master only.
+class AgentFilesServicer(object):
+    """Served by each agent. The master proxies it, so clients only need to reach the master.
     """
 
     def ReadLog(self, request, context):
@@ -159,9 +157,8 @@ def add_AgentFilesServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AgentFiles:
-    """Served by each agent; the master relays to it, so that a client needs to
-    reach the master only.
+class AgentFiles(object):
+    """Served by each agent. The master proxies it, so clients only need to reach the master.
     """
 
     @staticmethod

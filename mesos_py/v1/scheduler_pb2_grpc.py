@@ -5,7 +5,7 @@ import warnings
 
 from mesos_py.v1 import scheduler_pb2 as mesos__py_dot_v1_dot_scheduler__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in mesos_py/v1/scheduler_pb2_grpc.py depends on'
+        + f' but the generated code in mesos_py/v1/scheduler_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class SchedulerServiceStub:
+class SchedulerServiceStub(object):
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -41,13 +41,13 @@ class SchedulerServiceStub:
                 _registered_method=True)
 
 
-class SchedulerServiceServicer:
+class SchedulerServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Subscribe(self, request_iterator, context):
-        """The first call must be SUBSCRIBE; the answer to it is SUBSCRIBED or ERROR.
-        A master that does not lead ends the stream with FAILED_PRECONDITION and
-        the leader's address in the trailing metadata key `leader`.
+        """The first call must be SUBSCRIBE. The master responds with SUBSCRIBED or ERROR. A
+        non-leading master closes the stream with FAILED_PRECONDITION and puts the leader's address
+        in the trailing metadata key `leader`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -69,7 +69,7 @@ def add_SchedulerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SchedulerService:
+class SchedulerService(object):
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Test with older versions of protobuf, grpcio and click. The regular tests cover the newest
+# ones, which constraints.txt pins.
+#
+#   tools/check_versions.sh --quick   lowest versions: smoke tests and a real task
+#   tools/check_versions.sh           lowest versions, then protobuf 6: more tests for each
+set -euo pipefail
+
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+tests=(tests/compat/test_public_api.py::test_interface tests/unit/mesos_py/http/test_{binary,jsonpb}.py)
+case "${1:-}" in
+    --quick) ;;
+    '') tests=(tests/compat tests/unit/mesos_py tests/unit/{master,agent}/api
+               tests/integration/upgrade/test_responses.py) ;;
+    *) echo "usage: $0 [--quick]" >&2; exit 2 ;;
+esac
+
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+site_packages() { "$1" -c 'import sysconfig; print(sysconfig.get_path("purelib"))'; }
+
+check() {
+    echo "check_versions: $*"
+    local overlay python=$scratch/bin/python
+    overlay=$(tools/overlay.sh "$@")
+    # Executors do not inherit PYTHONPATH, so the overlay needs an interpreter of its own.
+    .venv/bin/python -m venv --clear --without-pip "$scratch"
+    printf '%s\n' "$overlay" "$PWD" "$(site_packages .venv/bin/python)" \
+        >"$(site_packages "$python")/overlay.pth"
+    "$python" -c 'import sys, google.protobuf as p; assert "protobuf==" + p.__version__ in sys.argv' "$@"
+
+    "$python" -m pytest -q -p no:cacheprovider -m 'not long' "${tests[@]}"
+    timeout 300 "$python" -m mesos_py.cli local --agents 1 -- sh -ec '
+        "$0" -m mesos_py.cli run -- echo a task ran
+        "$0" -m examples.custom_executor | grep "2,262 primes"' "$python"
+}
+
+# The lowest versions are the floors that pyproject.toml declares.
+mapfile -t lowest < <(sed -nE 's/^ +"(protobuf|grpcio|click)>=([0-9.]+).*/\1==\2/p' pyproject.toml)
+[ "${#lowest[@]}" = 3 ] || { echo "check_versions: no floors in pyproject.toml" >&2; exit 1; }
+check "${lowest[@]}"
+[ "${1:-}" = --quick ] || check protobuf==6.33.6
