@@ -61,7 +61,7 @@ class OwnClient(Client):
                 )
         except UnsupportedFormat:
             # A newer release can still resume this job: keep its state and its framework.
-            self._tracker.stop()
+            self._tracker.stop(end=False)
             raise
         except BaseException:
             self._tracker.stop(end=True)
