@@ -1,4 +1,4 @@
-"""The master's flags for allocation: what the options of every allocator are made of."""
+"""Master flags that configure the allocator."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from mesos_py.victims import OFF, POLICIES, VictimPolicy
 FIRST_OFFER_TIMEOUT_S: Final = 2.0
 VICTIMS: Final = (*POLICIES, OFF)
 _VICTIMS_GROUP: Final = "mesos_py.victims"
-# Ours that know nothing of priorities.
+# Built-in allocators that ignore priorities.
 _WITHOUT_PRIORITIES: Final = ("drf", "lottery")
 
 
@@ -29,7 +29,7 @@ def _parse_scalars(given: str) -> Resources:
         return EMPTY
     resources = Resources.parse(given)
     if resources.ranges or resources.sets:
-        raise ValueError("must name amounts only")
+        raise ValueError("must contain only scalar resources")
     return resources
 
 
@@ -43,136 +43,160 @@ def _parse_alternatives(given: str) -> tuple[Resources, ...]:
 
 
 scalars: Final = Kind(
-    "scalars", "NAME:AMOUNT;...", "amounts such as cpus:8;mem:32768", _parse_scalars, str
+    "scalars", "NAME:AMOUNT;...", "scalar resources such as cpus:8;mem:32768", _parse_scalars, str
 )
 alternatives: Final = Kind(
     "alternatives",
     "NAME:AMOUNT;...|...",
-    "amounts such as cpus:0.01, alternatives separated by a vertical bar",
+    "scalar resources such as cpus:0.01, with alternatives separated by a vertical bar",
     _parse_alternatives,
     lambda v: "|".join(map(str, v)),
 )
 
 
 def above_zero(value: float) -> None:
-    """A check of a flag."""
+    """Validate that a flag value is positive."""
     if not value > 0:
         raise ValueError("must be above zero")
 
 
 def known_victims(value: str) -> None:
-    """A check of a flag: a policy of ours, or one of another distribution."""
+    """Validate that a flag names a built-in or installed victim policy."""
     known = plugins.names(_VICTIMS_GROUP, dict.fromkeys(VICTIMS, ""))
     if value not in known:
-        raise ValueError(f"is not known; known are: {', '.join(known)}")
+        raise ValueError(f"is unknown; choose from: {', '.join(known)}")
 
 
 @dataclass(frozen=True)
 class AllocationFlags:
-    """Inherited by `MasterFlags`."""
+    """Allocation and revocation flags, inherited by `MasterFlags`."""
 
     min_offer: tuple[Resources, ...] = flag(
         (Resources.of(cpus=0.01), Resources.of(mem=32)),
         kind=alternatives,
-        help="An agent with less free than each of these is not offered, unless a framework"
-        " says what it can use itself",
+        help=(
+            "Minimum size of an offer; any one alternative is enough. A framework can "
+            "override it with its own minimum"
+        ),
     )
     min_offer_share: float = flag(
         0.0,
         kind=config.percent,
-        help="Nor is one with less free than this part of its cpus and of its mem (of what is"
-        " reserved for nobody): large tasks then wait for less time, and small ones for more",
+        help=(
+            "Percentage of an agent's unreserved cpus and mem that must be free before they "
+            "are offered. Higher values favour large tasks over small ones"
+        ),
     )
     max_offer: Resources = flag(
         EMPTY,
         kind=scalars,
-        help="At most so much of an agent is in one offer, of the amounts that are named here"
-        " (default: all that is free)",
+        help=(
+            "Maximum quantity of each named resource in one offer (default: everything that "
+            "is free)"
+        ),
     )
     scarce_resources: tuple[str, ...] = flag(
         ("gpus",),
         kind=config.text_list,
-        help="What does not count towards shares, since only a few can use it",
+        help="Resources excluded from dominant shares because few frameworks can use them",
     )
     short_task_share: float = flag(
         0.0,
         kind=config.percent,
-        help="This part of each agent is offered only for tasks that end within"
-        " short-task-max-duration",
+        help=(
+            "Percentage of each agent offered only to tasks that finish within "
+            "short-task-max-duration"
+        ),
     )
     short_task_max_duration_s: float = flag(
         60.0,
         kind=config.duration_s,
         check=above_zero,
-        help="How long a task may run on what is kept for short tasks; then it is ended",
+        help="How long a task may run on the short-task share before it is killed",
     )
     fair_guarantee: bool = flag(
         True,
         kind=config.boolean,
-        help="Roles without a guarantee are guaranteed a fair share of what guarantees leave:"
-        " up to it what they need is taken back from others",
+        help=(
+            "Guarantee each role without an explicit guarantee a fair share of the remaining "
+            "resources. Needs up to that share can trigger revocation"
+        ),
     )
     revocation: str = flag(
         "youngest",
         kind=config.text,
         check=known_victims,
-        help="Which tasks are taken back when frameworks lack what they need and are owed:"
-        " youngest, most-over (spread over who is most above his guarantee), cost (as their"
-        " frameworks say), a plug-in's name, or off",
+        help=(
+            "Policy for choosing tasks to revoke when a framework's needs are unmet: "
+            "youngest, most-over (frameworks furthest above their guarantee), cost (as "
+            "declared by frameworks), the name of a plug-in, or off"
+        ),
     )
     revocation_patience_s: float = flag(
         1.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="Nothing is taken back for who has lacked it for less than this time",
+        help="How long a framework's needs must stay unmet before resources are revoked for it",
     )
     revocation_interval_s: float = flag(
         1.0,
         kind=config.duration_s,
         check=at_least(0.01),
-        help="Time from one round of revocation to the next",
+        help="Interval between revocation rounds",
     )
     revocation_cap: float = flag(
         100.0,
         kind=config.percent,
         check=above_zero,
-        help="At most this part of the cluster is taken back in one round",
+        help="Maximum percentage of the cluster revoked in one round",
     )
     revocation_hold_s: float = flag(
         30.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="What was taken back is kept so long for whom it was taken",
+        help="How long revoked resources are held for the framework that needs them",
     )
     revocation_grace_s: float = flag(
         5.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="A framework has so long to give up what it chooses itself; 0: its tasks are killed"
-        " at once",
+        help=(
+            "How long a framework has to release resources of its choice before its tasks "
+            "are killed; 0 kills them immediately"
+        ),
     )
     priority_preemption: bool = flag(
         False,
         kind=config.boolean,
-        help="What a role or framework of a higher priority needs is taken back from lower ones",
+        help=(
+            "Revoke resources from lower-priority roles and frameworks to meet the needs of "
+            "higher-priority ones"
+        ),
     )
     allocator_seed: int = flag(
-        0, kind=config.integer, help="Where chance begins, for allocators that draw lots"
+        0,
+        kind=config.integer,
+        help=(
+            "Random seed for the lottery allocator and for the order in which agents are offered"
+        ),
     )
     first_offer_timeout_s: float | None = flag(
         None,
         kind=config.duration_s,
         check=at_least(0),
-        help="Time to answer the first offers when another framework wants the resources; it"
-        " doubles up to offer-timeout after a timeout and shrinks after an answer"
-        " (default: 2s, or"
-        " offer-timeout if that is less; 0: always offer-timeout)",
+        help=(
+            "Initial timeout for offers whose resources another framework wants. It doubles, "
+            "up to offer-timeout, after each expiry and shrinks after a response; 0 always "
+            "uses offer-timeout (default: 2s, or offer-timeout if that is shorter)"
+        ),
     )
 
 
 def first_offer_timeout_s(flags: AllocationFlags, most_s: float) -> float:
-    """How long the first offers are good for, where none is for longer than `most_s` (0:
-    for ever); 0: as all others."""
+    """Return the initial offer timeout, capped at `most_s` unless that is 0.
+
+    A result of 0 means that the regular offer timeout applies from the start.
+    """
     first_s = flags.first_offer_timeout_s
     if first_s is None:
         first_s = FIRST_OFFER_TIMEOUT_S
@@ -182,7 +206,7 @@ def first_offer_timeout_s(flags: AllocationFlags, most_s: float) -> float:
 def allocator_options(
     flags: AllocationFlags, policies: Mapping[str, RolePolicy]
 ) -> AllocatorOptions:
-    """As allocators are told.  Raises InvalidValue for a plug-in that cannot be loaded."""
+    """Build the allocator options. Raises InvalidValue if a plug-in cannot be loaded."""
     return AllocatorOptions(
         policies=policies,
         min_offer=flags.min_offer,
@@ -204,22 +228,22 @@ def allocator_options(
 
 
 def victim_policy(name: str) -> VictimPolicy | None:
-    """The plug-in of that name; None: allocators know it themselves."""
+    """Load the named victim policy plug-in, or return None for a built-in policy."""
     return None if name in VICTIMS else plugins.resolve(_VICTIMS_GROUP, {}, name, "revocation")
 
 
 def require_consistent(flags: AllocationFlags, allocator: str, offer_timeout_s: float) -> None:
-    """Raises InvalidValue for values that contradict each other, naming both."""
+    """Raise InvalidValue, naming both flags, if two flag values conflict."""
     first_s = flags.first_offer_timeout_s
     longest = config.duration_s.show(offer_timeout_s)
     if first_s is not None and not offer_timeout_s:
-        _clash(flags, "first_offer_timeout_s", "says nothing with --offer-timeout 0s (never)")
+        _clash(flags, "first_offer_timeout_s", "has no effect with --offer-timeout 0s (never)")
     if first_s is not None and first_s > offer_timeout_s:
         _clash(flags, "first_offer_timeout_s", f"is longer than --offer-timeout {longest}")
     if flags.priority_preemption and flags.revocation == "off":
-        _clash(flags, "priority_preemption", "takes nothing back with --revocation off")
+        _clash(flags, "priority_preemption", "has no effect with --revocation off")
     if flags.priority_preemption and allocator in _WITHOUT_PRIORITIES:
-        reason = f"says nothing with --allocator {allocator}, which knows no priorities"
+        reason = f"has no effect with --allocator {allocator}, which ignores priorities"
         _clash(flags, "priority_preemption", reason)
     if flags.min_offer and not any(_reachable(flags.max_offer, each) for each in flags.min_offer):
         wanted = alternatives.show(flags.min_offer)

@@ -1,4 +1,4 @@
-"""The master daemon: wiring, start and end."""
+"""The master daemon: component wiring, start-up and shutdown."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ log = logs.get("master")
 
 
 def master_info(master_id: str, hostname: str, ip: str, port: int, grpc_port: int) -> pb.MasterInfo:
-    """What others are told of a master; `port` is that of HTTP, as in Mesos."""
+    """Build the advertised MasterInfo. As in Mesos, `port` is the HTTP port."""
     address = ipaddress.ip_address(ip)
     return pb.MasterInfo(
         id=master_id,
@@ -60,7 +60,7 @@ def master_info(master_id: str, hostname: str, ip: str, port: int, grpc_port: in
 
 
 class MasterDaemon:
-    """One master, from start to stop, whether it leads or not."""
+    """A master process with its servers and its participation in leader election."""
 
     def __init__(self, flags: MasterFlags) -> None:
         self.flags = flags
@@ -78,9 +78,9 @@ class MasterDaemon:
         self._clean_up = contextlib.AsyncExitStack()
 
     async def start(self) -> None:
-        """Bind, wire and serve; without ZooKeeper, lead.
+        """Start the servers and join the election. Without ZooKeeper, wait to become leader.
 
-        Raises PortInUse, Conflict and InvalidValue, having left nothing behind.
+        Raises PortInUse, Conflict or InvalidValue after releasing everything that it acquired.
         """
         flags = self.flags
         self._check()
@@ -91,7 +91,7 @@ class MasterDaemon:
             self._turns = front.turns
             self.port = front.bind(flags.ip, flags.port)
             self._leading.own = Address(self._told_ip(), flags.advertise_port or self.port)
-            # Before it stands for election: what is told there holds from then on.
+            # The HTTP port must be known before it is advertised in the election.
             http = await self._serve_http(stack)
             self._started_wall_s = SystemClock().now().wall_s
             leadership = self._leadership = Leadership(
@@ -115,7 +115,7 @@ class MasterDaemon:
             "master ready", ip=flags.ip, port=self.port, http_port=self.http_port, version=VERSION
         )
         self._tell_port(flags.http_port_file, self.http_port)
-        # Last: who waits for it may look at all others.
+        # Written last, so that its presence signals that everything else is ready.
         self._tell_port(flags.port_file, self.port)
 
     def _tell_port(self, file: Path | None, port: int) -> None:
@@ -124,19 +124,19 @@ class MasterDaemon:
             self._clean_up.callback(file.unlink, missing_ok=True)
 
     def _check(self) -> None:
-        """All that can be known to be wrong before anything is begun."""
+        """Validate the flags and load the credentials before anything is started."""
         flags = self.flags
         for name, ip in (("--ip", flags.ip), ("--advertise-ip", flags.advertise_ip)):
             try:
                 given = ipaddress.ip_address(ip) if ip is not None else None
             except ValueError:
-                raise InvalidValue(name, ip, "is no IP address") from None
+                raise InvalidValue(name, ip, "is not a valid IP address") from None
             if given is not None and given.is_unspecified and name == "--advertise-ip":
-                raise InvalidValue(name, ip, "is no address that others could reach")
+                raise InvalidValue(name, ip, "is not a reachable address")
         if flags.zk is not None:
             self._zk = parse_url(flags.zk, "--zk")
             if ipaddress.ip_address(self._told_ip()).is_unspecified:
-                reason = "is what others would be told; give --advertise-ip"
+                reason = "cannot be advertised to peers; set --advertise-ip"
                 raise InvalidValue("--ip", flags.ip, reason)
         if flags.credentials is not None:
             credentials = read_credentials(flags.credentials, "--credentials")
@@ -147,7 +147,7 @@ class MasterDaemon:
         make_allocator(flags, parse_weights(flags.weights))
 
     async def _begin(self, stack: contextlib.AsyncExitStack, leadership: Leadership) -> None:
-        """Stand for election; alone, wait until it is won."""
+        """Join the election. A standalone master also waits until it leads."""
         detector: Detector | None = None
         if self._zk is not None:
             from mesos_py.election.zookeeper.detector import ZooKeeperDetector
@@ -159,7 +159,7 @@ class MasterDaemon:
 
         async def stop() -> None:
             await leadership.stop()
-            # Together: without ZooKeeper each takes as long as it is allowed to.
+            # Close concurrently: if ZooKeeper is down, each one runs into its timeout.
             closing = [running] if detector is None else [running, detector.close()]
             await asyncio.gather(*closing, return_exceptions=True)
 
@@ -174,12 +174,12 @@ class MasterDaemon:
                 running.result()
 
     async def _follow(self, detector: Detector) -> None:
-        """Know who leads, for those who come to the wrong one."""
+        """Track the current leader so that clients can be redirected."""
         async for leader in detector.watch():
             self._leading.detected = leader
             log.info("leader detected", leader=str(leader) if leader is not None else "none")
 
-    # ---- What a leadership is made of --------------------------------------------
+    # --- Factories for a leader term -------------------------------------------------------------
 
     def _told_ip(self) -> str:
         return self.flags.advertise_ip or self.flags.ip
@@ -192,7 +192,7 @@ class MasterDaemon:
     def _make_contender(self) -> Contender:
         if self._zk is None:
             return StandaloneContender()
-        # Only who uses ZooKeeper pays for loading its client.
+        # Imported lazily to keep start-up fast.
         from mesos_py.election.zookeeper.contender import ZooKeeperContender
 
         return ZooKeeperContender(self._zk, self.flags.zk_session_timeout_s)
@@ -217,10 +217,10 @@ class MasterDaemon:
             turns=self._turns,
         )
 
-    # ---- HTTP, metrics and the end -------------------------------------------------
+    # --- HTTP, metrics and shutdown --------------------------------------------------------------
 
     async def _serve_http(self, stack: contextlib.AsyncExitStack) -> HttpFront:
-        """Raises PortInUse."""
+        """Start the HTTP server. Raises PortInUse."""
         flags = self.flags
         limits = Limits(
             body_bytes=flags.http_max_body,
@@ -238,7 +238,7 @@ class MasterDaemon:
         return front
 
     async def _serve_metrics(self, stack: contextlib.AsyncExitStack, numbers: Numbers) -> None:
-        """For Prometheus, if a port was given.  Raises PortInUse."""
+        """Start the dedicated Prometheus server if a port is set. Raises PortInUse."""
         if self.flags.metrics_port is None:
             return
         from mesos_py.telemetry.prometheus import MetricsServer
@@ -251,12 +251,12 @@ class MasterDaemon:
         stack.push_async_callback(server.close)
 
     def _rendered(self, numbers: Numbers) -> bytes:
-        """The page of all numbers."""
+        """Render all metrics in the Prometheus text format."""
         http = http_families(self.http.server) if self.http is not None else []
         return rendered([*numbers.families(), *http])
 
     async def run_until(self, ended: asyncio.Event) -> None:
-        """Until `ended` is set.  Raises what makes it impossible to go on."""
+        """Run until `ended` is set, propagating any fatal error."""
         assert self._running is not None, "start() was not awaited"
         asked = asyncio.create_task(ended.wait())
         await asyncio.wait({asked, self._running}, return_when=asyncio.FIRST_COMPLETED)
@@ -265,12 +265,12 @@ class MasterDaemon:
             self._running.result()
 
     async def stop(self) -> None:
-        """Stop serving: peers are told by the end of their streams, and come back."""
+        """Shut down the servers. Peers see their streams close and try to reconnect."""
         await self._clean_up.aclose()
 
 
 async def serve(flags: MasterFlags) -> None:
-    """Run a master until SIGTERM or SIGINT.  Raises what makes it impossible to go on."""
+    """Run a master until SIGTERM or SIGINT, propagating any fatal error."""
     daemon = MasterDaemon(flags)
     ended = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -286,8 +286,10 @@ async def serve(flags: MasterFlags) -> None:
 
 
 async def _started(daemon: MasterDaemon, ended: asyncio.Event) -> bool:
-    """Start it; False when `ended` is set before.  A registry that does not answer is
-    waited for as long as it takes."""
+    """Start the daemon, or return False if `ended` is set first.
+
+    Start-up waits indefinitely for an unresponsive registry.
+    """
     starting = asyncio.create_task(daemon.start())
     asked = asyncio.create_task(ended.wait())
     try:

@@ -1,4 +1,4 @@
-"""`mesos-py master`."""
+"""The `mesos-py master` command."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from mesos_py.telemetry import logs
 @click.command("master", cls=mesos_compat.MesosCommand, short_help="Run a master.")
 @config.click_options(MasterFlags, ENV_PREFIX)
 def command(**options: Any) -> None:
-    """Run a master: it offers the resources of its agents to frameworks.
+    """Run a master, which offers the resources of its agents to frameworks.
 
-    Ends on SIGTERM or SIGINT; agents and schedulers go on and come back to the next one.
+    Exits on SIGTERM or SIGINT. Agents and schedulers keep running and reconnect to the next master.
     """
     warnings: list[str] = []
     flags, useless = mesos_compat.from_command(

@@ -1,4 +1,4 @@
-"""What `mesos-py master` can be told, and what that means to the core."""
+"""The flags of `mesos-py master` and their conversion to core options."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ENV_PREFIX: Final = "MESOS_PY_MASTER_"
 
 @dataclass(frozen=True)
 class MasterFlags(AllocationFlags):
-    """What `mesos-py master` can be told."""
+    """The configuration of a master."""
 
     ip: str = flag(
         "127.0.0.1",
@@ -30,112 +30,132 @@ class MasterFlags(AllocationFlags):
     port: int = flag(
         5060,
         kind=config.port_number,
-        help="Port for agents, and for schedulers and commands of our own (gRPC); 0 picks one",
+        help="gRPC port for agents, SDK schedulers and the CLI; 0 picks a free port",
     )
     http_port: int = flag(
         5050,
         kind=config.port_number,
-        help="Port for clients of the Mesos v1 HTTP API; 0 picks one",
+        help="Port for the Mesos v1 HTTP API; 0 picks a free port",
     )
     http_port_file: Path | None = flag(
-        None, kind=config.path, help="File that gets the HTTP port in it once the master is ready"
+        None, kind=config.path, help="File to write the HTTP port to once the master is ready"
     )
     advertise_http_port: int | None = flag(
-        None, kind=config.port_number, help="HTTP port that others are told (default: http-port)"
+        None, kind=config.port_number, help="HTTP port advertised to clients (default: http-port)"
     )
     credentials: Path | None = flag(
         None,
         kind=config.path,
-        help="File with principals and their secrets, as JSON: schedulers that come over HTTP"
-        " must then authenticate themselves (default: nobody must)",
+        help=(
+            "JSON file of principals and secrets that HTTP schedulers must authenticate with "
+            "(default: no authentication)"
+        ),
     )
     http_heartbeat_after_event: bool = flag(
         False,
         kind=config.boolean,
-        help="Send a heartbeat right after each event to schedulers that come over HTTP, for"
-        " clients that see a record only when the next one has come",
+        help=(
+            "Send HTTP schedulers a heartbeat after every event, for clients that process a "
+            "record only when the next one arrives"
+        ),
     )
     http_max_body: int = flag(
         32 * 1024 * 1024,
         kind=config.size_bytes,
         check=at_least(1024),
-        help="No request over HTTP may be larger",
+        help="Maximum size of an HTTP request body",
     )
     http_max_connections: int = flag(
         10_000,
         kind=config.integer,
         check=at_least(1),
-        help="When so many clients are connected over HTTP, the longest idle makes room",
+        help="Maximum number of HTTP connections; at the limit, the longest idle one is closed",
     )
     http_silence_timeout_s: float = flag(
         300.0,
         kind=config.duration_s,
         check=between(0, 86_400),
-        help="A client over HTTP is gone when its machine has acknowledged nothing for so long,"
-        " or it has read nothing although much waits for it; 0: when TCP gives up by itself,"
-        " after a quarter of an hour",
+        help=(
+            "How long an HTTP client may leave data unacknowledged or unread before it is "
+            "disconnected; 0 uses the TCP default of about 15 minutes"
+        ),
     )
     front: str = flag(
         "grpc",
         kind=config.choice("grpc", "lean"),
-        help="Who serves the port: gRPC's own server, or one that is made for tens of"
-        " thousands of busy agents (same clients; see docs/benchmarks/index.md)",
+        help=(
+            "gRPC server implementation: grpc (grpcio) or lean (built in, for tens of "
+            "thousands of busy agents). Both serve the same clients"
+        ),
     )
     advertise_ip: str | None = flag(
         None,
         kind=config.text,
-        help="Address that others are told to reach this master by (default: ip); behind"
-        " address translation, or when ip is 0.0.0.0",
+        help=(
+            "IP address advertised to peers, for use behind NAT or when ip is 0.0.0.0 (default: ip)"
+        ),
     )
     advertise_port: int | None = flag(
-        None, kind=config.port_number, help="Port that others are told (default: port)"
+        None, kind=config.port_number, help="gRPC port advertised to peers (default: port)"
     )
     zk: str | None = flag(
         None,
         kind=config.text,
         secret=True,
-        help="ZooKeeper where masters elect their leader and keep what outlives them, as"
-        " zk://[user:pass@]h1:p1,h2:p2/path (default: this master is alone)",
+        help=(
+            "ZooKeeper URL for leader election and the registry, as "
+            "zk://[user:pass@]h1:p1,h2:p2/path (default: run a standalone master)"
+        ),
     )
     zk_session_timeout_s: float = flag(
         10.0,
         kind=config.duration_s,
         check=between(1, 120),
-        help="After this long without word from a leader another one is elected",
+        help="ZooKeeper session timeout, after which an unresponsive leader is replaced",
     )
     hostname: str | None = flag(
-        None, kind=config.text, help="Name that others are shown (default: this machine's)"
+        None,
+        kind=config.text,
+        help="Hostname advertised to peers (default: this machine's hostname)",
     )
     work_dir: Path | None = flag(
         None,
         kind=config.path,
-        help="Directory of this master, which no second one may use; it keeps its lock there",
+        help=(
+            "Directory for the master's lock file and, without zk, its registry. Masters "
+            "cannot share one"
+        ),
     )
     port_file: Path | None = flag(
-        None, kind=config.path, help="File that gets the port in it once the master is ready"
+        None, kind=config.path, help="File to write the gRPC port to once the master is ready"
     )
     metrics_port: int | None = flag(
         None,
         kind=config.port_number,
-        help="Port to serve /metrics for Prometheus on; 0 picks one (default: not served)",
+        help=(
+            "Additional port that serves /metrics for Prometheus; 0 picks a free port "
+            "(default: only the HTTP port serves it)"
+        ),
     )
     allocator: str = flag(
         "drf",
         kind=config.text,
-        help="Who decides which framework is offered what: drf (weighted fair shares), priority"
-        " (strict), lottery (by weight, for each agent anew), or another that is installed",
+        help=(
+            "Allocation policy: drf (weighted fair shares), priority (strict priorities), "
+            "lottery (weighted random draw per agent), or the name of a plug-in"
+        ),
     )
     allocation_window_s: float = flag(
         0.01,
         kind=config.duration_s,
         check=at_least(0),
-        help="Changes within this time after the first are allocated together",
+        help="How long changes are batched before an allocation cycle runs",
     )
     offer_timeout_s: float = flag(
         30.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="Offers that are not answered within this time are rescinded; 0: never",
+        help="How long an offer may stay unanswered before it is rescinded; 0 disables the timeout",
     )
     weights: tuple[str, ...] = flag(
         (), kind=config.text_list, help="Weights of roles, as role=2.0,other=0.5 (default 1)"
@@ -144,79 +164,106 @@ class MasterFlags(AllocationFlags):
         rpc.LINK_TIMEOUTS.heartbeat_s,
         kind=config.duration_s,
         check=at_least(0.05),
-        help="Schedulers hear from the master at least this often",
+        help="Interval between heartbeats sent to schedulers",
     )
     standby_hold_s: float = flag(
         2.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="After a change of the master, standbys wait so long for who was active before",
+        help=(
+            "How long standby schedulers wait for the previously active instance after a "
+            "master failover"
+        ),
     )
     max_standbys_per_framework: int = flag(
-        20, kind=config.integer, check=at_least(0), help="How many instances may wait to take over"
+        20,
+        kind=config.integer,
+        check=at_least(0),
+        help="Maximum number of standby schedulers per framework",
     )
     agent_ping_s: float = flag(
         rpc.LINK_TIMEOUTS.agent_ping_s,
         kind=config.duration_s,
         check=at_least(0.05),
         name="agent-ping-interval",
-        help="Time between two pings of an agent",
+        help="Interval between health-check pings to each agent",
     )
     max_agent_ping_timeouts: int = flag(
         rpc.LINK_TIMEOUTS.max_agent_ping_timeouts,
         kind=config.integer,
         check=at_least(1),
-        help="An agent that misses so many pings in a row is unreachable",
+        help="Number of consecutive missed pings after which an agent is marked unreachable",
     )
     agent_reregister_timeout_s: float = flag(
         75.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="An agent whose link broke, or that a new leader expects, is unreachable if it is "
-        "not back by then",
+        help=(
+            "How long an agent has to re-register, after a disconnect or a master failover, "
+            "before it is marked unreachable"
+        ),
     )
     agent_removal_rate_limit: config.Rate | None = flag(
         None,
         kind=config.rate,
-        help="At most so many agents in that time are taken for unreachable (default: no limit)",
+        help="Maximum rate at which agents are marked unreachable (default: no limit)",
     )
     recovery_agent_removal_limit: float = flag(
         100.0,
         kind=config.percent,
-        help="If a larger share of the agents is not back after a change of leader, none of "
-        "them is taken for unreachable, until fewer are missing",
+        help=(
+            "Maximum percentage of agents that may be missing after a master failover. While "
+            "more are missing, none is marked unreachable"
+        ),
     )
     allocation_recovery_factor: float = flag(
         0.8,
         kind=config.number,
         check=between(0, 1),
-        help="After a change of leader nothing is offered until this share of the agents is back",
+        help=(
+            "Fraction of agents that must re-register after a master failover before offers resume"
+        ),
     )
     allocation_recovery_timeout_s: float = flag(
         10.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="After a change of leader offers are held back for no longer than this",
+        help="Maximum time for which offers are paused after a master failover",
     )
     max_completed_frameworks: int = flag(
-        50, kind=config.integer, check=at_least(0), help="How many ended frameworks to remember"
+        50,
+        kind=config.integer,
+        check=at_least(0),
+        help="Maximum number of completed frameworks kept in memory",
     )
     max_completed_tasks_per_framework: int = flag(
-        1000, kind=config.integer, check=at_least(0), help="How many ended tasks of each"
+        1000,
+        kind=config.integer,
+        check=at_least(0),
+        help="Maximum number of completed tasks kept in memory per framework",
     )
     max_unreachable_tasks_per_framework: int = flag(
-        1000, kind=config.integer, check=at_least(0), help="How many tasks on unreachable agents"
+        1000,
+        kind=config.integer,
+        check=at_least(0),
+        help="Maximum number of unreachable tasks kept in memory per framework",
     )
     max_peer_queue_bytes: int = flag(
         64 * 1024 * 1024,
         kind=config.size_bytes,
         check=at_least(1024),
-        help="A peer that lets more than this queue up is cut off",
+        help=(
+            "Maximum size of the outgoing queue of an agent or scheduler before it is disconnected"
+        ),
     )
     log_level: str = flag(
-        "info", kind=config.choice("debug", "info", "warning", "error"), help="What to log"
+        "info",
+        kind=config.choice("debug", "info", "warning", "error"),
+        help="Minimum severity of log messages",
     )
-    log_format: str = flag("text", kind=config.choice("text", "json"), help="How to log")
+    log_format: str = flag(
+        "text", kind=config.choice("text", "json"), help="Format of log messages"
+    )
     authenticate_http_frameworks: bool | None = flag(
         None,
         kind=config.boolean,
@@ -226,7 +273,7 @@ class MasterFlags(AllocationFlags):
 
 
 def parse_weights(items: tuple[str, ...]) -> dict[str, float]:
-    """`("a=2", "b=0.5")` as numbers.  Raises InvalidValue."""
+    """Parse ROLE=NUMBER items into a mapping. Raises InvalidValue."""
     weights: dict[str, float] = {}
     for item in items:
         role, equals, text = item.partition("=")

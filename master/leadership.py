@@ -1,8 +1,7 @@
-"""Standing for election, leading, and standing again, until the process ends.
+"""The election loop: contend for leadership, serve a term, and contend again.
 
-Where two masters could lead at the same time, the registry decides: the first step of a
-leadership takes it over (`Storage.claim`), and from then on nothing that an earlier one
-still writes is taken.
+The registry fences overlapping leaders. Each term starts with `Storage.claim`, after which writes
+from earlier terms are rejected.
 """
 
 from __future__ import annotations
@@ -29,12 +28,12 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("master.leadership")
 T = TypeVar("T")
 
-# After a leadership that could not begin or failed, before standing again.
+# Delay before contending again after a failed term.
 AGAIN_S: Final = 1.0
 
 
 class Leadership:
-    """See the module's docstring.  Used from one event loop."""
+    """The runner of this master's elections and leader terms. Use from a single event loop."""
 
     def __init__(
         self,
@@ -53,14 +52,14 @@ class Leadership:
         self._certainty = Certainty()
         self.term: Term | None = None
         self.registrar: Registrar | None = None
-        # Set once this process has led.
+        # Set when this process first becomes the leader.
         self.has_led = asyncio.Event()
         self.elections = 0
         self.doubts = 0
 
     @property
     def shell(self) -> Shell | None:
-        """That of the present leadership."""
+        """The current term's shell, or None if this master is not the leader."""
         return self.term.shell if self.term is not None else None
 
     @property
@@ -68,7 +67,7 @@ class Leadership:
         return self.term.epoch if self.term is not None else 0
 
     async def run(self) -> None:
-        """Until `stop`.  Raises what standing again would not mend."""
+        """Contend and lead until `stop`. Propagates errors that a retry would not fix."""
         while not self._stopping.is_set():
             contender = self._make_contender()
             info = self._info_of(str(uuid.uuid4()))
@@ -79,13 +78,13 @@ class Leadership:
                     self.elections += 1
                     mended = await self._lead(contender, info)
             finally:
-                # Another one may have better luck.
+                # Give another master the chance to lead.
                 await contender.resign()
             if not mended:
                 await _unless(self._stopping, asyncio.sleep(AGAIN_S))
 
     async def stop(self) -> None:
-        """Give the leadership up in good order; `run` returns."""
+        """Give up leadership gracefully and make `run` return."""
         self._leading.end()
         term = self.term
         if term is not None:
@@ -95,17 +94,17 @@ class Leadership:
         self._stopping.set()
         self._certainty.end()
 
-    # ---- One leadership --------------------------------------------------------
+    # --- One term --------------------------------------------------------------------------------
 
     async def _lead(self, contender: Contender, info: pb.MasterInfo) -> bool:
-        """False when the leadership could not begin, or failed by itself."""
+        """Claim the registry and serve one term. Return False if a registry error ended it."""
         certainty = self._certainty = Certainty(contender.certain_until_s)
         watching = asyncio.create_task(self._watch(contender, certainty))
         storage = self._open_storage()
         try:
             claimed = await _unless(certainty.over, storage.claim())
             if claimed is None:
-                log.warning("lost before it began", id=info.id)
+                log.warning("leadership lost before the term began", id=info.id)
                 return True
             lost = await self._serve(Mandate(info, claimed, certainty), storage)
         except (Unavailable, Superseded) as error:
@@ -113,23 +112,23 @@ class Leadership:
         finally:
             watching.cancel()
             await asyncio.gather(watching, return_exceptions=True)
-            # Together: without ZooKeeper each takes as long as it is allowed to.
+            # Close concurrently: if ZooKeeper is down, each one runs into its timeout.
             await asyncio.gather(contender.resign(), storage.close())
         if lost is not None:
             log.warning("leadership given up", id=info.id, why=lost.message)
         return lost is None
 
     async def _watch(self, contender: Contender, certainty: Certainty) -> None:
-        """What the election says of us, until it says that it is over."""
+        """Mirror the election status into the leader lease until leadership is lost."""
         try:
             async for standing in contender.watch():
                 if standing is Standing.LEADING:
                     if certainty.doubtful:
-                        log.info("leadership is certain again")
+                        log.info("leadership confirmed")
                     certainty.trust()
                 elif standing is Standing.DOUBTFUL:
                     self.doubts += 1
-                    log.warning("leadership in doubt: nothing is decided or sent until it is clear")
+                    log.warning("leadership in doubt; pausing until it is confirmed")
                     certainty.doubt()
                 else:
                     break
@@ -139,7 +138,7 @@ class Leadership:
             certainty.end()
 
     async def _serve(self, mandate: Mandate, storage: Storage) -> MesosPyError | None:
-        """Lead until it is over; why, if it was not the election that ended it."""
+        """Serve a term. Return the error that ended it, or None if the lease ended."""
         term = self.term = self._make_term(mandate)
         lost: asyncio.Future[MesosPyError] = asyncio.get_running_loop().create_future()
 
@@ -164,18 +163,20 @@ class Leadership:
             term.end(NotLeader(None))
             self.term = self.registrar = None
             await registrar.stop()
-            log.info("not leading any more", **who, monotonic_s=time.monotonic())
+            log.info("no longer leading", **who, monotonic_s=time.monotonic())
 
 
 def _pass_epoch(term: Term, registrar: Registrar, seen: int) -> None:
-    """An agent has obeyed a later leadership than ours: another master leads, or the
-    registry was lost.  If it is the latter, it lets us pass what the agent has seen."""
+    """Try to raise the epoch above one that an agent has seen.
+
+    This succeeds if the registry was wiped, and ends the term if another master leads.
+    """
     if seen >= term.epoch:
         registrar.raise_epoch(seen, term.raise_epoch)
 
 
 async def _unless(event: asyncio.Event, work: Awaitable[T]) -> T | None:
-    """The result of `work`; None when `event` comes before."""
+    """Await `work`, or cancel it and return None if `event` is set first."""
     working = asyncio.ensure_future(work)
     waiting = asyncio.ensure_future(event.wait())
     try:

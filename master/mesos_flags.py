@@ -1,4 +1,4 @@
-"""What becomes of the flags of mesos-master (1.11) in `mesos-py master`."""
+"""How `mesos-py master` maps, ignores or rejects the flags of mesos-master 1.11."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ TABLE: Final = Table(
         *ignored("role_sorter user_sorter framework_sorter", "--allocator chooses the policy"),
         *ignored("filter_gpu_resources", "GPU agents are always offered only with GPU_RESOURCES"),
         *ignored("roles", "any role may be used; `mesos-py roles` sets what each may have"),
-        *ignored("cluster", "a cluster has no name here"),
+        *ignored("cluster", "cluster names are not supported"),
         *ignored("domain", "agents of every region are offered to every framework"),
         *ignored("webui_dir", "there is no web UI"),
         *ignored("authentication_v0_timeout", "v0 drivers cannot connect"),

@@ -1,7 +1,7 @@
-"""One leadership: all that begins with it and ends with it.
+"""One leader term, with the core and services that exist only while it lasts.
 
-A master that leads again begins with nothing but the registry: no state of an earlier
-leadership can come on top of what agents and schedulers tell it.
+Every term starts from the registry alone, so stale state from an earlier term cannot conflict with
+what agents and schedulers report.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ ALLOCATORS: Final = {
     "priority": "master.allocator.priority:PriorityAllocator",
 }
 MAX_PEER_ITEMS: Final = 200_000
-# How long streams may take to send what they have, at a polite end.
+# Time allowed for streams to flush their queues at a graceful shutdown.
 DRAIN_S: Final = 1.0
 
 
 def make_allocator(flags: MasterFlags, weights: Mapping[str, float]) -> Allocator:
-    """The allocator that the flags name.  Raises InvalidValue naming the flag."""
+    """Create the allocator selected by the flags. Raises InvalidValue naming the flag."""
     factory = plugins.resolve("mesos_py.allocators", ALLOCATORS, flags.allocator, "allocator")
     require_consistent(flags, flags.allocator, flags.offer_timeout_s)
     policies = {role: RolePolicy(weight=weight) for role, weight in weights.items()}
@@ -55,7 +55,7 @@ def make_allocator(flags: MasterFlags, weights: Mapping[str, float]) -> Allocato
 
 @dataclass(frozen=True, slots=True)
 class Mandate:
-    """What a leadership rests on."""
+    """The inputs of a leader term: the master's identity, registry claim and lease."""
 
     info: pb.MasterInfo
     claimed: Claimed
@@ -63,10 +63,7 @@ class Mandate:
 
 
 class Term:
-    """The core of one leadership and its services, ready to serve.
-
-    Made on the event loop; over after `end`.
-    """
+    """The core, links and services of one leader term. Create it on the event loop."""
 
     def __init__(
         self,
@@ -108,28 +105,28 @@ class Term:
         self.shell.rearm()
 
     def stored(self, number: int) -> None:
-        """The registry has everything up to this write of the core."""
-        # What follows from one write fails for itself: the rest of the batch is waited for.
+        """Notify the core that registry writes up to `number` are durable."""
+        # Repeat after a failing callback, so that the rest of the batch still runs.
         while not self.shell.guarded("stored", self.shell.core.stored, number, self.shell.now()):
             pass
         self.shell.rearm()
 
     def raise_epoch(self, epoch: int) -> None:
-        """The leadership goes on under a higher number."""
+        """Continue the term under a higher epoch."""
         self.epoch = epoch
         self.shell.core.raise_epoch(epoch)
         self.streams.set_epoch(epoch)
         self.operator.tenure = self.operator.tenure._replace(epoch=epoch)
 
     async def drain(self, error: MesosPyError) -> None:
-        """Tell all peers that it ends, after what is queued for them, and let them go."""
+        """Close all streams with `error`, allowing up to DRAIN_S to flush their queues."""
         self.links.end(error, drain=True)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_S):
                 await self.links.gone()
 
     def end(self, error: MesosPyError) -> None:
-        """From now on nothing of it acts or speaks.  Idempotent."""
+        """Stop the core and close all streams immediately. Idempotent."""
         self.certainty.end()
         self.shell.stop()
         self.operator.end()

@@ -1,1 +1,1 @@
-"""How much each framework is offered: pure, pluggable."""
+"""Pluggable, I/O-free allocators that decide which resources each framework is offered."""

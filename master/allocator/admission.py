@@ -1,14 +1,13 @@
-"""Frameworks that are of no use with less than they need wait until it fits.
+"""Admission control for frameworks with mandatory needs.
 
-A framework with mandatory needs is offered nothing until those, together with the
-mandatory needs of all who were admitted before, fit the cluster: else each of two might
-hold half of it and wait for the other half.
+A framework receives no offers until its mandatory needs fit the cluster together with those of all
+admitted frameworks. Otherwise two frameworks could each hold half of the cluster and deadlock
+waiting for the other half.
 
-Whether they fit is tried by first-fit-decreasing bin packing on the totals of the
-active agents: what is pinned to an agent first, then the largest bundles, each on the
-first agent that its framework may use and that has room.  It is a heuristic: somebody
-may have to wait though a cleverer packing would let him in; whoever is let in fits.
-What others, who state no mandatory needs, hold at the moment does not count.
+The fit is tested by first-fit-decreasing bin packing on the total resources of active agents: needs
+pinned to an agent first, then the largest bundles. This heuristic may delay a framework that an
+optimal packing would admit, but never admits one that does not fit. Resources held by frameworks
+without mandatory needs are ignored.
 """
 
 from __future__ import annotations
@@ -28,28 +27,28 @@ from mesos_py.resources.vector import milli_text
 
 @dataclass(slots=True)
 class Admission:
-    """Who is admitted, in the order in which frameworks came.
+    """Admission state of all frameworks, evaluated in registration order.
 
-    Judged anew at the next `refresh` after something changed that matters, and only
-    those who wait or raised their needs: whoever is in stays in.  One who comes later
-    and fits is let in before one who came earlier and does not.
+    After a relevant change, `refresh` re-evaluates only frameworks that are waiting or have raised
+    their needs; the others stay admitted. A later framework that fits can overtake an earlier one
+    that does not.
     """
 
     roster: Roster
     agents: Mapping[str, AgentRow]
-    # By framework id: why it waits.
+    # Framework ID -> reason for waiting.
     waiting: dict[str, str] = field(default_factory=dict)
     _admitted: dict[str, tuple[Need, ...]] = field(default_factory=dict)
-    # To be judged, in no order.
+    # Frameworks to evaluate at the next refresh.
     _pending: dict[str, None] = field(default_factory=dict)
     _policies: Mapping[str, RolePolicy] = field(default_factory=dict)
     _reservations: Reservations = field(default_factory=lambda: Reservations({}))
     _changed: bool = False
-    # Those who wait no more, since they need nothing any more.
+    # Frameworks that stopped waiting because they dropped their mandatory needs.
     _let_in: list[str] = field(default_factory=list)
 
     def copy(self) -> Admission:
-        """The same, judged as of now, to be played with."""
+        """Return a refreshed copy for use in a dry run."""
         made = Admission(
             self.roster,
             self.agents,
@@ -63,7 +62,7 @@ class Admission:
         made.refresh()
         return made
 
-    # ---- What happens ---------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def rule(self, policies: Mapping[str, RolePolicy], reservations: Reservations) -> None:
         self._policies = policies
@@ -71,11 +70,11 @@ class Admission:
         self._changed = True
 
     def touch(self) -> None:
-        """Agents came, went or are others now."""
+        """Schedule a re-evaluation because agents were added, removed or changed."""
         self._changed = True
 
     def follow(self, row: FrameworkRow) -> None:
-        """A framework is new, or its row differs."""
+        """Record the mandatory needs of a new or changed framework."""
         needs = mandatory(row)
         before = self._admitted.get(row.framework_id)
         if not needs:
@@ -91,16 +90,16 @@ class Admission:
             self._changed = True
 
     def forget(self, framework_id: str) -> None:
-        """It is gone, or needs nothing at all costs."""
+        """Stop tracking a framework that was removed or has no mandatory needs."""
         if self._admitted.pop(framework_id, None) is not None:
             self._changed = True
         self.waiting.pop(framework_id, None)
         self._pending.pop(framework_id, None)
 
-    # ---- The judgement --------------------------------------------------
+    # --- Evaluation ------------------------------------------------------------------------------
 
     def refresh(self) -> list[str]:
-        """Judge anew if need be; whoever was let in just now."""
+        """Re-evaluate admission if needed, and return the IDs of newly admitted frameworks."""
         changed, self._changed = self._changed, False
         admitted, self._let_in = self._let_in, []
         if not changed or not (self._pending or self.waiting):
@@ -131,7 +130,7 @@ def mandatory(row: FrameworkRow) -> tuple[Need, ...]:
 
 
 def _covers(before: Iterable[Need], now: Iterable[Need]) -> bool:
-    """Whether nothing is needed now that was not needed before."""
+    """Return whether the new needs are a subset of the previous ones."""
     had: dict[tuple[str, Resources, str], int] = {}
     for need in before:
         key = need.role, need.resources, need.agent_id
@@ -146,7 +145,7 @@ def _covers(before: Iterable[Need], now: Iterable[Need]) -> bool:
 
 @dataclass(slots=True)
 class _Item:
-    """One need of one framework; `size` is its largest part of the cluster."""
+    """A need to be packed; `size` is the dominant cluster share of one bundle."""
 
     row: FrameworkRow
     need: Need
@@ -154,7 +153,7 @@ class _Item:
 
 
 class Packing:
-    """Mandatory needs, on the agents' totals."""
+    """A bin packing of mandatory needs onto the agents' total resources."""
 
     def __init__(
         self,
@@ -173,26 +172,26 @@ class Packing:
                 _add(self._reserved_for.setdefault(role, {}), amounts, 1)
         self._rows: list[FrameworkRow] = []
         self._room = {agent_id: agent.total for agent_id, agent in self._agents.items()}
-        # By framework, role, and whether gpus are needed: agents that may be used.
+        # (framework ID, role, needs GPUs) -> eligible agents.
         self._usable: dict[tuple[str, str, bool], list[AgentRow]] = {}
-        # By role: what is needed at all costs in it and below it.
+        # Role -> total mandatory needs of the role and its descendants.
         self._needed: dict[str, dict[str, int]] = {}
 
     def admit(self, row: FrameworkRow) -> str:
-        """Add its needs to the others; why that can't be, or "" if it is done."""
+        """Pack the framework's needs. Return the reason if they do not fit, otherwise ""."""
         why_not = self._over_sums(row)
         if why_not:
             return why_not
         items = self._items(row)
         room, why_not = self._pack(items, dict(self._room))
         if why_not and self._rows:
-            # Everything anew, the largest first: maybe there is a place for all.
+            # Repacking everything, largest first, may still succeed.
             everything = [item for one in self._rows for item in self._items(one)]
             room, still = self._pack([*everything, *items], self._empty())
             if still:
                 others = len(self._rows)
                 who = "1 framework" if others == 1 else f"{others} frameworks"
-                return f"{why_not}, with what {who} admitted before need"
+                return f"{why_not}, given the needs of {who} admitted earlier"
             why_not = ""
         if why_not:
             return why_not
@@ -234,27 +233,26 @@ class Packing:
             needed = self._claimed(name, wanted)
             if needed > there:
                 return (
-                    f"it needs {milli_text(milli)} {name}: with what others need or are "
-                    f"guaranteed that is {milli_text(needed)}, active agents have "
-                    f"{milli_text(there)}"
+                    f"it needs {milli_text(milli)} {name}, or {milli_text(needed)} including "
+                    f"other needs and guarantees, but active agents have {milli_text(there)}"
                 )
         return ""
 
     def _claimed(self, name: str, wanted: Mapping[str, Mapping[str, int]]) -> int:
-        """What is needed or guaranteed in the whole cluster, with what is `wanted`."""
+        """Sum the cluster's mandatory needs and guarantees for a resource, including `wanted`."""
         roles = {*self._needed, *wanted}
         roles.update(role for role, one in self._policies.items() if name in one.guarantee)
         for role in list(roles):
             roles.update(ancestors(role))
-        # From below: a role's claim is its guarantee, or what is needed in it and claimed
-        # below it, whichever is more.
+        # Bottom-up: a role claims the larger of its guarantee and the sum of its own needs and its
+        # children's claims.
         claimed: dict[str, int] = {}
         below: dict[str, int] = {}
         for role in sorted(roles, key=lambda one: -one.count("/")):
             needed = self._needed.get(role, {}).get(name, 0) + wanted.get(role, {}).get(name, 0)
             policy = self._policies.get(role)
             least = policy.guarantee.get(name, 0) if policy is not None else 0
-            # What is reserved for it counts as had.
+            # Reservations count towards the guarantee.
             least = max(0, least - self._reserved(role, name))
             own = needed - below.get(role, 0)
             claim = max(least, own + claimed.get(role, 0))
@@ -264,14 +262,14 @@ class Packing:
         return claimed.get("", 0)
 
     def _reserved(self, role: str, name: str) -> int:
-        """For it and those below it."""
+        """Return the quantity reserved for the role and its descendants."""
         return sum(
             amounts.get(name, 0)
             for owner, amounts in self._reserved_for.items()
             if role in ancestors(owner)
         )
 
-    # ---- Bins -----------------------------------------------------------
+    # --- Bin packing -----------------------------------------------------------------------------
 
     def _items(self, row: FrameworkRow) -> list[_Item]:
         return [
@@ -304,7 +302,7 @@ class Packing:
         return room, ""
 
     def _places(self, item: _Item) -> list[AgentRow]:
-        """Agents that it may use, those first that fewer others may."""
+        """Return eligible agents: dedicated ones first, those with unneeded GPUs last."""
         need, row = item.need, item.row
         if need.agent_id:
             pinned = self._agents.get(need.agent_id)
@@ -335,17 +333,17 @@ class Packing:
 def _allows(rule: Constraint, agent: AgentRow) -> bool:
     try:
         return rule.allows(agent.host)
-    except Exception:  # a broken record finds no place, and stops nobody else
+    except Exception:  # A broken constraint must not affect other frameworks.
         return False
 
 
 def _fill(room: dict[str, Resources], agent_id: str, bundle: Resources, count: int) -> int:
-    """Put up to `count` such bundles there; how many found room."""
+    """Place up to `count` bundles on the agent and return how many fit."""
     free = room[agent_id]
     if not free.contains(bundle):
         return 0
     if bundle.ranges or bundle.sets:
-        # There is but one of each.
+        # A port or set item can be used only once.
         count = 1
     for name, milli in bundle.scalars.items():
         count = min(count, free.scalars.get(name, 0) // milli)
@@ -356,9 +354,9 @@ def _fill(room: dict[str, Resources], agent_id: str, bundle: Resources, count: i
 
 def _no_place(item: _Item, left: int) -> str:
     need = item.need
-    where = f"on agent {need.agent_id}" if need.agent_id else "on any agent that it may use"
+    where = f"on agent {need.agent_id}" if need.agent_id else "on any eligible agent"
     what = f"{need.name!r} ({need.resources})" if need.name else str(need.resources)
-    return f"{left} of {need.count} x {what} find no room {where}"
+    return f"{left} of {need.count} x {what} do not fit {where}"
 
 
 def _add(amounts: dict[str, int], scalars: Mapping[str, int], times: int) -> None:

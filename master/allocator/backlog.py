@@ -1,4 +1,4 @@
-"""Whom a guarantee or a limit held back, and when there is more for them."""
+"""Detect when a role that was constrained by quota can receive more resources."""
 
 from __future__ import annotations
 
@@ -6,16 +6,15 @@ from master.allocator.quota import Quota
 
 
 class Backlog:
-    """By role (and whether it was on agents of its own): the least that it could have had
-    more of each resource of which it was given less than is free, then or since.
+    """The lowest quota caps seen by each constrained role since it was constrained.
 
-    Whoever got all that he could have is not asked once more in that cycle, and waits for
-    more than what is left to him now.
+    Caps are tracked separately for shared and dedicated agents. A role that has used up its cap is
+    not reconsidered until the cap rises above the recorded minimum.
     """
 
     def __init__(self) -> None:
         self._least: dict[tuple[str, bool], dict[str, int]] = {}
-        # Roles that could have more since.
+        # Roles whose caps have risen.
         self._grown: dict[str, None] = {}
 
     def clear(self) -> None:
@@ -23,17 +22,20 @@ class Backlog:
         self._grown.clear()
 
     def note(self, role: str, own: bool, name: str, most: int) -> None:
-        """It could have no more than `most` of what is free."""
+        """Record that quota capped the role at `most` of a free resource."""
         least = self._least.setdefault((role, own), {})
         least[name] = min(most, least.get(name, most))
 
     def follow(self, quota: Quota) -> None:
-        """To be told before each grant that may leave others more than they could have: in
-        between they can only have less and less, so that this is the least."""
+        """Compare the current caps with the recorded minimums.
+
+        Call this before each grant that may raise another role's cap. Caps only fall between such
+        grants, so no minimum is missed.
+        """
         for key in list(self._least):
             try:
                 caps = quota.caps(*key)
-            except Exception:  # whoever is under it is passed over, and tried again
+            except Exception:  # The role's frameworks are skipped and retried later.
                 continue
             least = self._least[key]
             if any(name not in caps or caps[name].most > least[name] for name in least):
@@ -44,7 +46,7 @@ class Backlog:
                 least[name] = min(least[name], caps[name].most)
 
     def grown(self, quota: Quota) -> list[str]:
-        """Roles that could have more now than the least, or could since; each once."""
+        """Return and clear the roles whose caps have risen above their recorded minimum."""
         self.follow(quota)
         found = list(self._grown)
         self._grown.clear()

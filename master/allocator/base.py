@@ -1,8 +1,4 @@
-"""The allocator interface, as the master's own code imports it.
-
-It is declared in `mesos_py.allocation`, so that people who write an allocator,
-and the contract suite that is shipped to them, need nothing of the master.
-"""
+"""Compatibility alias for the allocator interface. New code imports `mesos_py.allocation`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One cycle over some agents: who can use what is free there, and who gets it."""
+"""One allocation cycle: match the free resources of agents to eligible frameworks."""
 
 from __future__ import annotations
 
@@ -15,8 +15,11 @@ from mesos_py.resources.vector import EMPTY
 
 
 class Outcome(NamedTuple):
-    """`winner` is to be granted `part` of what is `free`; None: nobody can use what is
-    left, or there is none.  `failed`: the ledger could not be asked."""
+    """The result of one allocation step on an agent.
+
+    `winner` is granted `part` of `free`; it is None if no framework can use the remainder. `failed`
+    is the exception raised while reading the agent's free resources, if any.
+    """
 
     agent: AgentRow
     free: Resources
@@ -33,8 +36,7 @@ def obstacle(
     now_s: float,
     anew: bool = False,
 ) -> str:
-    """What keeps that part of what is free on an active agent from being offered: a code
-    of SKIP_CODES, or "".  `anew`: whatever was refused before."""
+    """Return the skip code that prevents offering `part` to the contender, or "" if none."""
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
         return "gpu-only"
     if not part.resources:
@@ -44,7 +46,7 @@ def obstacle(
     if refusals and blocked_until(refusals, offered, now_s, part.max_task_s) is not None:
         return "filtered"
     if contender.min_free and not any(map(offered.plain.contains, contender.min_free)):
-        # Not the agent is too small then, but what may be had of it.
+        # If enough is free, report the rule that reduced the offer, not the agent's size.
         enough = part.code and any(map(free.plain.contains, contender.min_free))
         return part.code if enough else "too-small"
     if not contender.allows(agent.agent_id, agent.host):
@@ -53,11 +55,11 @@ def obstacle(
 
 
 class Contest:
-    """One cycle: agents are dealt out one by one, in one order of frameworks.
+    """An allocation cycle that distributes free resources one agent at a time.
 
-    The first in order who can use something on an agent gets the part of it that
-    `room` lets him have, then the order is made anew for what is left.  Somebody whose
-    record raises is passed over for the rest of the cycle.
+    The top-ranked eligible framework receives everything that `Headroom` allows. Frameworks are
+    then re-ranked for the remainder. A framework whose record raises an exception is skipped for
+    the rest of the cycle.
     """
 
     def __init__(
@@ -70,8 +72,11 @@ class Contest:
         piecewise: bool = False,
         counted: bool = False,
     ) -> None:
-        """The room's cycle has begun.  `piecewise`: a framework gets no second part of an
-        agent in this cycle.  `counted`: whoever is passed over keeps count of it."""
+        """Create a cycle; `Headroom.begin` must already have been called.
+
+        `piecewise` limits each framework to one part of each agent. `counted` records skips in the
+        contenders' statistics.
+        """
         self._view = view
         self._ranking = ranking
         self._room = room
@@ -80,20 +85,21 @@ class Contest:
         self._piecewise = piecewise
         self._counted = counted
         self._broken: set[Contender] = set()
-        # What was granted in this cycle: by agent, and by (framework, role, agent, how
-        # long its tasks may run).
+        # Grants of this cycle: by agent, and by (contender, agent, maximum task duration).
         self._granted: dict[str, Resources] = {}
         self._taken: dict[tuple[Contender, str, float | None], Resources] = {}
-        # Who of a framework, which may have several roles, got the part of an agent.
+        # The contender through which a multi-role framework got its one part of an agent.
         self._sated: dict[tuple[str, str, float | None], Contender] = {}
-        # Who was asked last, how many roles were gone then, and whether all of theirs.
+        # Cache: (last contenders checked, number of exhausted roles, all exhausted).
         self._asked: tuple[Collection[Contender], int, bool] = ((), 0, False)
 
     def over(
         self, agents: Iterable[tuple[AgentRow, Collection[Contender] | None]]
     ) -> Iterator[Outcome]:
-        """Go through the agents, each with those who may use it (None: everybody): one
-        outcome for each grant, and at the end of each agent one without a winner."""
+        """Allocate each agent among its candidate contenders (None means all).
+
+        Yields one outcome per grant, then one without a winner for each agent visited.
+        """
         for agent, who in agents:
             if who is None:
                 self._room.ask_all(agent.agent_id)
@@ -124,7 +130,7 @@ class Contest:
         gone = self._room.gone(agent)
         if not gone:
             return False
-        # The same people are asked on many agents, one after the other.
+        # Consecutive agents usually share the same collection of contenders.
         if self._asked[0] is not who or self._asked[1] != len(gone):
             self._asked = who, len(gone), all(contender.role in gone for contender in who)
         return self._asked[2]
@@ -158,7 +164,7 @@ class Contest:
                 code = obstacle(contender, agent, free, part, self._now_s, anew)
                 if not code:
                     return contender, part
-                # Whoever is owed nothing is asked again, for what is there for all.
+                # Contenders skipped in these stages are considered again in a later one.
                 if self._counted and stage not in ("owed", "needed"):
                     contender.pass_over(code, agent_id, self._now_s)
             except Exception as error:
@@ -167,7 +173,7 @@ class Contest:
         return None
 
     def _take(self, agent: AgentRow, free: Resources, winner: Contender, part: Part) -> Resources:
-        """Book the grant; what is left."""
+        """Record a grant and return the resources that remain free."""
         agent_id = agent.agent_id
         left = free - part.resources
         self._ranking.charge(winner, part.resources)
@@ -182,8 +188,10 @@ class Contest:
 def hindrance(
     contender: Contender, agent: AgentRow, free: Resources, room: Room, now_s: float
 ) -> tuple[str, Part]:
-    """What keeps the contender from being offered anything of what is free on an active
-    agent, with the part that it is about: a code of SKIP_CODES, or ""."""
+    """Determine why the contender cannot be offered an active agent's free resources.
+
+    Returns the skip code ("" if an offer is possible) and the part that it applies to.
+    """
     enough = room.is_enough(agent, free)
     found = "", NOTHING
     for stage in room.lengths():

@@ -8,8 +8,7 @@ from mesos_py.allocation import ClusterView
 
 
 class DrfAllocator(Engine):
-    """Weighted DRF over the tree of roles, then DRF over the frameworks of a role; see
-    `ranking`."""
+    """An allocator that applies weighted DRF across roles, then DRF within each role."""
 
     def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Order:
         return Ranking(self.roster.root, view, self.shares_now(view), grants_made, on_failure)

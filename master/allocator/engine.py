@@ -1,10 +1,12 @@
-"""What all allocators of ours share: what changed is looked at, and nothing else.
+"""The incremental allocation engine shared by the built-in allocators.
 
-What can make an agent usable for somebody is noted when it is told: an agent on
-which something changed is looked at for everybody (`_dirty`), a framework that
-wants something new is looked at on all agents with something left (`_awake` and
-`_open`), a pair whose refusal ended is looked at by itself.  Whatever else was
-looked at before and not granted still cannot be, so a cycle costs what changed.
+A cycle examines only the framework and agent pairs affected by events since the last one:
+
+- a changed agent (`_dirty`) against all frameworks;
+- a changed framework (`_awake`) against all agents with free resources (`_open`);
+- a single pair whose decline filter expired.
+
+No other pair can have become grantable, so the cost is proportional to the changes.
 """
 
 from __future__ import annotations
@@ -51,19 +53,18 @@ from mesos_py.allocation import (
     Standing,
 )
 
-# Agents to look at, each with those who may use it now (None: everybody).
+# Agent ID -> contenders to consider on that agent (None means all).
 Candidates: TypeAlias = dict[str, Collection[Contender] | None]
 
-# So many agents are looked at in one cycle; what else has changed is for the next ones.
-# A cycle over all agents of a large cluster, with an offer for each, takes seconds, in
-# which nobody is heard.
+# Maximum agents per cycle; the rest are deferred. Offering every agent of a large cluster in one
+# cycle would block the event loop for seconds.
 MAX_AGENTS: Final = 200
-# When to look again at an agent of which only a part was granted (`max_offer`).
+# Delay before revisiting an agent that was only partly granted because of `max_offer`.
 NEXT_PART_S: Final = 0.02
 
 
 class Seat(Protocol):
-    """One framework in one of its roles: a Contender, or whoever holds a Tenant."""
+    """A framework and role pair, such as a `Contender` or the owner of a `Tenant`."""
 
     @property
     def framework_id(self) -> str: ...
@@ -73,17 +74,17 @@ class Seat(Protocol):
 
 
 class Engine(Allocator):
-    """All of an allocator but the order in which frameworks are asked.
+    """Base allocator that implements everything except the ordering of frameworks.
 
-    A subclass says who comes first (`make_ranking`).  The first in order who can use an
-    agent is granted all that `Room` lets him have there, then the next.
+    Subclasses supply the order through `make_ranking`. On each agent, frameworks are granted, in
+    that order, everything that `Headroom` allows.
     """
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
         self.options = options if options is not None else AllocatorOptions()
         self.roster = Roster(self.options)
         self._agents: dict[str, AgentRow] = {}
-        # Agents with something left that nobody could use when last looked at.
+        # Agents with free resources that no framework could use when last examined.
         self._open: dict[str, None] = {}
         self.revoker = Revoker(self.options, self.roster, self._agents, self._open)
         self._room = Room(
@@ -91,13 +92,13 @@ class Engine(Allocator):
         )
         self._filters = Filters()
         self._failures = Failures()
-        # Since the last cycle.  Dicts keep the order of events, which sets do not.
+        # Changes since the last cycle. Dicts serve as ordered sets.
         self._dirty: dict[str, None] = {}
         self._awake: dict[Contender, None] = {}
-        # What was too much for the last cycle.
+        # Candidates that exceeded MAX_AGENTS in the last cycle.
         self._later: Candidates = {}
-        # (framework, role, agent) that nothing keeps apart any more: a refusal that ended,
-        # or the cycle in which the framework got a part of the agent.
+        # (framework, role, agent) triples to revisit, because a filter ended or the framework was
+        # granted only part of the agent.
         self._loose: dict[tuple[str, str, str], None] = {}
         self._next_part_s: float | None = None
         self._policies_changed = False
@@ -106,20 +107,21 @@ class Engine(Allocator):
 
     @abstractmethod
     def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Order:
-        """The order of one cycle, from what the view shows now.  Changes nothing: it is
-        asked for explanations as well."""
+        """Build the framework order for one cycle.
+
+        Must have no side effects, because `explain` also calls it.
+        """
 
     def outranks(self, one: Seat, other: Seat) -> bool:
-        """Whether what `other` holds may be taken back for the good of `one`, in whatever
-        amount, with `AllocatorOptions.preempt`: by priority, not by what they hold.
+        """Return whether `one` has the priority to preempt `other`.
 
-        Never for both ways round, nor for one against itself.  Either may have left
-        meanwhile.  Changes nothing.  Nobody outranks anybody by default.
+        Used only with `AllocatorOptions.preempt`. The relation must be asymmetric, free of side
+        effects and valid for frameworks that have been removed. It is always false by default.
         """
         return False
 
     def entitled(self, view: ClusterView) -> Entitled:
-        """What a Standing says of the guarantee, the limit and the lack of each."""
+        """Return a lookup for the guarantee, limit and unmet needs of a role or framework."""
         said, guarantees = from_policies(self.roster), self.revoker.guarantees(view)
 
         def entitled(role: str, framework_id: str) -> Amounts:
@@ -131,7 +133,7 @@ class Engine(Allocator):
 
         return entitled
 
-    # ---- What happens ---------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def tell(self, event: Event) -> None:
         match event:
@@ -166,7 +168,7 @@ class Engine(Allocator):
         contender = self.roster.contender(refusal.framework_id, refusal.role)
         if (
             contender is None
-            # Coming back clears its refusals: before, they block nothing.
+            # Filters are cleared on reactivation, so this one could never apply.
             or not contender.contending
             or refusal.agent_id not in self._agents
             or math.isnan(refusal.until_s)
@@ -210,7 +212,7 @@ class Engine(Allocator):
             self._room.admission.follow(row)
             restated = self.revoker.follow(row)
         except Exception as error:
-            # Out until the next change: nothing half taken over may compete.
+            # Exclude the framework until its next change; its state may be half updated.
             self._failures.note(row.framework_id, error)
             shift = self.roster.remove(row.framework_id)
             self._room.admission.forget(row.framework_id)
@@ -218,7 +220,7 @@ class Engine(Allocator):
             restated = False
         self._apply(shift)
         if restated:
-            # Whoever says what he needs wants to be asked, whatever he refused before.
+            # New needs override the framework's earlier decline filters.
             self._revived(row.framework_id, tuple({need.role: None for need in row.needs}))
 
     def _apply(self, shift: Shift) -> None:
@@ -241,7 +243,7 @@ class Engine(Allocator):
             self._policies_changed = False
             self._room.follow_policies()
 
-    # ---- What to do about it --------------------------------------------
+    # --- Allocation ------------------------------------------------------------------------------
 
     def allocate(self, view: ClusterView, now_s: float) -> list[Grant]:
         self._follow_policies()
@@ -276,7 +278,7 @@ class Engine(Allocator):
                     self._granted(outcome.winner, outcome, grants)
                 else:
                     self._settle(outcome, now_s)
-            # A grant may have given somebody more room than he had before.
+            # A grant may have raised another role's cap.
             candidates = {}
             self._add_grown(candidates)
         if self.options.max_offer:
@@ -305,7 +307,7 @@ class Engine(Allocator):
         return self.guaranteed(view).by_framework()
 
     def guaranteed(self, view: ClusterView) -> Guarantees:
-        """What roles and frameworks are guaranteed now."""
+        """Compute the current guarantees of all roles and frameworks."""
         return self.revoker.guarantees(view, self._failures.note)
 
     def next_wake_s(self) -> float | None:
@@ -392,8 +394,8 @@ class Engine(Allocator):
         self._awake = {}
         if awake:
             for agent_id in self._open:
-                # If it waits for somebody already, it is for everybody now: a set of its
-                # own for each agent would cost more than to ask those in between.
+                # If the agent already has candidates, consider all frameworks. That is cheaper than
+                # building a merged set for each agent.
                 found[agent_id] = None if agent_id in found else awake
         for framework_id, role, agent_id in loose:
             loosened = self.roster.contender(framework_id, role)
@@ -407,7 +409,7 @@ class Engine(Allocator):
         return {agent_id: found.pop(agent_id) for agent_id in list(islice(found, MAX_AGENTS))}
 
     def _add_grown(self, candidates: Candidates) -> None:
-        """Those whom a guarantee or a limit held back and does no more, where it did."""
+        """Add contenders whose quota caps have risen, on the agents where quota blocked them."""
         grown = frozenset(self._room.grown())
         if not grown:
             return
@@ -422,7 +424,7 @@ class Engine(Allocator):
                 chosen[agent_id] = grown if grown.issuperset(who) else grown.union(who)
 
     def _loosen_parts(self, grants: Iterable[Grant], now_s: float) -> None:
-        """Who got a part of an agent may get another one in the next cycle."""
+        """Make frameworks that got part of an agent eligible for more in the next cycle."""
         for grant in grants:
             if grant.agent_id not in self._open:
                 continue
@@ -431,8 +433,10 @@ class Engine(Allocator):
             self._next_part_s = now_s + NEXT_PART_S
 
     def _rotated(self, candidates: Candidates) -> list[tuple[str, Collection[Contender] | None]]:
-        """From another agent on in each cycle: among equals the first agent goes to
-        the one who waited longest, and should not always be the same machine."""
+        """Rotate the agent order so that each cycle starts at a different agent.
+
+        Otherwise the longest-waiting framework would always be offered the same machine.
+        """
         items = list(candidates.items())
         self._cycles += 1
         start = (((self.options.seed + self._cycles) * 2654435761) >> 16) % len(items)
@@ -447,7 +451,7 @@ class Engine(Allocator):
         outcome: Outcome,
         grants: dict[tuple[str, str, str, float | None], Grant],
     ) -> None:
-        """Book what the winner has there now in all: one grant, even if it took stages."""
+        """Record the winner's grant, merging grants from several stages on the same agent."""
         agent_id = outcome.agent.agent_id
         self._grants += 1
         self.roster.granted(winner, self._grants)
@@ -474,7 +478,7 @@ def _pair(refusal: Refusal) -> tuple[str, str, str]:
 
 
 def _passed_over(framework_id: str, error: Exception) -> None:
-    """Whoever cannot be told of has no position; the next cycle counts the failure."""
+    """Ignore a sorter failure; the next allocation cycle records it."""
 
 
 def _some(amounts: Mapping[str, int]) -> dict[str, int]:

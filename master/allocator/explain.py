@@ -1,4 +1,4 @@
-"""Why a framework would get nothing now, in words."""
+"""Human-readable explanations of why a framework would receive no offer now."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import role_of
 
-# From how many agents on that share one reason they get one line together.
+# Minimum number of agents with the same reason that are summarized in one line.
 _TOGETHER: Final = 4
 _HOSTS_NAMED: Final = 3
 _HOLDERS_NAMED: Final = 3
-# Lines per kind of reason; the rest is counted.
+# Maximum lines per skip code; further agents are only counted.
 _LINES: Final = 20
 
 
 @dataclass(slots=True)
 class _Reasons:
-    """What was found, each text with the agents for which it holds."""
+    """Skip reasons, each with the agents that it applies to."""
 
     found: dict[tuple[str, str], list[AgentRow]] = field(default_factory=dict)
 
@@ -46,7 +46,7 @@ class _Reasons:
                 else:
                     more[code] = more.get(code, 0) + (1 if skip.agent_id else len(agents))
         for code, number in more.items():
-            lines[code].append(Skip(code, f"{number} more agents for reasons of this kind"))
+            lines[code].append(Skip(code, f"{number} more agents for similar reasons"))
         return [skip for skips in lines.values() for skip in skips]
 
 
@@ -59,7 +59,7 @@ def _lines(code: str, text: str, agents: list[AgentRow]) -> list[Skip]:
 
 @dataclass(frozen=True, slots=True)
 class Explainer:
-    """Plays a cycle over all agents without granting anything, and tells what it saw."""
+    """A dry run of an allocation cycle that reports why a framework is skipped on each agent."""
 
     roster: Roster
     agents: Mapping[str, AgentRow]
@@ -76,15 +76,19 @@ class Explainer:
         if row is None:
             failure = self.failures.of(framework_id)
             return (
-                [Skip("error", f"its record was not usable: {failure.reason}")] if failure else []
+                [Skip("error", f"the framework's record is invalid: {failure.reason}")]
+                if failure
+                else []
             )
         if row.silent:
-            text = "it left offers unanswered, and is offered nothing until it answers something"
-            return [Skip("silent", f"{text} or some time has passed")]
+            text = "the framework left offers unanswered; offers resume when it responds"
+            return [Skip("silent", f"{text} or after a delay")]
         if not row.active:
-            return [Skip("inactive", "the framework is not connected; offers wait until it is")]
+            return [
+                Skip("inactive", "the framework is not connected; offers resume when it reconnects")
+            ]
         general = [
-            Skip("suppressed", f"role {role!r}: the framework asked for no offers until it revives")
+            Skip("suppressed", f"role {role!r}: the framework suppressed offers until it revives")
             for role in row.roles
             if role in row.suppressed
         ]
@@ -107,8 +111,7 @@ class Explainer:
         contest = Contest(
             self.view, ranking, self.room(), self.now_s, errors.__setitem__, self.piecewise
         )
-        # What keeps it from anything is told as of now, not as it is when others, who
-        # come first, have been served.
+        # Report against the current headroom, not what remains after the simulated grants.
         room = self.room()
         for outcome in contest.over(everywhere):
             if outcome.winner in competing:
@@ -126,7 +129,7 @@ class Explainer:
                 reasons.add(code, role + text if code in _OF_ROLE else text, outcome.agent)
         if row.framework_id in errors:
             error = errors[row.framework_id]
-            general.append(Skip("error", f"its record cannot be used: {error!r}"))
+            general.append(Skip("error", f"the framework's record is invalid: {error!r}"))
         return [*general, *reasons.skips()]
 
     def _reason(
@@ -137,14 +140,14 @@ class Explainer:
             code = "inactive" if agent.reachable else "unreachable"
             return code, agent.why_inactive or "the agent is disconnected"
         if outcome.failed is not None:
-            return "error", f"its free resources cannot be told: {outcome.failed!r}"
+            return "error", f"cannot read the agent's free resources: {outcome.failed!r}"
         if not free:
-            return "nothing-free", f"all of it is offered or allocated{holders}"
+            return "nothing-free", f"all resources are offered or allocated{holders}"
         code, part = hindrance(contender, agent, free, room, self.now_s)
         if not code and outcome.winner is not None:
             return "outranked", _outranked(contender, outcome.winner, ranking)
         if not code:
-            return "outranked", "others come first, and take up all that may be given away"
+            return "outranked", "higher-ranked frameworks take all available resources"
         return code, self._obstacle_text(code, contender, agent, free, part, room)
 
     def _obstacle_text(
@@ -159,7 +162,7 @@ class Explainer:
         if code == "filtered":
             refusals = contender.refusals[agent.agent_id]
             until = blocked_until(refusals, part.whole, self.now_s, part.max_task_s)
-            left = f"asked again in {(until or self.now_s) - self.now_s:.1f} s"
+            left = f"offered again in {(until or self.now_s) - self.now_s:.1f} s"
             return f"declined by the framework itself, {left} or when more is free"
         if code == "too-small":
             return size_words(room, contender, agent, free, part)
@@ -170,24 +173,24 @@ class Explainer:
         if code == "reserved":
             roles = room.reservations.owners(agent) or set(map(role_of, free.names()))
             owners = " and ".join(map(repr, sorted(roles)))
-            return f"kept for role {owners} and those below it"
+            return f"reserved for role {owners} and its subroles"
         if code in ("limit", "quota"):
             return cap_words(room, contender, agent, free)
         if code == "held":
             names = {row.framework_id: row.name for row in self.roster.rows()}
-            return f"what is free there is kept for {room.held.names(agent, contender, names)}"
+            return f"free resources are held for {room.held.names(agent, contender, names)}"
         if code == "short-only":
             return short_words(room, agent, free)
-        return "has gpus, which are kept for frameworks that can use them"
+        return "has gpus, so it is offered only to GPU-capable frameworks"
 
     def _holders(self, framework_id: str) -> str:
-        """Who holds most, over the whole cluster: the view knows no more."""
+        """Describe the frameworks that hold the most resources cluster-wide."""
         held: dict[str, Resources] = {}
         names = {}
         for contender in self.roster.everybody():
             try:
                 amounts = dict(self.view.held(contender.framework_id, contender.role))
-            except Exception:  # somebody else's broken record is not the question here
+            except Exception:  # Another framework's broken record is irrelevant here.
                 continue
             own = Resources({name: milli for name, milli in amounts.items() if milli})
             held[contender.framework_id] = held.get(contender.framework_id, Resources()) + own
@@ -198,7 +201,7 @@ class Explainer:
             for one in order[:_HOLDERS_NAMED]
             if held[one]
         ]
-        return f"; in the cluster most is held by {', '.join(texts)}" if texts else ""
+        return f"; largest holders in the cluster: {', '.join(texts)}" if texts else ""
 
 
 # Reasons that may differ between the roles of one framework.

@@ -1,4 +1,4 @@
-"""Whose records raised something, and when to try them again."""
+"""Track exceptions raised by framework and agent records, and schedule retries."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from master.allocator.roles import Contender
 from mesos_py.allocation import Failure
 from mesos_py.errors import shown
 
-# A fault may pass (a view that could not answer), and nobody would tell us.
+# Retry on a timer: no event signals the end of a transient failure.
 RETRY_S: Final = 5.0
 
 
 class Failures:
-    """By framework or agent id.  Bounded by the ids that are known."""
+    """Failure counts by framework or agent ID, dropped when the ID is removed."""
 
     def __init__(self) -> None:
         self._by_id: dict[str, Failure] = {}
@@ -41,7 +41,7 @@ class Failures:
             self._retry_s = now_s + RETRY_S
 
     def due(self, now_s: float) -> list[Contender]:
-        """Who is to be tried again; each is returned once."""
+        """Return and clear the contenders whose retry is due."""
         if self._retry_s is None or now_s < self._retry_s:
             return []
         again = list(self._retry)
@@ -57,4 +57,4 @@ def _text(error: Exception) -> str:
     try:
         return str(error)
     except Exception:
-        return "an error that cannot be shown"
+        return "unprintable error"

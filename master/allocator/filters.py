@@ -1,4 +1,4 @@
-"""What frameworks refused and until when."""
+"""Decline filters: resources that frameworks have refused, with their expiry times."""
 
 from __future__ import annotations
 
@@ -10,14 +10,12 @@ from typing import Final, TypeAlias
 from mesos_py.allocation import Refusal
 from mesos_py.resources import Resources
 
-# Refusals in force for one framework, role and agent: enough for what is declined
-# piece by piece, few enough that a framework cannot make the master remember much.
+# Maximum filters per framework, role and agent. Allows piecewise declines but bounds memory.
 MAX_PER_AGENT: Final = 8
-# Dead entries that the heap may hold before it is made anew.
+# Stale heap entries tolerated before the heap is rebuilt.
 _SLACK: Final = 256
 
-# One framework's refusals in one role, by agent.  Ended ones are among them until
-# `Filters.due` takes them out.
+# Agent ID -> one contender's filters. Expired filters remain until `Filters.due` removes them.
 Book: TypeAlias = dict[str, list[Refusal]]
 
 
@@ -27,16 +25,17 @@ def blocked_until(
     now_s: float,
     max_task_s: float | None = None,
 ) -> float | None:
-    """When the last refusal that covers the candidate ends; None: nothing blocks it.
+    """Return when the last filter covering `candidate` expires, or None if none covers it.
 
-    Whoever refuses what is kept for short tasks may want the same for long ones."""
+    Declining a short-task offer does not filter offers without a duration limit.
+    """
     until = None
     for refusal in refusals:
         if (
             refusal.until_s > now_s
             and (until is None or refusal.until_s > until)
             and (refusal.max_task_s is None or max_task_s is not None)
-            # What comes back from an offer is mostly the very bundle that was refused.
+            # Fast path: the candidate is usually the same object that was declined.
             and (refusal.resources is candidate or refusal.resources.contains(candidate))
         ):
             until = refusal.until_s
@@ -44,10 +43,10 @@ def blocked_until(
 
 
 class Filters:
-    """All books together: how many refusals there are, and which one ends next.
+    """An expiry index over the decline filters of all contenders.
 
-    The heap is cleaned lazily: an entry counts only while its very refusal is still
-    in its book.  It never holds more than twice the live ones (and a few).
+    Heap entries are deleted lazily: an entry is live only while its filter is still in its table.
+    The heap holds at most twice the number of live entries plus `_SLACK`.
     """
 
     def __init__(self) -> None:
@@ -59,7 +58,7 @@ class Filters:
         return self._live
 
     def add(self, book: Book, refusal: Refusal) -> bool:
-        """Store it; true if an older one had to go, which may unblock the agent."""
+        """Store a filter. Return True if one was evicted, which may unblock the agent."""
         stored = book.get(refusal.agent_id, [])
         if any(_covers(older, refusal) for older in stored):
             return False
@@ -85,7 +84,7 @@ class Filters:
         self._tidy()
 
     def due(self, now_s: float) -> list[Refusal]:
-        """Take out and return the refusals that have ended."""
+        """Remove and return the expired filters."""
         ended = []
         while self._heap and self._heap[0][0] <= now_s:
             _, _, refusal, book = heapq.heappop(self._heap)
@@ -118,7 +117,7 @@ def _is_live(refusal: Refusal, book: Book) -> bool:
 
 
 def _covers(one: Refusal, other: Refusal) -> bool:
-    """Whether `other` blocks nothing that `one` does not block at least as long."""
+    """Return whether `one` blocks everything that `other` blocks, for at least as long."""
     return (
         one.until_s >= other.until_s
         and (one.max_task_s is None or other.max_task_s is not None)

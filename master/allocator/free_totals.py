@@ -1,4 +1,4 @@
-"""What is free in all, kept up to date agent by agent."""
+"""Cluster-wide totals of free resources, updated incrementally per agent."""
 
 from __future__ import annotations
 
@@ -8,22 +8,21 @@ from typing import Final
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_reserved, plain_name, role_of
 
-# What is free on such an agent is in no sum.
+# Pool of agents that are excluded from all totals.
 UNCOUNTED: Final = None
-# It is everybody's.
+# Pool of agents available to every role.
 SHARED: Final = ""
 
 
 class ReservedSums:
-    """Scalars by plain name, in thousandths, that are reserved for roles and free, on active
-    agents: by the role that each is reserved for."""
+    """Totals of free reserved scalars on active agents, in thousandths, by role and name."""
 
     def __init__(self) -> None:
         self._agents: dict[str, dict[str, dict[str, int]]] = {}
         self._roles: dict[str, dict[str, int]] = {}
 
     def put(self, agent_id: str, free: Resources) -> None:
-        """All that is free there now."""
+        """Replace the agent's contribution with its current free resources."""
         for role, amounts in self._agents.pop(agent_id, {}).items():
             _add(self._roles, role, amounts, -1)
         if not free.has_reserved:
@@ -37,7 +36,7 @@ class ReservedSums:
 
 
 def reserved_scalars(bundle: Resources) -> dict[str, dict[str, int]]:
-    """What of it is reserved: by role, and by plain name."""
+    """Group the reserved scalars of `bundle` by role and resource name."""
     found: dict[str, dict[str, int]] = {}
     for key, milli in bundle.scalars.items():
         if is_reserved(key):
@@ -47,10 +46,9 @@ def reserved_scalars(bundle: Resources) -> dict[str, dict[str, int]]:
 
 
 class FreeSums:
-    """Scalars, in thousandths, that are free on active agents, without a scan.
+    """Running totals of free scalars on active agents, in thousandths.
 
-    Each agent counts to one pool: what everybody may have (SHARED), what one role has
-    for itself (the role's name), or none (UNCOUNTED).
+    Each agent belongs to one pool: SHARED, the role that it is dedicated to, or UNCOUNTED.
     """
 
     def __init__(self) -> None:
@@ -58,7 +56,7 @@ class FreeSums:
         self._pools: dict[str, dict[str, int]] = {}
 
     def put(self, agent_id: str, pool: str | None, free: Mapping[str, int]) -> None:
-        """All that is free there now.  `free` is kept; nobody may change it."""
+        """Replace the agent's contribution. `free` is stored and must not be mutated."""
         known = self._agents.get(agent_id)
         if known is not None:
             if known[0] == pool and known[1] is free:
@@ -83,7 +81,7 @@ class FreeSums:
 def _add(
     sums_of: dict[str, dict[str, int]], key: str, amounts: Mapping[str, int], sign: int
 ) -> None:
-    """What comes to zero is not kept, neither an amount nor whose it was."""
+    """Add or subtract scalars under `key`, dropping entries that reach zero."""
     sums = sums_of.setdefault(key, {})
     for name, milli in amounts.items():
         left = sums.get(name, 0) + sign * milli

@@ -1,4 +1,4 @@
-"""How much of what is free on an agent may go to one framework."""
+"""Compute how much of an agent's free resources a framework may be offered."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
-# In this order an agent is dealt out: what roles lack of their guarantees, what frameworks
-# lack of their needs within theirs, what is free for tasks of any length, what is kept for
-# short ones.
+# Allocation stages, in order: unmet role guarantees, unmet framework needs within guarantees,
+# resources for tasks of any duration, and the short-task share.
 Stage: TypeAlias = Literal["owed", "needed", "long", "short"]
 
 Wanted: TypeAlias = dict[Contender, Lacking]
 
-# Where none of these may be given, nothing is: no task runs without.
+# No task can run without these, so a zero cap on either blocks the whole offer.
 ESSENTIAL: Final = ("cpus", "mem")
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """`resources` may be granted, for tasks of at most `max_task_s` (None: any).
+    """The portion of an agent's free resources that may be granted to one contender.
 
-    `whole` is all that the framework is granted there in this cycle then.  Where that
-    is not enough `code` says what keeps the rest: one of SKIP_CODES, or "".
+    `max_task_s` limits task duration (None means no limit). `whole` also includes the contender's
+    earlier grants on the agent in this cycle. `code` is the skip code of the rule that withheld the
+    rest, or "".
     """
 
     resources: Resources
@@ -52,11 +52,10 @@ _TOO_LITTLE = Part(EMPTY, "too-small")
 
 
 class Room:
-    """The rules of operators: what is free is not free for everybody.
+    """The restrictions that quota, reservations, holds and offer sizes place on free resources.
 
-    `begin` opens a cycle and takes what it needs from the view; `charge` tells of each
-    grant made in it, which the view does not show yet; `grown` names whom a rule held
-    back that gives way now.
+    Call `begin` at the start of a cycle and `charge` for each grant, because the cluster view does
+    not reflect grants until the cycle ends.
     """
 
     def __init__(
@@ -72,32 +71,32 @@ class Room:
         self._agents = agents
         self._holds = holds if holds is not None else Holds()
         self.held = HeldBack(self._holds)
-        # What frameworks lack of what they need, and are guaranteed.
+        # Unmet needs that lie within each framework's guarantee.
         self.wanted: Wanted = {}
-        # Of what is free, what is kept for whom: by agent, framework and role.
+        # Free scalars held after revocation, by (agent, framework, role).
         self._aside: dict[tuple[str, str, str], dict[str, int]] = {}
         self._aside_on: set[str] = set()
         self._sums = FreeSums()
         self._reserved = ReservedSums()
         self._piece = dict(options.max_offer.scalars)
         self.admission = admission if admission is not None else Admission(roster, agents)
-        # Agents on which a guarantee or a limit held somebody back, and whom.
+        # Agents on which quota constrained a role.
         self._short_of: dict[str, None] = {}
         self._backlog = Backlog()
         # Scalars granted in this cycle for tasks of any length, by agent.
         self._long: dict[str, dict[str, int]] = {}
-        # Roles that can be given nothing more in this cycle, but on agents of their own:
-        # of many agents most are looked at when limits are used up already.
+        # Roles with no quota left on shared agents in this cycle. In a large cluster this allows
+        # most agents to be skipped cheaply.
         self._gone: set[str] = set()
         self._all_gone = False
-        # What tasks of one length may have of one agent: asked for everybody in a row.
+        # Cached short/long split of the last agent; it is queried once per contender.
         self._of_length_last: tuple[str, Stage, Resources, dict[str, int], Resources] | None = None
         self.follow_policies()
 
-    # ---- What happens ---------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def follow_policies(self) -> None:
-        """The policies of roles have changed."""
+        """Rebuild the quota and reservation state from the current role policies."""
         policies: dict[str, RolePolicy] = {
             role.name: role.policy
             for role in self._roster.roles.values()
@@ -121,7 +120,7 @@ class Room:
     # ---- One cycle ------------------------------------------------------
 
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
-        """A cycle begins; on the `changed` agents something else may be free now."""
+        """Start a cycle, re-reading the free resources of the `changed` agents."""
         self._view = view
         self._long.clear()
         self._of_length_last = None
@@ -141,8 +140,10 @@ class Room:
         return (one.agent_id for one in self._agents.values() if one.total.has_reserved)
 
     def _set_aside(self) -> None:
-        """For guarantees and limits what is kept for somebody is his already: else others
-        are given, on other agents, all that the rules leave for both."""
+        """Charge held resources to their beneficiaries' quota.
+
+        Otherwise other frameworks could use up the shared headroom on other agents.
+        """
         self._aside.clear()
         self._aside_on.clear()
         if not self.quota and not self.options.short_share:
@@ -151,25 +152,24 @@ class Room:
             agent = self._agents.get(hold.agent_id)
             try:
                 free = self._view.free(hold.agent_id).scalars
-            except Exception:  # noted when it is its turn
+            except Exception:  # Reported when the cycle reaches this agent.
                 continue
             amounts = {name: min(m, free.get(name, 0)) for name, m in hold.left().items()}
-            # What is free on an agent that is away is in no sum of what is free.
+            # Inactive agents are not included in the free totals.
             if agent is not None and agent.active:
                 self._aside[hold.agent_id, hold.framework_id, hold.role] = amounts
                 self._aside_on.add(hold.agent_id)
                 self.assume(hold.role, agent, amounts)
 
     def rehearsal(self, view: ClusterView) -> Room:
-        """The same at the beginning of a cycle now, to be played with."""
+        """Return an independent copy at the start of a cycle, for a dry run."""
         admission = self.admission.copy()
         room = Room(self.options, self._roster, self._agents, admission, self._holds)
         room.begin(view, ())
         return room
 
     def planning(self, view: ClusterView) -> Room:
-        """The same to `assume` things with: all that may be had of an agent in the end, in
-        however many parts, and nothing is kept back for whom it was freed."""
+        """Return a copy for revocation planning, which ignores `max_offer` and existing holds."""
         options = replace(self.options, max_offer=EMPTY)
         room = Room(options, self._roster, self._agents, self.admission.copy())
         room.begin(view, ())
@@ -184,8 +184,7 @@ class Room:
         *,
         short: bool = False,
     ) -> None:
-        """As if the role held so much more of the agent, or less; for tasks of any length
-        unless `short`."""
+        """Charge the role for hypothetical usage on the agent, or credit it if `sign` is -1."""
         changed = {name: sign * milli for name, milli in amounts.items()}
         if self.options.short_share and not short:
             self._of_length_last = None
@@ -196,8 +195,7 @@ class Room:
             self.quota.charge(role, changed, self._pool(agent))
 
     def grown(self) -> list[Contender]:
-        """Who could be given more now than when a guarantee or a limit held him back;
-        `held_back` are the agents where that was."""
+        """Return the contenders whose quota caps have risen since they were constrained."""
         roles = self._backlog.grown(self.quota)
         if roles:
             self._hope_again()
@@ -212,12 +210,11 @@ class Room:
         return self._short_of
 
     def ask_all(self, agent_id: str) -> None:
-        """Everybody is about to be asked there: whom a rule held back shows anew."""
+        """Clear the agent's quota-constrained mark before all contenders are reconsidered."""
         self._short_of.pop(agent_id, None)
 
     def stages(self, free: Resources, enough: bool) -> tuple[Stage, ...]:
-        """How what is free there is dealt out; () if it is too little for anybody.  `enough`:
-        as `is_enough` says."""
+        """Return the allocation stages to run on an agent, given the result of `is_enough`."""
         if not enough:
             return ("long",) if free.has_reserved else ()
         first: tuple[Stage, ...] = ("owed",) if self.quota.owes else ()
@@ -226,13 +223,13 @@ class Room:
         return first + self.lengths()
 
     def lengths(self) -> tuple[Stage, ...]:
-        """The stages in which anybody may be granted something."""
+        """Return the stages that are open to every framework."""
         return ("long", "short") if self.options.short_share else ("long",)
 
     def wanting(
         self, agent: AgentRow, free: Resources, who: Collection[Contender] | None
     ) -> list[Contender]:
-        """Those of them (None: everybody) for whom there is something in stage "needed"."""
+        """Return the given contenders (None means all) with unmet needs that fit in `free`."""
         return [
             one
             for one, lacking in self.wanted.items()
@@ -240,13 +237,14 @@ class Room:
         ]
 
     def length_s(self, stage: Stage) -> float | None:
-        """How long tasks on what is granted then may run; None: any time."""
+        """Return the stage's maximum task duration, or None if it is unlimited."""
         return self.options.short_max_s if stage == "short" else None
 
     def is_enough(self, agent: AgentRow, free: Resources) -> bool:
-        """Whether as much of the agent is free as the operator wants offered
-        (`min_offer_share`), of what nobody has reserved: the rest is its role's in any case,
-        and is neither kept from it in small pieces nor a reason to keep these from others."""
+        """Return whether the agent's free unreserved resources reach `min_offer_share`.
+
+        Reserved resources do not count, and are offered to their role regardless.
+        """
         share = self.options.min_offer_share
         if not share:
             return True
@@ -254,18 +252,20 @@ class Room:
         return all(there.get(name, 0) >= share * whole.get(name, 0) for name in ESSENTIAL)
 
     def gone(self, agent: AgentRow) -> Collection[str]:
-        """Roles that can be given nothing there, since in this cycle a guarantee or a
-        limit showed to be used up; noted as held back there."""
+        """Return the roles whose exhausted quota excludes them from the agent in this cycle.
+
+        If there are any, the agent is marked as quota-constrained.
+        """
         if not self._gone or self.reservations.owners(agent) or agent.total.has_reserved:
             return ()
         if agent.agent_id in self._aside_on:
-            # It may be his there for whom it is kept, and who counts as having it.
+            # The beneficiary of a hold is already charged for it and may still take it.
             return ()
         self._short_of[agent.agent_id] = None
         return self._gone
 
     def leaves_something(self, agent: AgentRow, free: Resources, stage: Stage) -> bool:
-        """Whether anybody can be granted something in that stage."""
+        """Return whether any framework could receive resources in this stage."""
         if self._all_gone and self.gone(agent):
             return False
         if not self.options.short_share or (stage == "long" and free.has_reserved):
@@ -286,9 +286,11 @@ class Room:
         *,
         enough: bool = True,
     ) -> Part:
-        """What of `free` the contender may have there, after what he has `taken` in this
-        cycle already; if that was not `enough`, what is reserved for him.  Raises what the
-        view raised for his role."""
+        """Return the portion of `free` that the contender may be granted.
+
+        `taken` is its earlier grant on the agent in this cycle. If `enough` is false, only its
+        reservations are eligible. Re-raises any error from reading the role's usage.
+        """
         if contender.framework_id in self.admission.waiting:
             return Part(EMPTY, "not-admitted")
         owners = self.reservations.owners(agent)
@@ -298,7 +300,7 @@ class Room:
             return self._ruled(contender, agent, free, stage, taken) if enough else _TOO_LITTLE
         own = EMPTY
         if stage == "long":
-            # What is reserved for it is under no rule.
+            # A role's own reservations are exempt from all rules.
             own = free.only(partial(_is_reserved_for, contender))
         rest = free.unreserved
         if not enough:
@@ -318,7 +320,7 @@ class Room:
         stage: Stage,
         taken: Resources,
     ) -> Part:
-        """What of it the rules leave for the contender."""
+        """Apply the rules to unreserved resources, crediting the contender's own hold."""
         aside = self._aside.get(_key(contender, agent))
         if not aside or not any(aside.values()):
             return self._part(contender, agent, free, stage, taken)
@@ -364,7 +366,7 @@ class Room:
         return Part(rest, code, max_task_s, taken + rest if taken else rest)
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
-        """It was granted; `left` is still free there."""
+        """Account for a grant; `left` is what remains free on the agent."""
         if part.max_task_s is None:
             self._charge_hold(contender, agent, part)
         if contender in self.wanted and not self.wanted[contender].take(part.resources):
@@ -375,8 +377,8 @@ class Room:
                 long[name] = long.get(name, 0) + milli
         if self.quota:
             pool = self._pool(agent)
-            # Where it is not of what all share, as much of that is free as before, and the
-            # role lacks less of it.
+            # A grant on a dedicated agent can reduce an unmet guarantee without using shared
+            # resources, which raises other roles' caps.
             if pool != SHARED and self.quota.owes:
                 self._backlog.follow(self.quota)
             self.quota.charge(contender.role, part.resources.scalars, pool)
@@ -398,7 +400,7 @@ class Room:
             for name, milli in used.items():
                 aside[name] -= milli
 
-    # ---- The rules ------------------------------------------------------
+    # --- Rules -----------------------------------------------------------------------------------
 
     def withheld(self, role: str, agent: AgentRow, free: Resources) -> dict[str, int]:
         """Return the free scalars that quota or the short-task share keep from the role."""
@@ -423,7 +425,7 @@ class Room:
         return resources.unreserved + resources.only(partial(_is_reserved_for, contender))
 
     def long_room(self, agent: AgentRow) -> dict[str, int]:
-        """What tasks of any length may still have there, whether or not it is free."""
+        """Return the agent's remaining allowance for long tasks, whether or not it is free."""
         held = self._view.held_for_long(agent.agent_id)
         granted = self._long.get(agent.agent_id, {})
         whole = shared_scalars(agent.total)
@@ -433,20 +435,20 @@ class Room:
         }
 
     def _kept(self, name: str, whole: Mapping[str, int]) -> int:
-        """For short tasks; of what comes in whole pieces, whole pieces."""
+        """Return the short-task share of a resource, rounded down if it is indivisible."""
         kept = int(whole.get(name, 0) * self.options.short_share)
         return kept - kept % MILLI if name in WHOLE_ONLY else kept
 
     def _of_length(
         self, agent: AgentRow, free: Resources, stage: Stage, rest: Resources
     ) -> Resources:
-        """What of `rest`, a part of what is free, is for tasks of the stage's length."""
+        """Restrict `rest`, a subset of `free`, to the stage's short-task or long-task share."""
         last = self._of_length_last
         known = last is not None and last[2] is free and last[:2] == (agent.agent_id, stage)
         if last is None or not known:
             most = self.long_room(agent)
             if stage == "short":
-                # What is free for tasks of any length is offered as such only.
+                # Resources available to long tasks are never offered as short-task only.
                 most = {name: max(milli - most[name], 0) for name, milli in free.scalars.items()}
             last = (agent.agent_id, stage, free, most, shrunk(free, most))
             self._of_length_last = last
@@ -464,7 +466,7 @@ class Room:
         for name, cap in caps.items():
             amount = cap.most
             if name in owed:
-                # Beyond that it comes after those who have no guarantee.
+                # Beyond its guarantee, the role competes normally in a later stage.
                 amount = min(amount, owed[name])
             nothing = not amount and name in ESSENTIAL
             gone = gone or nothing
@@ -495,7 +497,7 @@ class Room:
         self._short_of[agent_id] = None
         self._backlog.note(role, own, name, most)
 
-    # ---- What is free in all --------------------------------------------
+    # --- Free totals -----------------------------------------------------------------------------
 
     def _look(self, agent_id: str) -> None:
         agent = self._agents.get(agent_id)
@@ -503,7 +505,7 @@ class Room:
             return
         try:
             free = self._view.free(agent_id) if agent.active else EMPTY
-        except Exception:  # noted when it is its turn
+        except Exception:  # Reported when the cycle reaches this agent.
             free = EMPTY
         self._sums.put(agent_id, self._pool(agent), free.scalars)
         self._reserved.put(agent_id, free)
@@ -516,7 +518,7 @@ class Room:
 
 
 def _is_reserved_for(contender: Contender, name: str) -> bool:
-    """Whether the amount of that name is reserved, and for the contender's role."""
+    """Return whether the resource key is a reservation that the contender can use."""
     return (
         is_reserved(name)
         and is_for(name, contender.role)
@@ -529,8 +531,10 @@ def _key(contender: Contender, agent: AgentRow) -> tuple[str, str, str]:
 
 
 def shrunk(resources: Resources, most: Mapping[str, int]) -> Resources:
-    """At most so much of the scalars that `most` names; the rest goes along, but not
-    without any scalar where there was one.  The same object if nothing is cut."""
+    """Cap the scalars named in `most`, leaving other resources unchanged.
+
+    Returns the same object if nothing exceeds its cap, and EMPTY if no scalar remains.
+    """
     scalars = resources.scalars
     if not any(name in scalars and scalars[name] > amount for name, amount in most.items()):
         return resources

@@ -1,4 +1,4 @@
-"""What the rules of operators keep from a framework, in words."""
+"""Messages that explain which size or quota rule withholds resources from a framework."""
 
 from __future__ import annotations
 
@@ -14,20 +14,22 @@ _ROLES_NAMED = 3
 def size_words(
     room: Room, contender: Contender, agent: AgentRow, free: Resources, part: Part
 ) -> str:
-    """Of "too-small"."""
+    """Explain a "too-small" skip."""
     if not part.resources and not room.is_enough(agent, free):
         share = room.options.min_offer_share
         whole = agent.total.unreserved.scalars
         total = Resources({name: whole[name] for name in ESSENTIAL if name in whole})
-        return f"{free.unreserved or 'nothing'} is free, offered from {share:.0%} of its {total} on"
+        return (
+            f"{free.unreserved or 'nothing'} is free; the minimum offer is {share:.0%} of {total}"
+        )
     least = " or ".join(str(wanted) for wanted in contender.min_free)
     if part.whole and part.whole is not free:
-        return f"{part.whole} of it may be offered at a time, wanted from {least} on"
-    return f"{free} is free, offered from {least} on"
+        return f"at most {part.whole} can be offered at a time; the minimum offer is {least}"
+    return f"{free} is free; the minimum offer is {least}"
 
 
 def cap_words(room: Room, contender: Contender, agent: AgentRow, free: Resources) -> str:
-    """Of "limit" and "quota": what keeps the contender from what is free there."""
+    """Explain a "limit" or "quota" skip."""
     caps = room.quota.caps(contender.role, bool(room.reservations.owners(agent)))
     found = []
     for name, cap in caps.items():
@@ -46,7 +48,7 @@ def _limit_words(room: Room, role: str, name: str, limited: str, most: int) -> s
     text = f"role {limited!r} is limited to {milli_text(limit)} {name} and holds {milli_text(held)}"
     if kept:
         others = _lacking(room, role, name, limited)
-        text += f", {milli_text(kept)} are kept for the guarantees of roles below it{others}"
+        text += f", {milli_text(kept)} are set aside for the guarantees of its subroles{others}"
     return text
 
 
@@ -56,11 +58,11 @@ def _quota_words(room: Room, role: str, name: str, most: int) -> str:
         f"{milli_text(free)} {name} are free in the cluster and {milli_text(needed)} "
         f"are promised by guarantees{_lacking(room, role, name)}"
     )
-    return f"{text}; at most {milli_text(most)} are left for it" if most else text
+    return f"{text}; at most {milli_text(most)} are left for this role" if most else text
 
 
 def _lacking(room: Room, role: str, name: str, under: str = "") -> str:
-    """Who is guaranteed something that he does not hold: anywhere, or `under` a role."""
+    """Describe the roles with unmet guarantees, optionally only descendants of `under`."""
     lacking = [
         one for one in room.quota.lacking(name, role) if not under or one[0].startswith(f"{under}/")
     ]
@@ -69,12 +71,12 @@ def _lacking(room: Room, role: str, name: str, under: str = "") -> str:
         for one, guarantee, lack in lacking[:_ROLES_NAMED]
     ]
     if len(lacking) > _ROLES_NAMED:
-        texts.append(f"{len(lacking) - _ROLES_NAMED} more roles lack some")
+        texts.append(f"{len(lacking) - _ROLES_NAMED} more roles have unmet guarantees")
     return f": {', '.join(texts)}" if texts else ""
 
 
 def short_words(room: Room, agent: AgentRow, free: Resources) -> str:
-    """Of "short-only"."""
+    """Explain a "short-only" skip."""
     left = room.long_room(agent)
     long = {name: min(milli, left.get(name, 0)) for name, milli in free.scalars.items()}
     some = Resources({name: milli for name, milli in long.items() if milli})

@@ -39,7 +39,7 @@ def at_limit(roster: Roster, role: str, offered: Grant, view: ClusterView) -> bo
 
 
 def showed_no_interest(contender: Contender, offered: Grant) -> bool:
-    """Check whether it has seen these resources, and declined its latest offer untouched.
+    """Check whether the contender saw these resources and declined its last offer in full.
 
     Many idle frameworks never suppress offers; they decline with a short filter instead.
     """

@@ -1,16 +1,13 @@
-"""A lottery: whoever shall have more has more tickets, for each agent anew.
+"""The lottery allocator, which holds a weighted random draw for each agent.
 
-For each agent one is drawn of those who compete, down the tree of roles: of siblings
-with chances in proportion to their weights, of the frameworks of a role each with the
-same chance.  Where those drawn cannot use the agent, the next are drawn of the rest,
-without replacement.  So each agent goes to a framework with a probability in proportion
-to its intended allocation, and agents that several prefer are shared by weight among
-those who want them.  By shares, whoever is behind would get each of them (Hindman et
-al., "Mesos", NSDI 2011, section 4.3, on placement preferences; Waldspurger and Weihl,
-OSDI 1994, on tickets).
+The draw descends the role tree. Sibling roles win in proportion to their weights, and the
+frameworks of a role have equal chances. If the winner cannot use the agent, drawing continues
+without replacement. Agents that several frameworks prefer are therefore shared by weight, whereas
+DRF would give them all to the framework with the lowest share. See Hindman et al., "Mesos", NSDI
+2011, section 4.3, and Waldspurger and Weihl, OSDI 1994.
 
-What somebody holds plays no part.  A role's own frameworks compete with the roles below
-it as one more sibling, of weight 1; priorities say nothing here.
+Current allocations and priorities are ignored. A role's own frameworks compete with its subroles as
+one more sibling of weight 1.
 """
 
 from __future__ import annotations
@@ -35,20 +32,20 @@ _by_name: Final = attrgetter("role", "framework_id")
 
 
 class Drum:
-    """Siblings with their tickets: the roles of one parent, or the frameworks of a role."""
+    """Weighted entries to draw from: sibling roles, or the frameworks of one role."""
 
     __slots__ = ("_sums", "_tickets", "entries")
 
     def __init__(self, entries: list[Drum | Contender], weights: list[float]) -> None:
         self.entries = entries
-        # In parts of the largest, so that no sum of them is infinite.
+        # Normalize by the largest weight so that sums cannot overflow.
         most = max(weights, default=1.0)
         self._tickets = [weight / most for weight in weights]
         even = all(weight == most for weight in weights)
         self._sums = None if even else list(accumulate(self._tickets))
 
     def draw(self, dice: Dice) -> Iterator[Drum | Contender]:
-        """All of them without replacement.  The first costs little: it is mostly enough."""
+        """Draw all entries lazily, without replacement. The first draw usually suffices."""
         if self._sums is None:
             return _shuffled(self.entries, dice)
         return self._weighted(self._sums, dice)
@@ -57,8 +54,8 @@ class Drum:
         last = len(self.entries) - 1
         first = min(bisect(sums, dice.fraction() * sums[-1]), last)
         yield self.entries[first]
-        # The others in the order of exponential waiting times, which comes to the same as
-        # drawing one after the other (Efraimidis and Spirakis, 2006).
+        # Sorting by exponential waiting time is equivalent to repeated weighted draws (Efraimidis
+        # and Spirakis, 2006).
         times = [
             (-log(dice.fraction()) / tickets if tickets else inf, number)
             for number, tickets in enumerate(self._tickets)
@@ -79,10 +76,10 @@ def _shuffled(entries: list[Drum | Contender], dice: Dice) -> Iterator[Drum | Co
 
 
 class Lottery:
-    """The order of one cycle: another for each agent, and for what is left of one.
+    """A sorter that draws a new random framework order for every grant.
 
-    What is drawn depends on the seed, the grants made before this cycle and the agent,
-    so that an explanation sees what the next cycle will draw if all may use the agent.
+    Draws depend on the seed, the number of grants before this cycle and the agent ID, so `explain`
+    can predict the next cycle for agents that are open to all frameworks.
     """
 
     def __init__(self, roster: Roster, drum: Drum, seed: int, grants_made: int) -> None:
@@ -115,13 +112,13 @@ class Lottery:
                 waiting.pop()
 
     def charge(self, contender: Contender, granted: Resources) -> None:
-        """The next draw is another one anyway."""
+        """Do nothing; grants do not affect lottery odds."""
 
     def why_behind(self, contender: Contender, winner: Contender) -> str:
-        return "drawn by lot, for this agent and this time"
+        return "it won the current lottery draw for this agent"
 
     def positions(self) -> Positions:
-        """By tickets: all with the most of them stand first."""
+        """Rank siblings by weight; equal weights share a position."""
         found: dict[tuple[str, str], tuple[int, int]] = {}
         for node in self._root.subtree():
             for framework_id in node.contending:
@@ -137,27 +134,27 @@ class Lottery:
     def _drum(self, only: Collection[Contender] | None) -> Drum:
         if only is None:
             return self._all
-        # All agents that somebody woke up for come with one and the same collection.
+        # Agents examined for the same woken contenders share one collection object.
         if self._some[0] is not only:
-            # A set has no order of its own that another run would repeat.
+            # Sort for reproducibility: set order varies between runs.
             contending = (one for one in only if one.contending)
             self._some = only, _filled(self._tree, sorted(contending, key=_by_name))
         return self._some[1]
 
 
 def filled(roster: Roster) -> Drum:
-    """With all that contend."""
+    """Build the ticket pool for all active contenders."""
     nodes = roster.root.subtree()
     return _filled(roster.tree, (one for node in nodes for one in node.contending.values()))
 
 
 def _filled(tree: Mapping[str, Role], contenders: Iterable[Contender]) -> Drum:
-    """The drums of those roles of the tree in which one of the contenders is."""
+    """Build nested ticket pools for the roles that contain the given contenders."""
     own: dict[str, list[Contender]] = {}
     for contender in contenders:
         own.setdefault(contender.role, []).append(contender)
     inside = dict.fromkeys(above for role in own for above in ancestors(role))
-    # By the name of the parent: what goes into its drum.
+    # Parent role -> child pools and their weights.
     below: dict[str, list[tuple[Drum, float]]] = {}
     for role in sorted(inside, key=_depth, reverse=True):
         drum = _drum(below.get(role, []), own.get(role, []))
@@ -178,11 +175,11 @@ def _depth(role: str) -> int:
 
 
 class LotteryAllocator(Engine):
-    """Offers by lot, by weight; see the module's docstring."""
+    """An allocator that offers each agent by weighted random draw."""
 
     def __init__(self, options: AllocatorOptions | None = None) -> None:
         super().__init__(options)
-        # Of which version of the roster; filling it costs more than most cycles.
+        # Cached by roster version, because building the pool costs more than most cycles.
         self._drum = self.roster.version, filled(self.roster)
 
     def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Order:

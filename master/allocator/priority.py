@@ -1,14 +1,11 @@
-"""Strict priorities of roles and frameworks, fair inside a level.
+"""The priority allocator: strict priorities, with weighted DRF among equals.
 
-Among siblings in the tree of roles those with the highest RolePolicy.priority come
-first, whatever they hold, and among the frameworks of a role those with the highest
-FrameworkRow.priority; the others get what those do not take.  Where priorities are
-equal (0 unless somebody says otherwise) the order is that of weighted DRF (`ranking`).
-A role's own frameworks compete with the roles below it at priority 0.
+Sibling roles are ordered by `RolePolicy.priority` and the frameworks of a role by
+`FrameworkRow.priority`, highest first and regardless of current usage. The default is 0. A role's
+own frameworks compete with its subroles at priority 0.
 
-Strict means that who comes first may starve the rest: it is what an operator asks for
-by a priority.  What runs is let alone, unless `AllocatorOptions.preempt` has it taken
-back (`outranks` says for whom).
+Higher priorities can starve lower ones by design. Running tasks are preempted by priority only with
+`AllocatorOptions.preempt`.
 """
 
 from __future__ import annotations
@@ -23,7 +20,7 @@ from mesos_py.policy import ancestors
 
 
 class PriorityRanking(Ranking):
-    """Of the highest priority first, then as Ranking."""
+    """A sorter that orders by descending priority, then by weighted DRF."""
 
     def level_of_role(self, role: Role) -> int:
         return -role.policy.priority
@@ -36,7 +33,7 @@ class PriorityRanking(Ranking):
 
 
 class PriorityAllocator(Engine):
-    """Strict priorities; see the module's docstring."""
+    """An allocator that offers resources to the highest-priority role and framework first."""
 
     def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Order:
         return PriorityRanking(
@@ -46,8 +43,8 @@ class PriorityAllocator(Engine):
     def outranks(self, one: Seat, other: Seat) -> bool:
         if one.role == other.role:
             return self._priority(one) > self._priority(other)
-        # Where their paths part, the siblings are compared; a role that ends there
-        # stands among those below it with its own frameworks.
+        # Compare the siblings where the two role paths diverge. A path that ends there competes
+        # with its subroles at priority 0.
         paths = zip_longest(reversed(ancestors(one.role)), reversed(ancestors(other.role)))
         mine, theirs = next(pair for pair in paths if pair[0] != pair[1])
         return self._role_priority(mine) > self._role_priority(theirs)

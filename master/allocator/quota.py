@@ -1,17 +1,16 @@
-"""Guarantees and limits of roles, at every level of the tree.
+"""Enforce role guarantees and limits at every level of the role tree.
 
-**Limit**: a role, with the roles below it, never gets more.  What roles below it are
-guaranteed and lack is kept for them inside the limit, too.
+**Limit**: the most that a role and its descendants can be granted. Unmet guarantees of descendants
+are set aside within the limit.
 
-**Guarantee**: as in Mesos (hierarchical.cpp, `requiredHeadroom`), what roles lack of
-their guarantees stays free in the cluster: others get only the surplus.  It is kept
-also while nobody in the role wants it, so that it is there at once.  A role needs what
-it lacks itself, or what the roles below it need together, whichever is more: a
-guarantee below counts inside the one above.  What is free on agents that a role has
-for itself counts as had, as reservations do in Mesos.
+**Guarantee**: as in Mesos (hierarchical.cpp, `requiredHeadroom`), enough resources stay free to
+cover all unmet guarantees, even those of idle roles. Other roles get only the surplus. Guarantees
+nest, so a role's required headroom is the larger of its own shortfall and the sum over its
+children. Free resources on a role's dedicated agents count towards its guarantee, as reservations
+do in Mesos.
 
-All amounts are sums over the cluster; whether what is free is on one agent, or on one
-that the role can use, is not looked at, neither here nor in Mesos.
+All quantities are cluster-wide sums. As in Mesos, the headroom may be fragmented or lie on agents
+that the role cannot use.
 """
 
 from __future__ import annotations
@@ -27,14 +26,16 @@ _NOTHING: Mapping[str, Mapping[str, int]] = {}
 
 
 class Holdings(Protocol):
-    """What is looked at of a ClusterView."""
+    """The subset of `ClusterView` that quota enforcement reads."""
 
     def held_under(self, role: str) -> Mapping[str, int]: ...
 
 
 class Cap(NamedTuple):
-    """At most `most` thousandths more; `code` is "limit" or "quota", `role` the one that
-    has the limit."""
+    """The maximum additional quantity of a resource, in thousandths, that a role may receive.
+
+    `code` is "limit" or "quota". For a limit, `role` is the role on which it is set.
+    """
 
     most: int
     code: str
@@ -42,8 +43,11 @@ class Cap(NamedTuple):
 
 
 class _Node:
-    """A role with a guarantee or a limit.  `lacking` of its own guarantee, `below` what
-    roles below it need together, `need` what has to be kept for all of them."""
+    """Quota accounting for a role with a guarantee or limit.
+
+    `lacking` is its own unmet guarantee, `below` the headroom that its descendants require, and
+    `need` the headroom required for the whole subtree.
+    """
 
     __slots__ = (
         "below",
@@ -67,7 +71,7 @@ class _Node:
 
     def reset(self) -> None:
         self.held: dict[str, int] = {}
-        # Free on agents of its own, and of the roles below it.
+        # Free resources on agents dedicated to the role or its descendants.
         self.kept: dict[str, int] = {}
         self.lacking: dict[str, int] = {}
         self.below: dict[str, int] = {}
@@ -75,18 +79,18 @@ class _Node:
         self.error: Exception | None = None
 
     def left(self, name: str) -> int | None:
-        """Of its limit; None: there is none."""
+        """Return the unused part of the limit, or None if the resource has no limit."""
         limit = self.limit.get(name)
         return None if limit is None else max(limit - self.held.get(name, 0), 0)
 
     def settle(self, name: str) -> int:
-        """Work out anew what it needs; how much that changed."""
+        """Recompute the required headroom and return the change."""
         have = self.held.get(name, 0) + self.kept.get(name, 0)
         self.lacking[name] = max(self.guarantee.get(name, 0) - have, 0)
         need = max(self.lacking[name], self.below.get(name, 0))
         left = self.left(name)
         if left is not None and left < need:
-            # It could not be given more.
+            # Headroom beyond the limit could never be granted.
             need = left
         change = need - self.need.get(name, 0)
         self.need[name] = need
@@ -94,8 +98,7 @@ class _Node:
 
 
 class Quota:
-    """What roles may have more during one cycle, from what the view showed at `begin`
-    and the grants told since."""
+    """Quota accounting for one cycle: usage at `begin` plus the grants charged since."""
 
     def __init__(self, policies: Mapping[str, RolePolicy]) -> None:
         self._nodes: dict[str, _Node] = {}
@@ -108,7 +111,7 @@ class Quota:
         limited = frozenset(name for one in ruled.values() for name in one.limit)
         self._names = tuple(sorted(self._guaranteed | limited))
         self._free: dict[str, int] = {}
-        # All that has to be kept for roles.
+        # Total headroom required for unmet guarantees.
         self._needed: dict[str, int] = {}
         self._caps: dict[tuple[str, bool], dict[str, Cap]] = {}
         self._owed: dict[str, dict[str, int]] = {}
@@ -119,7 +122,7 @@ class Quota:
 
     @property
     def guarantees(self) -> bool:
-        """Whether anything is guaranteed: only then it matters what is free in all."""
+        """Whether any role has a guarantee; free totals matter only then."""
         return bool(self._guaranteed)
 
     # ---- One cycle ------------------------------------------------------
@@ -130,7 +133,10 @@ class Quota:
         pools: Mapping[str, Mapping[str, int]],
         reserved: Mapping[str, Mapping[str, int]] = _NOTHING,
     ) -> None:
-        """O(roles with a guarantee or a limit).  `reserved` for roles, and free."""
+        """Load current usage and free totals, in time linear in the roles with quota.
+
+        `reserved` holds the free reserved scalars of each role.
+        """
         self._caps.clear()
         self._owed.clear()
         self._free = dict(pools.get(SHARED, {}))
@@ -140,7 +146,7 @@ class Quota:
             try:
                 node.held = dict(view.held_under(node.name))
             except Exception as error:
-                # Whoever is under it is passed over; what it lacks is kept as a whole.
+                # Skip this subtree's frameworks and keep its whole guarantee free.
                 node.error = error
         for pool, free in pools.items():
             for node in self.chain(pool) if pool != SHARED else ():
@@ -155,7 +161,7 @@ class Quota:
                 self._raise_need(node, name, node.settle(name))
 
     def charge(self, role: str, granted: Mapping[str, int], pool: str | None) -> None:
-        """Something of the pool was granted to the role.  O(depth)."""
+        """Charge a grant from `pool` to the role and its ancestors."""
         chain = self.chain(role)
         owners = self.chain(pool) if pool else ()
         for name, milli in granted.items():
@@ -172,15 +178,14 @@ class Quota:
         self._owed.clear()
 
     def charge_reserved(self, role: str, owner: str, granted: Mapping[str, int]) -> None:
-        """Something that is reserved for `owner`, which counts as had by it already, was
-        granted to the role."""
+        """Charge a grant of reserved resources, which already count towards `owner`."""
         owners = self.chain(owner)
         for node in self.chain(role):
             for name, milli in granted.items():
                 if node not in owners:
                     node.held[name] = node.held.get(name, 0) + milli
                 if name in self._names:
-                    # Also of those that had it already what is needed below changes.
+                    # The owners' usage is unchanged, but their descendants' shortfall is not.
                     self._raise_need(node, name, node.settle(name))
         self._caps.clear()
         self._owed.clear()
@@ -189,19 +194,21 @@ class Quota:
         above = node.parent.below if node.parent is not None else self._needed
         above[name] = above.get(name, 0) + change
 
-    # ---- What it comes to -----------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     def caps(self, role: str, own: bool) -> Mapping[str, Cap]:
-        """The most that the role may have more, by name; a name that is absent is free
-        for it.  `own`: on agents that it has for itself, where no guarantee of others
-        counts.  Raises what the view raised for the role."""
+        """Return the role's caps by resource name; absent resources are uncapped.
+
+        `own` selects the caps for its dedicated agents, where other roles' guarantees do not apply.
+        Re-raises any error from reading the role's usage.
+        """
         found = self._caps.get((role, own))
         if found is None:
             found = self._caps[role, own] = self._find_caps(role, own)
         return found
 
     def owed(self, role: str) -> Mapping[str, int]:
-        """What is kept for the role by guarantees that it is under, and that it lacks."""
+        """Return the headroom available to the role under its own and ancestors' guarantees."""
         found = self._owed.get(role)
         if found is None:
             chain = self.chain(role)
@@ -215,11 +222,11 @@ class Quota:
 
     @property
     def owes(self) -> bool:
-        """Whether anybody lacks something of a guarantee."""
+        """Whether any guarantee is unmet."""
         return any(self._needed.values())
 
     def surplus(self, name: str) -> tuple[int, int]:
-        """What is free for everybody, and what of it is kept."""
+        """Return the free shared quantity of a resource and the headroom required of it."""
         return self._free.get(name, 0), self._needed.get(name, 0)
 
     def deficit(self) -> dict[str, int]:
@@ -248,8 +255,10 @@ class Quota:
         return self._nodes[role].limit[name]
 
     def lacking(self, name: str, besides: str) -> list[tuple[str, int, int]]:
-        """(role, guaranteed, lacking) of the roles for which some of it is kept, but for
-        those that `besides` is under; the most first."""
+        """Return (role, guarantee, shortfall) for unmet guarantees, largest shortfall first.
+
+        The role `besides` and its ancestors are omitted.
+        """
         chain = self.chain(besides)
         found = [
             (node.name, node.guarantee.get(name, 0), node.lacking.get(name, 0))
@@ -259,7 +268,7 @@ class Quota:
         return sorted(found, key=lambda item: (-item[2], item[0]))
 
     def chain(self, role: str) -> tuple[_Node, ...]:
-        """The role and those above it that have a guarantee or a limit, from below."""
+        """Return the quota nodes of the role and its ancestors, innermost first."""
         known = self._chains.get(role)
         if known is None:
             if len(self._chains) >= _CHAINS:
@@ -285,24 +294,26 @@ class Quota:
         return caps
 
     def _served(self, chain: Iterable[_Node], name: str, caps: dict[str, Cap]) -> tuple[int, int]:
-        """What is to be kept for the topmost role of the chain: now, and if all on the
-        chain had what they lack.  The difference is kept for whoever is at its lower
-        end.  On the way the limits are noted in `caps`."""
+        """Return the top role's required headroom before and after satisfying the chain.
+
+        The difference is available to the chain's innermost role. Limits found along the way are
+        recorded in `caps`.
+        """
         before = after = 0
         for node in chain:
             below = node.below.get(name, 0)
-            # What the others below it need, for whom it is kept inside the limit.
+            # Headroom that other descendants require within this role's limit.
             others = below - before + after
             left = node.left(name)
             if left is not None:
                 most = min(left, below - others + max(left - below, 0))
                 if name not in caps or most < caps[name].most:
                     caps[name] = Cap(most, "limit", node.name)
-            # If its limit does not leave enough for all, it needs less with all it gets.
+            # If the limit cannot cover all descendants, every grant reduces the headroom.
             after = others if left is None or below <= left else 0
             before = node.need.get(name, 0)
         return before, after
 
 
-# Roles whose place in the tree is remembered.
+# Maximum number of cached ancestor chains.
 _CHAINS = 10_000

@@ -1,4 +1,4 @@
-"""Agents that operators keep for a role."""
+"""Agents that operators have dedicated to roles."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from mesos_py.resources.reservation_keys import before_all
 
 
 class Reservations:
-    """Which roles have which agents for themselves (`RolePolicy.agents`).
+    """An index from agents to the roles that they are dedicated to (`RolePolicy.agents`).
 
-    A name is a host name or an agent's id.  Where a role and one above it name the same
-    agent it is the lower one's, since both say that nobody else gets it.  Roles of which
-    none is above the other, which operators are not let name one agent, share it.
+    Agents are named by hostname or ID. If a role and its ancestor name the same agent, the
+    descendant owns it. Validation rejects unrelated roles that name the same agent; if that occurs
+    anyway, they share it.
     """
 
     def __init__(self, policies: Mapping[str, RolePolicy]) -> None:
@@ -30,7 +30,7 @@ class Reservations:
         return bool(self._owners)
 
     def owners(self, agent: AgentRow) -> frozenset[str]:
-        """The roles that have it for themselves; empty: it is everybody's."""
+        """Return the roles that the agent is dedicated to; empty for a shared agent."""
         if not self._owners:
             return _NOBODY
         named = self._owners.get(agent.agent_id, _NOBODY)
@@ -41,13 +41,13 @@ class Reservations:
 
 
 def may_use(role: str, owners: Iterable[str]) -> bool:
-    """Whether the role is one of the owners, or below one of them."""
+    """Return whether the role is one of the owners or a descendant of one."""
     above = ancestors(role)
     return any(owner in above for owner in owners)
 
 
 def _lowest(roles: frozenset[str]) -> frozenset[str]:
-    """Without those that are above another one."""
+    """Drop roles that are ancestors of another role in the set."""
     return roles - {above for role in roles for above in ancestors(role)[1:]}
 
 
@@ -55,8 +55,10 @@ _NOBODY: frozenset[str] = frozenset()
 
 
 def shared_scalars(total: Resources) -> Mapping[str, int]:
-    """Scalars of an agent as its operator has divided it.  What was reserved since counts: else
-    a part of what is not would be less each time that somebody reserves the rest."""
+    """Return an agent's scalars with dynamic reservations undone.
+
+    This keeps the short-task share from shrinking with each new reservation.
+    """
     if not total.has_reserved:
         return total.scalars
     shared: dict[str, int] = {}

@@ -1,4 +1,4 @@
-"""Chance that can be repeated: the same numbers after the same seed, everywhere."""
+"""A seeded random number generator that is reproducible across platforms."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ _STEP: Final = 0x9E3779B97F4A7C15
 
 
 class Dice:
-    """SplitMix64 (Steele, Lea and Flood, OOPSLA 2014): 64 bits a throw, from a state of
-    64 bits, into which the seeds are mixed one after the other."""
+    """The SplitMix64 generator (Steele, Lea and Flood, OOPSLA 2014), with multiple seeds."""
 
     __slots__ = ("_state",)
 
@@ -20,11 +19,11 @@ class Dice:
             self._state = (self._throw() ^ seed) & _MASK
 
     def below(self, end: int) -> int:
-        """One of 0 to `end` - 1, each as likely (but for 1 in 2**64 times `end`)."""
+        """Return a uniform integer in [0, end), with a bias of at most end / 2**64."""
         return (self._throw() * end) >> 64
 
     def fraction(self) -> float:
-        """Between 0 and 1, never one of them."""
+        """Return a uniform float in the open interval (0, 1)."""
         return ((self._throw() >> 12) + 0.5) * 2.0**-52
 
     def _throw(self) -> int:

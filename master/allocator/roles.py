@@ -1,4 +1,4 @@
-"""Who competes for offers: frameworks in their roles, roles in their tree."""
+"""The role tree and the frameworks that compete for offers in each role."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from mesos_py.constraints import Constraint, Host
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.resources import Resources
 
-# Of so many grants, the latest, a contender's are remembered.
+# Maximum number of recent grants remembered per contender.
 GRANTS_KEPT: Final = 1000
 
 
 @dataclass(slots=True)
 class Passed:
-    """How often somebody was passed over for one reason, and when and where last."""
+    """How often a contender was skipped for one reason, with the latest time and agent."""
 
     count: int
     last_s: float
@@ -26,10 +26,10 @@ class Passed:
 
 
 class Contender:
-    """One framework in one of its roles.
+    """Allocator state for one framework in one of its roles.
 
-    It outlives suppression and disconnection, so that coming back does not put it
-    before those who stayed; `contending` says whether it may be offered anything.
+    The state survives suppression and disconnection, so reconnecting does not improve a framework's
+    rank. `contending` is true while the framework may receive offers.
     """
 
     __slots__ = (
@@ -61,20 +61,20 @@ class Contender:
         self.refines = False
         self.constraint: Constraint | None = None
         self.min_free: tuple[Resources, ...] = ()
-        # Whether it handed back, untouched, the last thing it was granted.
+        # Whether the last grant was declined in full.
         self.declined = False
-        # The number of its last grant among all grants; 0: never.
+        # Sequence number of the last grant; 0 if there was none.
         self.granted_at = 0
-        # What it was granted last, by agent: for any tasks, and for short ones.
+        # Last regular and short-task grant on each agent.
         self.granted: dict[str, Resources] = {}
         self.granted_short: dict[str, Resources] = {}
         self.refusals: Book = {}
-        # By the code of the reason: it was asked about, and could not be granted anything.
+        # Skip statistics by skip code.
         self.passed: dict[str, Passed] = {}
         self._allowed: dict[str, tuple[Host, bool]] = {}
 
     def follow(self, row: FrameworkRow, default_min: tuple[Resources, ...]) -> bool:
-        """Take over the row; true if agents that were no use to it may be now."""
+        """Apply the framework's settings; return True if more agents may now be eligible."""
         constraint = row.constraints.get(self.role)
         min_free = tuple(row.min_free.get(self.role, default_min))
         contending = row.active and self.role not in row.suppressed
@@ -97,15 +97,13 @@ class Contender:
         return changed
 
     def granted_for(self, max_task_s: float | None) -> dict[str, Resources]:
-        """What it was granted last, by agent, for tasks of any length (None) or short
-        ones."""
+        """Return the last grant per agent: regular if `max_task_s` is None, else short-task."""
         return self.granted if max_task_s is None else self.granted_short
 
     def was_granted(
         self, agent_id: str, resources: Resources, max_task_s: float | None = None
     ) -> None:
-        """Remembered for the latest grants only: most are never refused, and together all
-        frameworks come to have been granted something on all agents."""
+        """Remember a grant, evicting the oldest so that memory does not grow with the cluster."""
         known = self.granted_for(max_task_s)
         known.pop(agent_id, None)
         known[agent_id] = resources
@@ -113,7 +111,7 @@ class Contender:
             del known[next(iter(known))]
 
     def allows(self, agent_id: str, host: Host) -> bool:
-        """Whether its constraint holds there; patterns over many hosts are slow."""
+        """Return whether the host satisfies the constraint. Cached, as pattern matching is slow."""
         if self.constraint is None:
             return True
         known = self._allowed.get(agent_id)
@@ -122,7 +120,7 @@ class Contender:
         return known[1]
 
     def pass_over(self, code: str, agent_id: str, now_s: float) -> None:
-        """It was its turn on that agent, and something kept it from it."""
+        """Record that the contender was skipped on an agent."""
         told = self.passed.get(code)
         if told is None:
             self.passed[code] = Passed(1, now_s, agent_id)
@@ -138,9 +136,9 @@ class Contender:
 
 
 class Role:
-    """A name under which frameworks share: a node in the tree of roles, in which a
-    slash leads one level down.  A node that nobody named, and that has neither
-    frameworks nor a policy, is there while something is below it.
+    """A node in the role tree, where "a/b" is a child of "a".
+
+    A node without frameworks or a policy exists only while it has descendants.
     """
 
     __slots__ = (
@@ -160,12 +158,12 @@ class Role:
         self.parent = parent
         self.children: dict[str, Role] = {}
         self.policy = DEFAULT_POLICY
-        # By framework id: all who have the role, and those to whom offers may go.
+        # By framework ID: all subscribers of the role, and those that may receive offers.
         self.members: dict[str, Contender] = {}
         self.contending: dict[str, Contender] = {}
-        # How many contend in the role and below it.
+        # Number of active contenders in this subtree.
         self.competing = 0
-        # Number of the last grant to anybody here or below; to the role's own frameworks.
+        # Sequence number of the last grant to the subtree, and to the role's own frameworks.
         self.granted_at = 0
         self.own_granted_at = 0
 
@@ -175,11 +173,11 @@ class Role:
 
     @property
     def branches(self) -> bool:
-        """Whether roles below it compete (with its own frameworks, if there are any)."""
+        """Whether any descendant role has active contenders."""
         return self.competing > len(self.contending)
 
     def declined(self) -> bool:
-        """Whether all who contend here or below it handed back their last grant."""
+        """Return whether all active contenders in the subtree declined their last grant."""
         if not self.branches:
             return self.own_declined()
         return all(node.own_declined() for node in self.subtree())
@@ -191,7 +189,7 @@ class Role:
         return True
 
     def subtree(self) -> Iterator[Role]:
-        """The role itself and those below it among which somebody contends."""
+        """Yield the role and the descendants whose subtrees have active contenders."""
         waiting = [self]
         while waiting:
             node = waiting.pop()
@@ -202,28 +200,28 @@ class Role:
 
 @dataclass(slots=True)
 class Shift:
-    """What a changed row did: who has to be looked at anew, and who is out."""
+    """The contenders that a framework update made eligible or deactivated."""
 
     woken: list[Contender] = field(default_factory=list)
     silenced: list[Contender] = field(default_factory=list)
 
 
 class Roster:
-    """All frameworks and roles.
+    """All frameworks and roles known to the allocator.
 
-    `root` has no name: its children are the roles at the top.
+    `root` is the unnamed parent of the top-level roles.
     """
 
     def __init__(self, options: AllocatorOptions) -> None:
         self._default_min = tuple(options.min_offer)
         self._rows: dict[str, FrameworkRow] = {}
-        # Those that have a framework or a policy; all nodes of the tree.
+        # `roles` have a framework or a policy; `tree` also includes their ancestors.
         self.roles: dict[str, Role] = {}
         self.tree: dict[str, Role] = {}
         # Roles with a framework: there may be far more that only have a policy.
         self._populated: dict[str, Role] = {}
         self.root = Role("")
-        # Another one whenever others contend, or weights or priorities are others.
+        # Incremented when the active contenders or a policy change.
         self.version = 0
         for role, policy in options.policies.items():
             self.rule(role, policy)
@@ -232,7 +230,7 @@ class Roster:
         return self._rows.get(framework_id)
 
     def rows(self) -> list[FrameworkRow]:
-        """All frameworks, in the order in which they came."""
+        """Return all frameworks in registration order."""
         return list(self._rows.values())
 
     def contender(self, framework_id: str, role: str) -> Contender | None:
@@ -267,7 +265,7 @@ class Roster:
             if contender.follow(row, self._default_min):
                 shift.woken.append(contender)
             if contender.contending and not was:
-                # It says that it wants something: what it did before counts no more.
+                # Reactivation signals new demand, so forget the last decline.
                 contender.declined = False
                 role.contending[row.framework_id] = contender
                 self._count(role, 1)
@@ -275,7 +273,7 @@ class Roster:
                 del role.contending[row.framework_id]
                 self._count(role, -1)
             if (was or contender.refusals) and not contender.contending and not row.silent:
-                # What a silent one has refused stays refused, should it stay.
+                # A framework paused for unanswered offers keeps its filters.
                 shift.silenced.append(contender)
         return shift
 
@@ -287,7 +285,7 @@ class Roster:
         return shift
 
     def rule(self, role: str, policy: RolePolicy) -> None:
-        """Take over what operators say of the role.  Raises as RolePolicy.check does."""
+        """Set the role's policy. Raises the errors of `RolePolicy.check`."""
         policy.check(role)
         known = self._named(role)
         known.policy = policy
@@ -295,7 +293,7 @@ class Roster:
         self._tidy(known)
 
     def granted(self, winner: Contender, number: int) -> None:
-        """It won the grant of that number, and with it all roles above."""
+        """Record a grant's sequence number on the winner, its role and all ancestors."""
         winner.granted_at = number
         winner.declined = False
         role = self.roles[winner.role]

@@ -1,4 +1,4 @@
-"""Where everybody stands, for people who ask.  Slow, and nothing is changed."""
+"""Report the share and rank of every role and framework. Read-only, and not for hot paths."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from mesos_py.allocation import ClusterView, Standing
 
 
 class Amounts(NamedTuple):
-    """Scalars, in thousandths, as a Standing has them."""
+    """The guarantee, limit and unmet needs of a role or framework, in thousandths."""
 
     guarantee: Mapping[str, int] = {}
     limit: Mapping[str, int] = {}
     lacking: Mapping[str, int] = {}
 
 
-# Of (role, framework id), the id empty for the role itself.
+# Lookup by (role, framework ID); an empty ID selects the role itself.
 Entitled: TypeAlias = Callable[[str, str], Amounts]
 
 
 def from_policies(roster: Roster) -> Entitled:
-    """What operators say of roles, and nothing of frameworks."""
+    """Return a lookup of the configured guarantees and limits; frameworks have none."""
 
     def entitled(role: str, framework_id: str) -> Amounts:
         known = roster.roles.get(role) if not framework_id else None
@@ -36,8 +36,10 @@ def from_policies(roster: Roster) -> Entitled:
 def standings(
     roster: Roster, positions: Positions, shares: Shares, view: ClusterView, entitled: Entitled
 ) -> list[Standing]:
-    """Of all roles, also those that nobody named, each before its frameworks and the
-    roles below it.  Whoever cannot be told of is left out."""
+    """List the share and rank of each role, followed by its frameworks and subroles.
+
+    Implicit parent roles are included. Entries whose usage cannot be read are omitted.
+    """
     found = []
     competing = cache(_competing_children)
     for name in sorted(roster.tree, key=lambda name: name.split("/")):
@@ -47,7 +49,7 @@ def standings(
                 beside = len(role.contending) if framework_id else competing(role.parent)
                 place = positions.get((name, framework_id), (0, beside))
                 found.append(_standing(role, framework_id, place, shares, view, entitled))
-            except Exception:  # somebody's broken record is not the question here
+            except Exception:  # One broken record must not fail the report.
                 continue
     return found
 

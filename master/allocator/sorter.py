@@ -1,22 +1,16 @@
-"""The order in which frameworks are asked: weighted dominant resource fairness.
+"""Order frameworks by weighted dominant resource fairness (DRF).
 
-A dominant share is the largest part of any one resource of the whole cluster that
-somebody holds, offered or allocated (Ghodsi et al., NSDI 2011, section 4).  Roles form
-a tree ("a/b" is below "a"), and siblings compete: the one with the lowest share of all
-that is held in it and below it, divided by its weight, comes first; then it is the turn
-of those below it, and in a role without others below it that of the framework with the
-lowest share.  A role with frameworks of its own and with roles below it competes there
-as one more sibling, of weight 1, with what its own frameworks hold (the virtual leaf
-"." of Mesos, sorter/drf/sorter.cpp).
+A dominant share is the largest fraction of any one cluster resource that is offered or allocated to
+a holder (Ghodsi et al., NSDI 2011, section 4). Sibling roles are ordered by the share of their
+subtree divided by their weight, lowest first. Frameworks within a role are ordered by share. A
+role's own frameworks compete with its subroles as one more sibling of weight 1 (the virtual leaf
+"." in Mesos, sorter/drf/sorter.cpp).
 
-Where shares are equal, as they are among all who hold nothing, whoever handed back its
-last grant untouched comes last, and else whoever was granted something longest ago
-comes first; names decide the rest.  Of a role this is asked with those below it.
+On equal shares, contenders that declined their last grant in full come last. Remaining ties go to
+the least recent grant, then to the name. Roles are compared by their whole subtree.
 
-Mesos counts grants instead of looking at the last one.  With counts a newcomer is
-preferred until it has caught up with everybody's past, and idle frameworks, whose
-filters run out again and again, come before one that has work and held something
-a moment ago.
+Mesos breaks ties by grant count instead. That favours a new framework until its count catches up,
+and ranks idle frameworks whose filters keep expiring ahead of busy ones.
 """
 
 from __future__ import annotations
@@ -34,21 +28,19 @@ from mesos_py.resources import Resources
 # Level (the lowest first), share, has declined, number of the last grant, name.
 Key: TypeAlias = tuple[int, float, bool, int, str]
 Tie: TypeAlias = tuple[bool, int, str]
-# Told who failed and how: the framework's id and the exception.
+# Callback that receives a framework ID and the exception that its record raised.
 OnFailure: TypeAlias = Callable[[str, Exception], None]
 
 _by_key: Final = attrgetter("key")
-# (role, framework) -> (position, contenders) as a Standing of the interface has them;
-# without a framework: of the role.
+# (role, framework ID) -> (position, number of contenders). An empty ID denotes the role.
 Positions: TypeAlias = Mapping[tuple[str, str], tuple[int, int]]
 
-# From how many candidates per one wanted it pays to sort the wanted ones instead of
-# walking over all.
+# Sort a subset directly if it is this many times smaller than the full set.
 _SPARSE: Final = 8
 
 
 class Shares:
-    """Dominant shares against the totals of one moment."""
+    """A calculator of dominant shares against a snapshot of the cluster totals."""
 
     def __init__(self, totals: Mapping[str, int], unfair: Collection[str]) -> None:
         self._totals = {
@@ -57,8 +49,10 @@ class Shares:
         self._scaled: dict[float, Mapping[str, float]] = {}
 
     def scaled(self, weight: float) -> Mapping[str, float]:
-        """The totals times the weight: one division gives a weighted share, and
-        equal shares stay equal where weights are whole."""
+        """Return the totals multiplied by `weight`.
+
+        A weighted share then needs one division, which preserves ties for integer weights.
+        """
         known = self._scaled.get(weight)
         if known is None:
             known = {name: total * weight for name, total in self._totals.items()}
@@ -78,7 +72,7 @@ def dominant(held: Mapping[str, int], totals: Mapping[str, float]) -> float:
 
 
 class Place:
-    """Where one role, or one framework in its role, stands during a cycle."""
+    """The share and sort key of a role or framework during a cycle."""
 
     __slots__ = ("_held", "_own", "_totals", "key", "share")
 
@@ -92,7 +86,7 @@ class Place:
         self.key: Key = (level, self.share, *tie)
 
     def take(self, granted: Resources, number: int) -> None:
-        # What the view showed is not ours to change.
+        # Copy on write: the mapping belongs to the view.
         held = self._own
         if held is None:
             held = self._own = dict(self._held)
@@ -107,7 +101,7 @@ class Place:
 
 
 class FrameworkPlace(Place):
-    """`group`: the place of its role in which it stands."""
+    """A framework's node in the sorter; `group` is the node of its role."""
 
     __slots__ = ("contender", "group")
 
@@ -116,7 +110,7 @@ class FrameworkPlace(Place):
 
 
 class RolePlace(Place):
-    """A role with those below it, or (`own`) the frameworks of a role among those."""
+    """The sorter node for a role's subtree or, if `own`, for only its direct frameworks."""
 
     __slots__ = ("above", "below", "branches", "frameworks", "own", "role", "siblings")
 
@@ -124,43 +118,43 @@ class RolePlace(Place):
     own: bool
     branches: bool
     above: RolePlace | None
-    # The list in which it stands.
+    # The sorted list that contains this node.
     siblings: list[RolePlace]
-    # In order; None until somebody wants to know.  `below` where it branches.
+    # Sorted children, built lazily: subroles if the node branches, otherwise frameworks.
     below: list[RolePlace] | None
     frameworks: list[FrameworkPlace] | None
 
 
 class Order(Protocol):
-    """Who is asked before whom during one cycle."""
+    """The order in which frameworks receive offers during one cycle."""
 
     def walk(
         self, only: Collection[Contender] | None = None, agent_id: str = ""
     ) -> Iterator[Contender]:
-        """Whoever comes first on that agent, first; of `only` these.  Over before the
-        next `charge`."""
+        """Yield contenders in offer order for an agent, optionally restricted to `only`.
+
+        The next `charge` invalidates the iterator.
+        """
         ...
 
     def charge(self, contender: Contender, granted: Resources) -> None:
-        """Note a grant, which the view does not show yet."""
+        """Account for a grant that the cluster view does not reflect yet."""
         ...
 
     def why_behind(self, contender: Contender, winner: Contender) -> str:
-        """What puts the winner before the contender, in words that follow "comes
-        first: "."""
+        """Explain why `winner` ranks higher, as text to follow "comes first: "."""
         ...
 
     def positions(self) -> Positions:
-        """Where all that contend stand among those beside them.  Slow: for operators."""
+        """Return the rank of each role and framework among its siblings. Not for hot paths."""
         ...
 
 
 class Ranking:
-    """All contenders in order, kept in order while grants are made.
+    """A hierarchical DRF sorter that keeps contenders ordered as grants are made.
 
-    What the view says is taken once per cycle, and only of roles whose parent's turn
-    came; grants are added on top, since the ledger learns of them only afterwards.
-    Nothing outside is changed.
+    Usage is read from the view lazily, once per cycle. Grants are added locally because the ledger
+    records them only after the cycle. No external state is modified.
     """
 
     def __init__(
@@ -177,24 +171,24 @@ class Ranking:
         self._on_failure = on_failure
         self._number = grants_made
         self._size = root.competing
-        # Of roles that branch the places that have their frameworks are in `_own`.
+        # `_own` has the virtual leaves for the direct frameworks of roles with subroles.
         self._by_role: dict[str, RolePlace] = {}
         self._own: dict[str, RolePlace] = {}
         self._by_contender: dict[Contender, FrameworkPlace] = {}
         self._top = self._children(root, None)
 
-    # ---- What another order may say differently --------------------------
+    # --- Hooks for subclasses --------------------------------------------------------------------
 
     def level_of_role(self, role: Role) -> int:
-        """Among siblings those with the lowest level come first, whatever they hold."""
+        """Return the role's level. Lower levels sort first among siblings, regardless of share."""
         return 0
 
     def level_of(self, contender: Contender) -> int:
-        """The same among the frameworks of one role."""
+        """Return the framework's level. Lower levels sort first within a role."""
         return 0
 
     def level_text(self, winner: int, other: int) -> str:
-        """What is said where the levels decide."""
+        """Explain an ordering that was decided by level."""
         return f"level {winner} before {other}"
 
     # ---- Order ------------------------------------------------------------
@@ -211,8 +205,7 @@ class Ranking:
                     yield place.contender
 
     def charge(self, contender: Contender, granted: Resources) -> None:
-        """Note a grant: the shares of the framework and of all roles on the path to it
-        grow, and they move back."""
+        """Add a grant to the shares of the framework and its roles, and re-sort them."""
         self._number += 1
         place = self._place(contender)
         if place is None:
@@ -235,7 +228,7 @@ class Ranking:
             if theirs is not mine:
                 break
         else:
-            return "its record can be used"
+            return "its record is valid"
         text = f"share {theirs.share:.3f} against {mine.share:.3f}"
         if theirs.key[0] != mine.key[0]:
             text = self.level_text(theirs.key[0], mine.key[0])
@@ -244,7 +237,7 @@ class Ranking:
         if isinstance(theirs, RolePlace) and isinstance(mine, RolePlace):
             names = theirs.role.name, mine.role.name
             if names != (winner.role, contender.role):
-                text += f", of role {names[0]!r} and role {names[1]!r}"
+                text += f", comparing role {names[0]!r} and role {names[1]!r}"
         return text
 
     def positions(self) -> Positions:
@@ -267,7 +260,7 @@ class Ranking:
     # ---- The tree ---------------------------------------------------------
 
     def _groups(self) -> Iterator[list[FrameworkPlace]]:
-        """The frameworks of one role after the other, in order."""
+        """Yield each role's sorted frameworks, in role order."""
         waiting = [iter(self._top)]
         while waiting:
             for node in waiting[-1]:
@@ -346,11 +339,10 @@ class Ranking:
             node.frameworks.sort(key=_by_key)
         return node.frameworks
 
-    # ---- One of them --------------------------------------------------------
+    # --- Node lookup -----------------------------------------------------------------------------
 
     def _place(self, contender: Contender) -> FrameworkPlace | None:
-        """None: the share of it or of a role above it cannot be told, or it contends no
-        more."""
+        """Return the contender's node, or None if it is inactive or a share is unreadable."""
         place = self._by_contender.get(contender)
         if place is None:
             node = self._group(contender.role)
@@ -370,7 +362,7 @@ class Ranking:
         return self._own.get(role_name) if node is not None and node.branches else node
 
     def _path(self, contender: Contender) -> list[Place]:
-        """From the top down to the framework; empty where it cannot be told."""
+        """Return the nodes from the top-level role to the framework; empty if it has no node."""
         place = self._place(contender)
         if place is None:
             return []

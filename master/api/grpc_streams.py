@@ -1,10 +1,8 @@
-"""The two long-lived streams: schedulers and agents.
+"""The grpcio transport for scheduler and agent streams.
 
-Both work alike: one task reads batches and hands each call to the core, the
-handler itself writes whatever the core has put into the link's queue.
-
-The handlers read and write by themselves, and what they write is bytes (frames.py).
-As async generators of messages they would cost a third more.
+A reader task passes incoming batches to the stream handler, while the RPC task writes the link's
+queue. Both use explicit reads and writes of pre-encoded bytes, because async generators of messages
+cost a third more.
 """
 
 from __future__ import annotations
@@ -37,7 +35,7 @@ Serve: TypeAlias = Callable[[object, Context], Coroutine[Any, Any, None]]
 
 
 class Stream:
-    """Serves one kind of stream: reads calls, writes events, tells of the end."""
+    """The transport-independent handler for one kind of stream: scheduler or agent."""
 
     def __init__(
         self,
@@ -51,17 +49,17 @@ class Stream:
         self.name = name
         self.shell = shell
         self.links = links
-        # Calls from the bytes of a batch.
+        # Decodes a serialized batch of calls.
         self.parse = parse
         self._on_call = on_call
         self._on_end = on_end
-        # Put after the entries of each batch: the other fields of its message.
+        # Serialized fields appended to each outgoing batch.
         self.tail = b""
         self._on_call_step = f"{name} call"
-        self._on_end_step = f"{name} left"
+        self._on_end_step = f"{name} disconnect"
 
     async def serve(self, _requests: object, context: Context) -> None:
-        """Talk to one peer until the stream ends from either side."""
+        """Serve one peer until either side ends the stream."""
         handler = asyncio.current_task()
         assert handler is not None
         links, certainty = self.links, self.shell.certainty
@@ -70,7 +68,7 @@ class Stream:
         reader = asyncio.create_task(self._read(context, link))
         try:
             async for events in link.queue.batches(MAX_BATCH_ITEMS, MAX_BATCH_BYTES):
-                # Also what was decided in time must not leave when it may be too late.
+                # Queued events must not be sent after the leader lease has expired.
                 if not certainty.certain() and not await certainty.wait():
                     break
                 await context.write(b"".join(events) + self.tail)
@@ -85,7 +83,7 @@ class Stream:
             reader.cancel()
             self.links.forget(link)
             shell = self.shell
-            # After the leadership the core decides nothing more.
+            # The core must not run after the term has ended.
             if not certainty.over.is_set():
                 self.left(link.number)
                 shell.rearm()
@@ -101,10 +99,10 @@ class Stream:
                 else:
                     done = await turns.take(partial(self._take, link, message))
                 if not done:
-                    link.queue.close("a call could not be carried out; see the master's log")
+                    link.queue.close("a call failed; see the master's log")
                     return
         except Exception:
-            # A message that cannot be read, or the peer's sudden end.
+            # Malformed message or abrupt disconnect.
             log.warning("stream broken", link=link.number, peer=link.peer, kind=self.name)
         link.queue.close("the peer ended the stream", drain=False)
 
@@ -112,19 +110,19 @@ class Stream:
         """Hand the calls of one batch to the core.  False if one could not be carried out."""
         shell = self.shell
         if not shell.certainty.certain():
-            # While it waited for its turn.  For the peer these calls went down with its link.
-            link.queue.close("this master is not sure that it leads")
+            # The lease expired while the batch was queued. The peer sees a lost connection.
+            link.queue.close("this master cannot confirm its leadership")
             return False
         done = self.hand_in(link.number, message)
         shell.rearm()
         return done
 
     def hand_in(self, link: int, message: Any) -> bool:
-        """Tell the core of the calls of one batch.  False if one could not be carried out."""
+        """Pass a batch of calls to the core. Return False if one of them raised."""
         return self.shell.guarded(self._on_call_step, self._hand_in, link, message)
 
     def hand_in_one(self, link: int, call: Any) -> bool:
-        """Tell the core of a call that has come alone.  False if it could not be carried out."""
+        """Pass a single call to the core. Return False if it raised."""
         return self.shell.guarded(self._on_call_step, self._on_call, link, call, self.shell.now())
 
     def left(self, link: int) -> None:
@@ -139,7 +137,7 @@ class Stream:
 
 
 class Streams:
-    """Both kinds of streams of one leadership."""
+    """The scheduler and agent stream handlers of one leader term."""
 
     def __init__(self, shell: Shell, links: Links, epoch: int) -> None:
         core = shell.core
@@ -162,15 +160,14 @@ class Streams:
         self.set_epoch(epoch)
 
     def set_epoch(self, epoch: int) -> None:
-        """The leadership's number: it goes with all orders to agents from now on."""
+        """Set the leader epoch that is attached to every batch sent to agents."""
         self.agents.tail = agent_pb2.Events(epoch=epoch).SerializeToString()
 
 
 def add_streams(server: grpc.aio.Server, soon: Callable[[], Awaitable[Streams]]) -> None:
-    """Serve SchedulerService and AgentService on `server`.
+    """Register SchedulerService and AgentService on `server`.
 
-    `soon` gives those of the present leadership, or of one that is about to begin;
-    raises NotLeader if there is none.
+    `soon` returns the handlers of the current or imminent term, or raises NotLeader.
     """
 
     async def schedulers(requests: object, context: Context) -> None:
@@ -191,7 +188,7 @@ async def _leading(soon: Callable[[], Awaitable[Streams]], context: Context) -> 
 
 
 def _add(server: grpc.aio.Server, module: Any, service: str, method: str, serve: Serve) -> None:
-    # Not by the generated function, which has every answer serialized: ours are bytes.
+    # The generated registration function would serialize responses, which are already bytes.
     name = module.DESCRIPTOR.services_by_name[service].full_name
     handler: grpc.RpcMethodHandler[Any, Any] = grpc.stream_stream_rpc_method_handler(
         serve, request_deserializer=module.Calls.FromString

@@ -1,7 +1,6 @@
-"""What all the world sees of a master, whether it leads or not.
+"""The master's gRPC server, which outlives individual leader terms.
 
-The server lives as long as the process; leaderships come and go.  A master that does not
-lead sends everybody to the one that does, and answers what is about itself.
+A standby master answers calls about itself and redirects all others to the leader.
 """
 
 from __future__ import annotations
@@ -28,19 +27,19 @@ from mesos_py.v1 import agent_pb2, operator_pb2_grpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
-# Well within the time that a peer waits for its first answer.
+# How long a stream waits for an imminent term; well below the peers' response timeout.
 SOON_S: Final = 2.0
 
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 
 
 class Leading:
-    """The services of the present leadership, if there is one, and who else leads."""
+    """The services of the current leader term, if any, and the detected leader's address."""
 
     def __init__(self) -> None:
         self.streams: Streams | None = None
         self.operator: OperatorService | None = None
-        # What others are told to reach this master by, and clients of HTTP.
+        # This master's advertised gRPC and HTTP addresses.
         self.own: Address | None = None
         self.own_http: Address | None = None
         self._detected: Address | None = None
@@ -48,7 +47,7 @@ class Leading:
 
     @property
     def detected(self) -> Address | None:
-        """Who leads as far as the election has told, also when it is this master."""
+        """The leader last reported by the election, which may be this master."""
         return self._detected
 
     @detected.setter
@@ -57,39 +56,39 @@ class Leading:
         self._wake()
 
     def begin(self, streams: Streams, operator: OperatorService) -> None:
-        """This master leads."""
+        """Publish the services of a new term."""
         self.streams, self.operator = streams, operator
         self._wake()
 
     def end(self) -> None:
-        """It does not any more.  Idempotent."""
+        """Withdraw the term's services. Idempotent."""
         self.streams = self.operator = None
 
     def not_leader(self) -> NotLeader:
         return NotLeader(None if self.detected is None else str(self.detected))
 
     def http_of_other(self) -> Address | None:
-        """Where clients of HTTP find another master that leads; None if none is known."""
+        """Return the leader's HTTP address, or None if it is unknown or is this master."""
         leader = self._detected
         if leader is None or leader == self.own:
             return None
         return leader.http if isinstance(leader, MasterAddress) else None
 
     def http_leader(self) -> Address | None:
-        """The same of whoever leads."""
+        """Return the leader's HTTP address, even if it is this master."""
         return self.own_http if self.streams is not None else self.http_of_other()
 
     def streams_now(self) -> Streams:
-        """Raises NotLeader."""
+        """Return the current term's stream handlers, or raise NotLeader."""
         if self.streams is None:
             raise self.not_leader()
         return self.streams
 
     async def streams_soon(self) -> Streams:
-        """As `streams_now`, but while it may be this master that is about to lead, wait.
+        """Like `streams_now`, but wait briefly if this master may be about to lead.
 
-        All peers hear of an election as soon as this master itself, and before it has
-        read what the last leader left.  Sent away, they would come again after a pause.
+        Peers learn of an election before the winner has loaded the registry. Rejecting them would
+        cost each a reconnect delay.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SOON_S):
@@ -103,7 +102,7 @@ class Leading:
 
 
 class OperatorFront(operator_pb2_grpc.OperatorServiceServicer):
-    """OperatorService of whoever leads; of a master that does not, what is its own."""
+    """A servicer that forwards to the current term, or answers local calls on a standby."""
 
     def __init__(
         self, leading: Leading, flags: Mapping[str, str], metrics: Callable[[], list[pb.Metric]]
@@ -138,7 +137,7 @@ class OperatorFront(operator_pb2_grpc.OperatorServiceServicer):
             await rpc.abort(context, self._leading.not_leader())
         return await operator.ReadOutput(request, context)
 
-    # ---- Without leading -------------------------------------------------------
+    # --- Calls that a standby answers ------------------------------------------------------------
 
     def get_health(self) -> op.Response:
         return health_response()
@@ -174,14 +173,14 @@ _LOCAL: Final[dict[int, Callable[[OperatorFront], op.Response]]] = {
 
 
 class Front:
-    """The server of the master's port: grpc.aio's, or (`lean`) our own."""
+    """The gRPC server: grpc.aio, or the built-in HTTP/2 server for `--front lean`."""
 
     def __init__(self, kind: str) -> None:
         self.server: Any
         self.turns = Turns()
         self._lean: Any = None
         if kind == "lean":
-            # Only who wants it pays for loading it.
+            # Imported lazily to keep start-up fast.
             from master.api.http2.server import LeanServer
 
             self.server = self._lean = LeanServer(self.turns)
@@ -189,13 +188,13 @@ class Front:
             self.server = rpc.new_server()
 
     def bind(self, ip: str, port: int) -> int:
-        """As rpc.bind."""
+        """Bind the server and return its port. Raises like `rpc.bind`."""
         if self._lean is not None:
             return int(self._lean.bind(ip, port))
         return rpc.bind(self.server, ip, port)
 
     def serve(self, leading: Leading, operator: OperatorFront) -> None:
-        """Add all services, before the start."""
+        """Register all services. Call before starting the server."""
         if self._lean is not None:
             self._lean.add_streams(lambda: leading.streams, leading.streams_soon)
         else:

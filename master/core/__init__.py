@@ -1,1 +1,1 @@
-"""Decisions of the master: pure, no IO, no clock."""
+"""The master's state machine. It performs no I/O and reads no clock."""

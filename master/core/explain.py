@@ -1,7 +1,7 @@
-"""Why a framework, or a waiting task, gets what it gets: in sentences.
+"""Explain in plain sentences why a framework, role or task is not getting resources.
 
-The allocator says why it would pass the framework over, agent by agent; the
-framework's stated needs (REQUEST) say what it waits for.  Nothing is changed.
+The findings combine the allocator's skip reasons, declared needs, shares and role policies. Nothing
+here changes state.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MAX_HOSTS = 5
 
 
 def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
-    """The answer, the most important sentence first."""
+    """Explain a framework's situation, most important finding first."""
     found = recovery.findings(c)
     if not framework.connected:
         found.append("the framework is not connected, so it is offered nothing")
@@ -41,29 +41,29 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         found.extend(_unmet(c, framework, need))
     running = sum(not is_terminal(task.state) for task in framework.tasks.values())
     if running and not uncovered:
-        tasks = "1 task of it runs" if running == 1 else f"{running} tasks of it run"
-        found.append(f"{tasks}; it has not said that anything waits")
+        tasks = "1 task is running" if running == 1 else f"{running} tasks are running"
+        found.append(f"{tasks}; the framework has declared no unmet needs")
     if framework.connected:
         found.extend(_holding(c, framework))
         skips = c.allocator.explain(framework.framework_id, c.ledger, now.monotonic_s)
         found.extend(_passed_over(skips))
         found.extend(_unreachable(c))
         if not skips and not framework.offers and not c.recovery.held:
-            found.append("an offer to it is due with the next allocation")
+            found.append("an offer is due in the next allocation cycle")
     found.extend(explain_shares.framework_sentences(c, framework))
     found.append(_last_offer(framework, now))
     return found
 
 
 def _standing_by(c: Cluster, framework: Framework) -> list[str]:
-    """How many wait to take over, and why none of them has yet."""
+    """Describe the framework's standby instances and why none has been promoted."""
     count = len(c.standbys.get(framework.framework_id, ()))
     if not count:
         return []
     who = "1 standby waits" if count == 1 else f"{count} standbys wait"
     if framework.connected:
         return [f"{who} behind its active instance"]
-    return [f"{who}, for {c.options.standby_hold_s:g} s, for the instance that was active"]
+    return [f"{who} up to {c.options.standby_hold_s:g} s for the previously active instance"]
 
 
 def _uncovered(c: Cluster, framework: Framework) -> list[pb.Request]:
@@ -87,7 +87,7 @@ def _uncovered(c: Cluster, framework: Framework) -> list[pb.Request]:
 
 
 def _unmet(c: Cluster, framework: Framework, need: pb.Request) -> list[str]:
-    """Why one stated need is not met; [] if nothing stands against it."""
+    """Explain why a declared need is unmet; return [] if nothing blocks it."""
     wanted = Resources.from_proto("requests.resources", need.resources)
     what = f"{need.name!r} needs" if need.name else "it needs"
     agents = [agent for agent in c.agents.values() if agent.connected]
@@ -97,7 +97,7 @@ def _unmet(c: Cluster, framework: Framework, need: pb.Request) -> list[str]:
     if not allowed:
         rule = " / ".join(str(rule) for rule in framework.constraints.values())
         count = len(agents)
-        return [f"{what} an agent with {rule}, and none of the {_agents(count)} is one"]
+        return [f"{what} an agent with {rule}, and none of the {_agents(count)} matches"]
     totals = [agent.total.unreserved for agent in allowed]
     if not any(total.contains(wanted) for total in totals):
         return [f"{what} {_too_large(wanted, totals)}"]
@@ -109,7 +109,7 @@ def _unmet(c: Cluster, framework: Framework, need: pb.Request) -> list[str]:
 
 
 def _allows(framework: Framework, agent: Agent) -> bool:
-    """Whether some role's constraint lets the agent pass."""
+    """Return whether the agent satisfies the framework's constraint in at least one role."""
     rules = framework.constraints
     return any(role not in rules or rules[role].allows(agent.host) for role in framework.roles)
 
@@ -119,7 +119,7 @@ def _agents(count: int) -> str:
 
 
 def _too_large(wanted: Resources, totals: list[Resources]) -> str:
-    """`100 cpus, largest agent has 2`: what no agent has at all."""
+    """Describe resources that exceed every agent, as in `100 cpus, largest agent has 2`."""
     parts: list[str] = []
     for name, milli in wanted.scalars.items():
         largest = max(amount.scalars.get(name, 0) for amount in totals)
@@ -134,11 +134,11 @@ def _too_large(wanted: Resources, totals: list[Resources]) -> str:
             parts.append(f"{part}, no agent has it")
     if parts:
         return "; ".join(parts)
-    return f"{wanted}: each part is there, but on no one agent together"
+    return f"{wanted}: no single agent has all of these"
 
 
 def _not_free(wanted: Resources, free: list[Resources]) -> str:
-    """`4 cpus, at most 1.5 are free on one agent`."""
+    """Describe resources that are in use, as in `4 cpus, at most 1.5 are free on one agent`."""
     parts: list[str] = []
     for name, milli in wanted.scalars.items():
         most = max(amount.scalars.get(name, 0) for amount in free)
@@ -160,15 +160,15 @@ def _holding(c: Cluster, framework: Framework) -> list[str]:
 
 
 def _passed_over(skips: list[Skip]) -> list[str]:
-    """The allocator's reasons; it names hosts itself, and sums up what many share."""
+    """Format the allocator's skip reasons, up to MAX_REASONS."""
     found = [f"{skip.message} ({skip.code})" for skip in skips[:MAX_REASONS]]
     if len(skips) > MAX_REASONS:
-        found.append(f"{len(skips) - MAX_REASONS} more reasons of these kinds")
+        found.append(f"{len(skips) - MAX_REASONS} more similar reasons")
     return found
 
 
 def _unreachable(c: Cluster) -> list[str]:
-    """Agents that are taken for lost: the allocator knows nothing of them any more."""
+    """Describe the unreachable agents, which the allocator no longer tracks."""
     if not c.unreachable:
         return []
     named = [
@@ -185,19 +185,19 @@ def _last_offer(framework: Framework, now: Now) -> str:
     if framework.last_offer_wall_s is None:
         return "it has never been sent an offer by this master"
     ago = max(0.0, now.wall_s - framework.last_offer_wall_s)
-    return f"its last offer was sent {ago:.1f} s ago; {framework.offers_sent} in all"
+    return f"its last offer was sent {ago:.1f} s ago; {framework.offers_sent} in total"
 
 
 def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
-    """What has become of a task that was launched."""
+    """Describe the current state of a launched task."""
     agent = c.agents.get(task.agent_id)
     where = agent.info.hostname if agent is not None else task.agent_id
     found = [f"task {task.task_id!r} is {short_name(task.state)} on {where}"]
     if task.statuses:
         latest = task.statuses[-1]
         if latest.HasField("healthy"):
-            word = "healthy" if latest.healthy else "not healthy"
-            found.append(f"by its health check it is {word}")
+            word = "healthy" if latest.healthy else "unhealthy"
+            found.append(f"its health check reports {word}")
         reason = name_of(pb.TaskStatus.Reason, latest.reason) if latest.HasField("reason") else ""
         detail = ": ".join(part for part in (reason, latest.message) if part)
         if detail:
@@ -205,7 +205,7 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
     if agent is not None and not agent.connected:
         found.append(f"its agent {where} is not connected")
         if task.kill_pending:
-            found.append("it will be killed when its agent is back")
+            found.append("it will be killed when its agent reconnects")
     if task.task_id in framework.tasks and not framework.connected:
-        found.append("its framework is not connected, so its updates wait")
+        found.append("its framework is not connected, so its status updates are pending")
     return found

@@ -17,8 +17,7 @@ MAX_FRAMEWORKS = 10
 
 
 def of_framework(c: Cluster, framework: Framework) -> list[Standing]:
-    """Its own standing in each of its roles, each after those of the role and of the
-    roles above that, the highest first."""
+    """Return the share and rank of each of the framework's role paths, from the top down."""
     found = {(each.role, each.framework_id): each for each in c.allocator.standings(c.ledger)}
     keys: list[tuple[str, str]] = []
     for role in framework.roles:
@@ -28,7 +27,7 @@ def of_framework(c: Cluster, framework: Framework) -> list[Standing]:
 
 
 def of_role(c: Cluster, role: str) -> list[Standing]:
-    """The role's, after those above it; then those of the roles and frameworks in it."""
+    """Return the share and rank of the role's ancestors, the role and its direct members."""
     found = c.allocator.standings(c.ledger)
     below = [
         each
@@ -50,9 +49,9 @@ def framework_sentences(c: Cluster, framework: Framework) -> list[str]:
 
 
 def role_findings(c: Cluster, role: str, now: Now) -> list[str]:
-    """All about a role: where it stands, what is said of it, who is in it and waits.
+    """Explain a role's share, policy and frameworks.
 
-    Raises NotFound for a role that nobody has and of which nothing is said.
+    Raises NotFound if the role has no frameworks and no policy.
     """
     members = [each for each in c.frameworks.values() if role in each.roles]
     below = sorted(
@@ -64,11 +63,11 @@ def role_findings(c: Cluster, role: str, now: Now) -> list[str]:
         }
     )
     if not members and not below and role not in c.policies:
-        raise NotFound("role", role, "no framework has it and nothing is said of it")
+        raise NotFound("role", role, "has no frameworks and no policy")
     found = [_sentence(each, own=False) for each in _path(c.allocator.standings(c.ledger), role)]
     found += _policy_findings(c, role)
     if below:
-        found.append(f"roles below it: {', '.join(below)}")
+        found.append(f"subroles: {', '.join(below)}")
     if not members:
         found.append("no framework is in the role itself")
     for framework in members[:MAX_FRAMEWORKS]:
@@ -86,7 +85,7 @@ def _policy_findings(c: Cluster, role: str) -> list[str]:
     if policy.guarantee:
         text = f"it is guaranteed {_text(policy.guarantee)}"
         found.append(
-            f"{text}, and lacks {_text(missing)} of that" if missing else f"{text}, has it"
+            f"{text}, and lacks {_text(missing)} of that" if missing else f"{text}, which is met"
         )
     for name in ancestors(role):
         limit = c.policy(name).limit
@@ -99,14 +98,16 @@ def _policy_findings(c: Cluster, role: str) -> list[str]:
         elif limit:
             found.append(f"{whose} is {_text(limit)}")
     if policy.need_limit:
-        found.append(f"a framework of it may state needs of {_text(policy.need_limit)} at most")
+        found.append(
+            f"each of its frameworks may declare needs of up to {_text(policy.need_limit)}"
+        )
     if policy.agents:
         known = {name for one in c.agents.values() for name in agent_names(one.info.hostname)}
         known.update(c.agents)
-        found.append(f"agents kept for it: {', '.join(sorted(policy.agents))}")
+        found.append(f"dedicated agents: {', '.join(sorted(policy.agents))}")
         absent = sorted(policy.agents - known)
         if absent:
-            found.append(f"of these are not registered: {', '.join(absent)}")
+            found.append(f"dedicated but not registered: {', '.join(absent)}")
     return found
 
 
@@ -115,10 +116,10 @@ def _member(c: Cluster, framework: Framework, role: str, now: Now) -> str:
     if not framework.connected:
         return f"{name} is not connected"
     if role in framework.suppressed:
-        return f"{name} wants no offers in this role"
+        return f"{name} has suppressed offers in this role"
     skips = c.allocator.explain(framework.framework_id, c.ledger, now.monotonic_s)
     if not skips:
-        return f"{name} has its turn: an offer to it is out or due"
+        return f"{name} has an offer outstanding or due"
     more = len(skips) - 1
     rest = f" (and {more} more reason{'s' if more > 1 else ''})" if more else ""
     return f"{name}: {skips[0].message} ({skips[0].code}){rest}"
@@ -128,12 +129,12 @@ def _sentence(each: Standing, own: bool) -> str:
     what = f"in role {each.role!r} it" if own else f"role {each.role!r}"
     parts = [f"{what} holds a share of {each.share:.3f}"]
     if each.weight != 1:
-        parts.append(f"{each.weighted_share:.3f} by its weight of {each.weight:g}")
+        parts.append(f"{each.weighted_share:.3f} at weight {each.weight:g}")
     beside = "frameworks" if own else "roles"
     if each.position:
-        parts.append(f"place {each.position} of {each.contenders} {beside} in the order")
+        parts.append(f"rank {each.position} of {each.contenders} {beside}")
     else:
-        parts.append("not in the order, since it wants nothing")
+        parts.append("unranked because it accepts no offers")
     if each.priority:
         parts.append(f"priority {each.priority}")
     if each.guarantee:

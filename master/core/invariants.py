@@ -1,4 +1,4 @@
-"""What must always hold among the master's records.  For tests; slow."""
+"""Consistency checks on the master's records. Slow; intended for tests."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ def _require(true: bool, what: str, name: str) -> None:
 
 
 def _check_standbys(c: Cluster) -> None:
-    """Whoever waits, waits for somebody active, or until a moment that is set."""
+    """Check that each standby queue has either an active instance or a hold timer."""
     timers = {(kind, name) for kind, name, _ in c.timers.all()}
     for framework_id, queue in c.standbys.items():
         _require(0 < len(queue) <= c.options.max_standbys, "standbys", framework_id)
         framework = c.frameworks.get(framework_id)
         active = framework is not None and framework.connected
         held = ("standby-hold", framework_id) in timers
-        _require(active != held, "standbys hold for nobody", framework_id)
+        _require(active != held, "standby hold timer", framework_id)
         _require(("standby-heartbeat", framework_id) in timers, "heartbeat", framework_id)
         for ahead, standby in enumerate(queue):
-            _require(standby.told_ahead == ahead, "standby's place", framework_id)
+            _require(standby.told_ahead == ahead, "standby position", framework_id)
             _require(c.standby_of_link[standby.link] == framework_id, "link", framework_id)
             _require(standby.link not in c.framework_of_link, "standby is active", framework_id)
     counted = sum(len(queue) for queue in c.standbys.values())
@@ -55,20 +55,22 @@ def _check_standbys(c: Cluster) -> None:
 
 
 def _check_takings(c: Cluster) -> None:
-    """Whatever is being taken back has a deadline or has passed it, and its account is right."""
+    """Check that revocations are indexed consistently and have a timer unless overdue."""
     book = c.revoking
     for place, account in book.accounts.items():
-        _require(bool(account.takings), "account of nothing", str(place))
-        _require(place in book.agents.get(place.agent_id, ()), "taking's agent", str(place))
+        _require(bool(account.takings), "empty revocation account", str(place))
+        _require(place in book.agents.get(place.agent_id, ()), "revocation agent", str(place))
         for taking in account.takings:
             waits = c.timers.has("revoke", taking.name)
-            _require(waits != taking.over, "taking's deadline", taking.name)
+            _require(waits != taking.over, "revocation deadline", taking.name)
             _require(book.by_name.get(taking.name) is taking, "taking", taking.name)
     counted = sum(len(account.takings) for account in book.accounts.values())
     _require(counted == len(book.by_name), "takings", str(counted))
     for offer_id, taking in book.by_offer.items():
-        _require(taking.offer_id == offer_id, "taking's question", offer_id)
-        _require(book.by_name.get(taking.name) is taking, "question of nothing", offer_id)
+        _require(taking.offer_id == offer_id, "revocation inverse offer", offer_id)
+        _require(
+            book.by_name.get(taking.name) is taking, "inverse offer without revocation", offer_id
+        )
     for framework in c.frameworks.values():
         waits = c.timers.has("silent", framework.framework_id)
         _require(waits == framework.silent, "silent framework", framework.framework_id)
@@ -77,7 +79,7 @@ def _check_takings(c: Cluster) -> None:
 def _check_offers(c: Cluster) -> None:
     for offer_id, offer in c.offers.items():
         framework, agent = c.frameworks[offer.framework_id], c.agents[offer.agent_id]
-        _require(framework.connected and agent.connected, "offer of somebody away", offer_id)
+        _require(framework.connected and agent.connected, "offer with disconnected peer", offer_id)
         _require(offer_id in framework.offers and offer_id in agent.offers, "offer", offer_id)
     counted = sum(len(framework.offers) for framework in c.frameworks.values())
     _require(counted == len(c.offers), "framework offers", str(counted))
@@ -99,7 +101,7 @@ def _check_tasks(c: Cluster) -> None:
             _require(task.task_id not in framework.tasks, "task twice", task.task_id)
             there = c.unreachable_on.get(task.agent_id, ())
             indexed = (framework.framework_id, task.task_id) in there
-            _require(indexed, "unreachable task of no agent", task.task_id)
+            _require(indexed, "unreachable task not indexed", task.task_id)
     counted = sum(len(framework.unreachable_tasks) for framework in c.frameworks.values())
     indexed_tasks = sum(map(len, c.unreachable_on.values()))
     _require(counted == indexed_tasks, "unreachable tasks", str(indexed_tasks))
@@ -113,13 +115,12 @@ def _check_tasks(c: Cluster) -> None:
 
 
 def _check_holders(c: Cluster) -> None:
-    """Whatever is charged has a task, an executor, or lingers, and tasks that linger are
-    charged."""
+    """Check that each allocation has an owner, and each lingering task an allocation."""
     for key, holder in c.lingering.items():
         _require(key == (key[0], holder.framework_id, holder.kind, holder.name), "key", str(key))
         charged = c.ledger.allocation(key[0], holder) is not None
-        # An executor may have been given nothing.
-        _require(charged or holder.kind == "executor", "lingers uncharged", str(key))
+        # An executor may have no resources.
+        _require(charged or holder.kind == "executor", "lingering task without charge", str(key))
     for agent_id in c.agents:
         for holder in c.ledger.allocations(agent_id):
             key = (agent_id, holder.framework_id, holder.kind, holder.name)

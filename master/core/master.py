@@ -1,19 +1,15 @@
-"""The master's core: its face towards the shell.
+"""The interface between the master's core and its shell.
 
-Every method is one input with the moment at which it happened; output goes to the
-outbox.  Nothing here reads a clock, waits or does IO.  The shell calls `tick` at
-`next_deadline_s()`, or later, and again after each input if that has become
-earlier.
+Each method takes one input and its timestamp; output goes to the outbox. The core never reads a
+clock, blocks or performs I/O. The shell calls `tick` at or after `next_deadline_s()`, which any
+input may move earlier.
 
-Allocation is event-driven: the first change opens a window (`allocation_window_s`),
-at whose end one cycle serves all that has changed.  After a cycle that took t
-seconds the next one does not start before t / allocation_load has passed, so that
-allocation never takes more than that share of the time.
+Allocation is event-driven. The first change opens a window (`allocation_window_s`), and one cycle
+then handles all changes. If a cycle takes t seconds, the next starts no sooner than t /
+`allocation_load`, which bounds the share of time spent on allocation.
 
-While the shell is behind with what has arrived (`behind`), cycles wait as well: what they
-offered would be answered behind all that, and somebody new would wait behind the answers.
-So a master that has more to do than it can leaves resources free for a moment, rather than
-words unread for long.  Nor does an offer expire meanwhile whose answer may be there.
+While the shell has an input backlog, cycles are postponed, because responses to new offers would
+lengthen it. Offer expiry is postponed too, since the response may be in the backlog.
 """
 
 from __future__ import annotations
@@ -47,17 +43,17 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-# After an allocation that failed, the next one is tried so much later.
+# Delay before retrying a failed allocation cycle.
 _RETRY_S: Final = 1.0
-# A cycle waits at most so long for the shell to catch up; and longer while so many offers
-# are out that their answers will keep it busy.
+# Maximum postponement of a cycle during a backlog. The longer limit applies when more than
+# MANY_OFFERS offers are outstanding.
 BEHIND_S: Final = 0.25
 MANY_OFFERS: Final = 200
 BEHIND_MOST_S: Final = 2.0
 
 
 class Master:
-    """See the module's docstring."""
+    """The master's state machine, driven by peer calls, operator requests and timer ticks."""
 
     def __init__(
         self,
@@ -72,27 +68,29 @@ class Master:
         self._failures_seen: dict[str, int] = {}
 
     def recover(self, records: Mapping[str, bytes], now: Now) -> None:
-        """Take over from the last leader: all that the registry holds.
+        """Restore state from the registry's records.
 
-        Called once, when this master can listen and before any other input.
+        Call once, when the master is ready to serve and before any other input.
         """
         recovery.recover(self.cluster, records, now)
 
     def raise_epoch(self, epoch: int) -> None:
-        """This leadership has the number `epoch` from now on, which is higher."""
+        """Continue the current term under a higher epoch."""
         self.cluster.epoch = epoch
 
     # ---- Streams ---------------------------------------------------------
 
     def framework_call(self, link: int, call: sched.Call, now: Now) -> None:
-        """A call from a scheduler's stream."""
+        """Handle a call from a scheduler's stream."""
         scheduler_calls.on_call(self.cluster, link, call, now)
 
     def change_framework(
         self, framework_id: str, call: sched.Call.UpdateFramework, now: Now
     ) -> None:
-        """UPDATE_FRAMEWORK of a framework that is subscribed, for who waits for its outcome.
-        Raises MesosPyError, and nothing has changed then."""
+        """Apply UPDATE_FRAMEWORK for a caller that needs the result synchronously.
+
+        Raises MesosPyError, without changing state, if the update is invalid.
+        """
         framework = self.cluster.frameworks[framework_id]
         self.cluster.counters["calls"] += 1
         framework_lifecycle.change_framework(self.cluster, framework, call, now)
@@ -101,7 +99,7 @@ class Master:
         framework_lifecycle.disconnected(self.cluster, link, now)
 
     def agent_call(self, link: int, call: agent_pb2.Call, now: Now) -> None:
-        """A call from an agent's stream."""
+        """Handle a call from an agent's stream."""
         c = self.cluster
         kind = call.type
         if kind == agent_pb2.Call.REGISTER:
@@ -125,7 +123,7 @@ class Master:
             case agent_pb2.Call.UPDATE_OPERATION:
                 if not operation_status.updated(c, agent, call.update_operation, now):
                     liveness.ask_anew(
-                        c, agent, "the agent has other resources than was thought", now
+                        c, agent, "the agent's resources differ from the master's record", now
                     )
             case agent_pb2.Call.UNREGISTER:
                 liveness.leave(c, agent, call.unregister.message or "it unregistered", now)
@@ -139,7 +137,7 @@ class Master:
             liveness.disconnected(self.cluster, link, now)
 
     def stored(self, number: int, now: Now) -> None:
-        """The registry has everything up to this write: what follows from it may happen."""
+        """Run the callbacks of all registry writes up to `number`, which are now durable."""
         self.cluster.registry.stored(number, now)
 
     # ---- Operators ---------------------------------------------------------
@@ -152,55 +150,54 @@ class Master:
         *,
         force: bool = False,
     ) -> None:
-        """Take effect with the next allocation; running tasks are not touched.
+        """Change role policies and call `done` once they are durable.
 
-        `done` is called once that is certain to outlive this master.  Raises as
-        policies.update does, and nothing has changed then.
+        The changes apply from the next allocation and leave running tasks alone. Raises like
+        `policies.update`, without changing state.
         """
         policies.update(self.cluster, changes, force, lambda _: done(), now)
 
     def set_weights(self, weights: Mapping[str, float], now: Now, done: Callable[[], None]) -> None:
-        """As update_roles, of nothing but weights."""
+        """Update only role weights; otherwise like `update_roles`."""
         self.update_roles(policies.weight_changes(weights), now, done)
 
     def set_weight(self, role: str, weight: float, now: Now) -> None:
-        """At once, and not stored: what the flags of this master say.  Raises InvalidValue."""
+        """Apply a weight from the flags without persisting it. Raises InvalidValue."""
         check_role("role", role)
         check_weight(role, weight)
         self.cluster.flag_weights[role] = weight
         self.set_policy(role, replace(self.cluster.policy(role), weight=weight), now)
 
     def set_policy(self, role: str, policy: RolePolicy, now: Now) -> None:
-        """What is said of the role from now on; not stored.  Raises InvalidValue."""
+        """Apply a role policy without persisting it. Raises InvalidValue."""
         policy.check(role)
         self.cluster.decided_policies[role] = policy
         policies.take_effect(self.cluster, {role: policy}, now)
 
     def teardown(self, framework_id: str, now: Now) -> None:
-        """End a framework and all its tasks.  Raises NotFound."""
+        """Remove a framework and kill its tasks. Raises NotFound."""
         framework = self.cluster.frameworks.get(framework_id)
         if framework is None:
             ended = framework_id in self.cluster.completed_frameworks
-            raise NotFound("framework", framework_id, "has ended already" if ended else "unknown")
+            raise NotFound("framework", framework_id, "has already ended" if ended else "unknown")
         framework_lifecycle.remove(self.cluster, framework, "was torn down by an operator", now)
 
     def operate(self, agent_id: str, operation: pb.Offer.Operation, now: Now) -> None:
-        """What an operator does to an agent's resources.  Raises as reserving.carry_out does, and
-        nothing has changed then."""
+        """Apply an operator's reservation or volume operation, or raise without changing state."""
         resource_operations.carry_out(self.cluster, agent_id, operation, now)
 
     def kill_task(self, task: Task, policy: pb.KillPolicy | None) -> None:
-        """Have a task killed that has not ended."""
+        """Ask the agent to kill a non-terminal task."""
         kills.order_kill(self.cluster, task, policy)
 
     # ---- Time ----------------------------------------------------------------
 
     def next_deadline_s(self) -> float | None:
-        """When `tick` has something to do, on the monotonic clock; None: never."""
+        """Return the monotonic time at which `tick` is next needed, or None."""
         c = self.cluster
         timer, due = c.timers.next_s(), self._allocation_due_s()
         if due is None and not c.recovery.held:
-            # A cycle that is due serves what the allocator wants to be woken for, too.
+            # A pending cycle already covers the allocator's own wake-up.
             due = c.allocator.next_wake_s()
         if timer is None or due is None:
             return due if timer is None else timer
@@ -219,8 +216,10 @@ class Master:
         seconds_of: Callable[[], float] | None = None,
         behind: bool = False,
     ) -> None:
-        """Do what is due.  `seconds_of` reads a stopwatch, to measure allocation;
-        `behind`: much has arrived that was not handed in yet."""
+        """Fire due timers and run an allocation cycle if one is due.
+
+        `seconds_of` is a clock for timing the cycle. `behind` signals an input backlog.
+        """
         c = self.cluster
         earliest = c.timers.next_s()
         if earliest is not None and now.monotonic_s - earliest > STALL_S:
@@ -247,11 +246,11 @@ class Master:
         return now.monotonic_s - clock.postponed_s >= most_s
 
     def _forgive(self, late_s: float, now: Now) -> None:
-        """This process was stopped: nobody could be heard meanwhile.
+        """Extend peers' timeouts after this process was stalled.
 
-        So whoever is to be judged for his silence gets the time back, and as much again
-        to be heard.  After a long pause he gets the whole time that he has (of a long
-        one as much as an agent), since everybody has to find his way back first.
+        Each deadline moves by the length of the stall, and leaves at least that long again (up to
+        the full timeout) to respond. A long stall restarts the full timeouts, because peers must
+        reconnect first.
         """
         c = self.cluster
         c.drop("late-wake-up", seconds=round(late_s, 1))
@@ -270,7 +269,7 @@ class Master:
                     liveness.pong(c, agent, now)
 
     def _patience_s(self, kind: str, name: str) -> float | None:
-        """How long somebody may be silent; None: that deadline judges nobody."""
+        """Return the timeout to restart after a stall, or None if the timer awaits no peer."""
         options = self.cluster.options
         if kind == "failover":
             timeout_s = framework_lifecycle.failover_s(self.cluster, self.cluster.frameworks[name])
@@ -292,7 +291,7 @@ class Master:
     def _allocate(self, now: Now, seconds_of: Callable[[], float] | None) -> None:
         c = self.cluster
         started = seconds_of() if seconds_of is not None else 0.0
-        # Should the allocator raise, what was wanted stays wanted.
+        # If the allocator raises, the cycle stays pending and is retried.
         c.allocation.not_before_s = now.monotonic_s + _RETRY_S
         revocation.settle(c, now)
         grants = c.allocator.allocate(c.ledger, now.monotonic_s)
@@ -309,7 +308,7 @@ class Master:
         c.allocation.not_before_s = now.monotonic_s + took / c.options.allocation_load
 
     def _note_failures(self) -> None:
-        """Records that the allocator could not use are said once for each time."""
+        """Log allocator failures that are new since the last cycle."""
         c = self.cluster
         failures = c.allocator.failures()
         for name, failure in failures.items():
@@ -323,7 +322,7 @@ def _heartbeat(c: Cluster, name: str, now: Now) -> None:
     c.timers.set("heartbeat", name, now.monotonic_s + c.options.heartbeat_s)
 
 
-# Who is to be woken for which kind of deadline, with the name that it was set for.
+# Timer kind -> handler, which receives the timer's name.
 _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "offer": offer_lifecycle.expire,
     "silent": offer_lifecycle.try_again,

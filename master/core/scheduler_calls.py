@@ -1,4 +1,4 @@
-"""The scheduler's calls, each with who carries it out."""
+"""Dispatch scheduler calls to their handlers."""
 
 from __future__ import annotations
 
@@ -56,12 +56,12 @@ HANDLERS: Final[dict[int, Handler]] = {
 }
 
 
-# By which a framework shows that it is at work on its offers, or wants some.
+# Calls that show that a framework is handling offers, and so end an offer pause.
 ANSWERS: Final = frozenset({Call.ACCEPT, Call.DECLINE, Call.REVIVE, Call.REQUEST})
 
 
 def on_call(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
-    """A call from a scheduler's stream.  What is wrong with it concerns it alone."""
+    """Handle one call from a scheduler's stream. A rejected call does not affect others."""
     if link in c.standby_of_link:
         standbys.refuse(c, link, call)
         return
@@ -74,14 +74,14 @@ def on_call(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
         name = name_of(Call.Type, call.type)
         c.drop("call-before-subscribe", link=link, call=name)
         event = sched.Event(type=sched.Event.ERROR)
-        event.error.message = f"{name} before SUBSCRIBE, or after the framework's end"
+        event.error.message = f"{name} before SUBSCRIBE, or after the framework was removed"
         c.outbox.to_framework(link, event)
         c.outbox.close(link, event.error.message)
         return
     c.counters["calls"] += 1
     given = call.framework_id.value
     if given and given != framework_id:
-        error = InvalidValue("framework_id", given, f"this stream is of {framework_id}")
+        error = InvalidValue("framework_id", given, f"this stream belongs to {framework_id}")
         c.refuse_call(framework, _known(call), error, now)
         return
     handler = HANDLERS.get(call.type)
@@ -95,5 +95,5 @@ def on_call(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
 
 
 def _known(call: sched.Call) -> sched.Call.Type.ValueType:
-    """The call's type; UNKNOWN for a number that has no name here."""
+    """Return the call's type, or UNKNOWN for an unrecognized enum value."""
     return call.type if call.type in Call.Type.values() else Call.UNKNOWN

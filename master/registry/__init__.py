@@ -1,1 +1,1 @@
-"""Where the master's registry is kept: memory, a file, or ZooKeeper."""
+"""Storage backends for the master's registry: memory, SQLite and ZooKeeper."""

@@ -1,9 +1,8 @@
-"""The registry's storage: what is common to all places where it may be.
+"""The storage interface of the registry.
 
-A storage holds records (a key and bytes; see `master/core/state/registry.py`) and an *epoch*.
-A leadership begins with `claim`, which raises the epoch; from then on nothing that an
-earlier leadership still has on its way can change anything.  So what a claim has read
-stays true until its own leadership writes.
+A backend holds key-value records and an epoch. A leader term starts with `claim`, which raises the
+epoch and so fences off all writes of earlier terms, including those in flight. The records that
+`claim` returns therefore stay current until the new term writes.
 """
 
 from __future__ import annotations
@@ -15,64 +14,62 @@ from typing import Final
 
 from mesos_py.errors import InternalError, TooLarge, shown
 
-# What must become true all at once: new values by key; None removes the record.
+# An atomic change: new values by key, where None deletes the record.
 Operation = Mapping[str, bytes | None]
 
-# A place may allow less.
+# A backend may have lower limits.
 MAX_RECORD_BYTES: Final = 16 * 1024 * 1024
 MAX_KEY_BYTES: Final = 4096
-# Epochs are numbers of 64 bits on the wire and in files.
+# Epochs are 64-bit integers on the wire and on disk.
 MAX_EPOCH: Final = 2**62
 
 
 @dataclass(frozen=True, slots=True)
 class Claimed:
-    """A leadership that has begun: its epoch, and all that was stored by then."""
+    """The result of claiming the registry: the new epoch and all stored records."""
 
     epoch: int
     records: dict[str, bytes]
 
 
 class Storage(ABC):
-    """Used from one event loop by one owner, with one call under way at a time.
+    """A registry backend, used from one event loop with one call in flight at a time.
 
-    Every call but `close` may raise Unavailable: the place could not be reached within
-    its limit or refused the write (a full disk).  Nobody knows then whether the change
-    was made, so the owner's leadership is over: whoever claims next reads which it was.
+    Every method except `close` may raise Unavailable after a timeout or a failed write. The outcome
+    is then unknown, so the caller must end its term; the next claim reads the result.
     """
 
     @abstractmethod
     async def claim(self, at_least: int = 0) -> Claimed:
-        """Begin a leadership, with an epoch above the stored one and above `at_least`.
+        """Start a term with an epoch above both the stored one and `at_least`.
 
-        Raises Superseded if another has begun before all was read, InvalidValue if what
-        is stored is damaged or of a newer version; its text names the place.
+        Raises Superseded if another term starts during the claim. Raises InvalidValue, naming the
+        location, if the data is corrupt or in a newer format.
         """
 
     @abstractmethod
     async def write(self, operations: Sequence[Operation]) -> None:
-        """Do all operations, in order; each is done as a whole or not at all.
+        """Apply the operations in order, each atomically, and return once all are durable.
 
-        When it returns, all of them will be read by every claim to come.  If it raises,
-        the first few of them may have been done.  Raises Superseded if another
-        leadership has begun, and TooLarge naming a record that is too big for the place.
+        On error, a prefix may have been applied. Raises Superseded if another term has started, and
+        TooLarge if a record exceeds the backend's limit.
         """
 
     @abstractmethod
     async def raise_epoch(self, at_least: int) -> int:
-        """Go on with a new epoch, above the present one and above `at_least`; return it.
+        """Advance the epoch above both the current one and `at_least`, and return it.
 
-        For a leadership that finds out that its peers have seen newer epochs than the
-        storage, which somebody has emptied.  Raises Superseded as `write` does.
+        Used when peers have seen newer epochs than a wiped registry. Raises Superseded if another
+        term has started.
         """
 
     @abstractmethod
     async def close(self) -> None:
-        """Let go of the place.  Idempotent; nothing may be called afterwards."""
+        """Release the backend's resources. Idempotent; no other call may follow."""
 
 
 def next_epoch(stored: int, at_least: int) -> int:
-    """The epoch that follows both.  Raises InternalError when there is none any more."""
+    """Return the next epoch above both values. Raises InternalError on overflow."""
     epoch = max(stored, at_least) + 1
     if not 0 < epoch < MAX_EPOCH:
         raise InternalError(f"there is no epoch after {max(stored, at_least)}")
@@ -80,7 +77,7 @@ def next_epoch(stored: int, at_least: int) -> int:
 
 
 def check(operations: Sequence[Operation]) -> None:
-    """Raises TooLarge for the first record that no place takes."""
+    """Raise TooLarge if a key or value exceeds the limits common to all backends."""
     for operation in operations:
         for key, value in operation.items():
             if len(key.encode()) > MAX_KEY_BYTES:
@@ -99,7 +96,7 @@ def too_large(key: str, size: int, limit: int, what: str) -> TooLarge:
 
 
 def size_of(operations: Sequence[Operation]) -> int:
-    """Bytes of all keys and values."""
+    """Return the total size of the operations' keys and values."""
     return sum(
         len(key) + (0 if value is None else len(value))
         for operation in operations
@@ -108,7 +105,7 @@ def size_of(operations: Sequence[Operation]) -> int:
 
 
 def fold(operations: Sequence[Operation]) -> dict[str, bytes | None]:
-    """All operations as one."""
+    """Merge operations into one; the last write to each key wins."""
     folded: dict[str, bytes | None] = {}
     for operation in operations:
         folded.update(operation)

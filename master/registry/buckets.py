@@ -1,14 +1,11 @@
-"""Records in buckets, as ZooKeeper holds them: which record is where, and what to write.
+"""Partition registry records into key-range buckets, each stored as one ZooKeeper node.
 
-A node for each record would be tens of thousands to read when a leadership begins; one
-node for all is too small, and would have to be written anew for each change.  So a
-bucket holds neighbours: all records from one key on, up to where the next one begins.
-One that has grown is split in the middle, one that is empty is removed.  A change thus
-writes a few kilobytes however many records there are, and small clusters have a single
-node.  Agents that come together have ids that are neighbours, and share a bucket: a
-flood of them is written once, and not once for each.
+A node per record would mean tens of thousands of reads per failover, and a single node would exceed
+the size limit and be rewritten on every change. Buckets are split in half when they grow and
+removed when empty, so a change writes a few kilobytes at any cluster size. Agents that register
+together have adjacent IDs, so a burst of registrations touches few buckets.
 
-Pure: nothing here knows of ZooKeeper but its limit.
+This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -26,12 +23,12 @@ from master.registry.base import Operation, fold, size_of
 from mesos_py.errors import InvalidValue, TooLarge, shown
 from mesos_py.v1 import registry_pb2
 
-# Bytes of one transaction.  Servers drop whoever sends more than 1 MB at once.
+# Maximum bytes per transaction. ZooKeeper disconnects clients that send more than 1 MB.
 MAX_TRANSACTION: Final = 768 * 1024
-# A bucket with more than this is split, compressed as it is: an operation may touch
-# about a hundred of them.  Records of agents of one kind shrink to a tenth.
+# Compressed size above which a bucket is split; about a hundred fit in a transaction. Records of
+# similar agents compress tenfold.
 SPLIT_BYTES: Final = 8 * 1024
-# For the path and the frame of each step.
+# Allowance for the path and framing of each transaction step.
 _STEP_BYTES: Final = 256
 # Fast rather than small: higher levels gain next to nothing on these records.
 _LEVEL: Final = 1
@@ -39,9 +36,9 @@ _LEVEL: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
-    """What one node holds, and how long that is when it is encoded."""
+    """The records of one node and their compressed size."""
 
-    # The smallest key that may be here; that of the first bucket is the empty text.
+    # Inclusive lower key bound; "" for the first bucket.
     begin: str
     records: Mapping[str, bytes]
     size: int
@@ -49,12 +46,12 @@ class Bucket:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What one transaction does: nodes to make, to replace, to remove, by name."""
+    """The nodes that one transaction creates, replaces and removes."""
 
     created: Mapping[str, bytes]
     replaced: Mapping[str, bytes]
     removed: frozenset[str]
-    # All buckets as they are afterwards, of those that change.
+    # New contents of the changed buckets.
     buckets: Mapping[str, Bucket]
 
     @property
@@ -64,7 +61,7 @@ class Plan:
 
 
 class Buckets:
-    """All buckets, as they are stored."""
+    """An in-memory mirror of the stored buckets, used to plan transactions."""
 
     def __init__(self, buckets: Mapping[str, Bucket] | None = None) -> None:
         self._buckets = dict(buckets or {})
@@ -79,7 +76,7 @@ class Buckets:
 
     @property
     def sizes(self) -> dict[str, int]:
-        """Bytes by node."""
+        """The compressed size of each node, in bytes."""
         return {name: bucket.size for name, bucket in self._buckets.items()}
 
     def records(self) -> dict[str, bytes]:
@@ -88,9 +85,9 @@ class Buckets:
         }
 
     def next_plan(self, operations: Sequence[Operation]) -> tuple[int, Plan]:
-        """A plan for the first few operations that fits a transaction, and their number.
+        """Plan a prefix of `operations` that fits one transaction; return its length and plan.
 
-        Raises TooLarge if the first does not fit by itself.
+        Raises TooLarge if the first operation alone does not fit.
         """
         count = self._fitting(operations)
         while (plan := self.plan(operations[:count])).size > MAX_TRANSACTION:
@@ -100,7 +97,7 @@ class Buckets:
         return count, plan
 
     def plan(self, operations: Sequence[Operation]) -> Plan:
-        """What does all of `operations`.  Changes nothing here."""
+        """Plan a transaction for all of `operations`, without modifying the buckets."""
         changed: dict[str, dict[str, bytes]] = {}
         for key, value in fold(operations).items():
             name = self._name_of(key)
@@ -113,29 +110,26 @@ class Buckets:
         return self._written(changed)
 
     def adopt(self, plan: Plan) -> None:
-        """The plan has been carried out."""
+        """Apply a committed plan to the in-memory buckets."""
         for name in plan.removed:
             del self._buckets[name]
         self._buckets.update(plan.buckets)
         self._arrange()
 
     def after(self, plan: Plan) -> int:
-        """How many buckets there are when the plan has been carried out."""
+        """Return the number of buckets after the plan is applied."""
         return len(self._buckets) + len(plan.created) - len(plan.removed)
 
-    # ---- Parts -----------------------------------------------------------------------
+    # --- Helpers ---------------------------------------------------------------------------------
 
     def _name_of(self, key: str) -> str:
-        """The bucket that a record is in, or is to be made for it."""
+        """Return the name of the bucket whose range contains `key`."""
         if not self._names:
             return _name(0)
         return self._names[bisect.bisect_right(self._begins, key) - 1]
 
     def _fitting(self, operations: Sequence[Operation]) -> int:
-        """How many operations, from the first on, are likely to fit into a transaction.
-
-        At least one, and a plan of them may be too large for all that.
-        """
+        """Estimate how many leading operations fit in a transaction; always at least one."""
         touched: set[str] = set()
         size = 0
         for count, operation in enumerate(operations):
@@ -149,7 +143,7 @@ class Buckets:
         return len(operations)
 
     def _written(self, changed: Mapping[str, dict[str, bytes]]) -> Plan:
-        """The plan that makes these buckets hold these records."""
+        """Build the plan that stores these bucket contents, splitting and removing as needed."""
         created: dict[str, bytes] = {}
         replaced: dict[str, bytes] = {}
         removed: set[str] = set()
@@ -161,7 +155,7 @@ class Buckets:
                 continue
             begin = known.begin if known else ""
             if begin and not records:
-                # What comes there later belongs to the one before it.
+                # The preceding bucket takes over its key range.
                 removed.add(name)
                 continue
             parts = _split(begin, dict(sorted(records.items())))
@@ -172,7 +166,7 @@ class Buckets:
 
 
 def decoded(nodes: Iterable[tuple[str, bytes]]) -> Buckets:
-    """Buckets from what the nodes hold.  Raises InvalidValue for one that is damaged."""
+    """Decode and validate the stored nodes. Raises InvalidValue if one is corrupt."""
     found: dict[str, Bucket] = {}
     expander = zstandard.ZstdDecompressor()
     for name, data in nodes:
@@ -186,14 +180,14 @@ def decoded(nodes: Iterable[tuple[str, bytes]]) -> Buckets:
         found[name] = Bucket(message.begin, records, len(data))
     buckets = Buckets(found)
     ends: list[str | None] = [*buckets._begins[1:], None]
-    # strict=False: of no buckets there is no end either.
+    # strict=False: `ends` has one element even if there are no buckets.
     for name, end in zip(buckets._names, ends, strict=False):
         begin = found[name].begin
         if (begin == "") != (name == buckets._names[0]) or begin == end:
             raise _damaged(name, f"it begins at {shown(begin)}")
         for key in found[name].records:
             if key < begin or (end is not None and key >= end):
-                raise _damaged(name, f"{shown(key)} is not its record")
+                raise _damaged(name, f"{shown(key)} is outside its key range")
     return buckets
 
 
@@ -206,8 +200,8 @@ def _too_large(operation: Operation, size: int) -> TooLarge:
         ((key, len(value or b"")) for key, value in operation.items()), key=lambda each: each[1]
     )
     return TooLarge(
-        f"registry: record {shown(key)} of {largest} bytes, with {len(operation) - 1} more, makes"
-        f" a transaction of {size} bytes; one of ZooKeeper has at most {MAX_TRANSACTION}",
+        f"registry: record {shown(key)} of {largest} bytes, with {len(operation) - 1} more, makes "
+        f"a transaction of {size} bytes; the ZooKeeper limit is {MAX_TRANSACTION}",
         record=key,
         bytes=size,
         limit=MAX_TRANSACTION,
@@ -224,7 +218,7 @@ def _names(first: str, free: Iterator[int]) -> Iterator[str]:
 
 
 def _split(begin: str, records: dict[str, bytes]) -> Iterator[tuple[Bucket, bytes]]:
-    """The bucket, or those that it becomes, and what their nodes hold."""
+    """Yield buckets and their encodings, halving recursively while above SPLIT_BYTES."""
     data = _encoded(begin, records)
     if len(data) <= SPLIT_BYTES or len(records) < 2:
         yield Bucket(begin, records, len(data)), data

@@ -1,4 +1,4 @@
-"""A registry that ends with its process: for a master without a work directory."""
+"""A non-durable registry, for masters without ZooKeeper or a work directory."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.errors import InternalError, Superseded
 
 @dataclass
 class Shelf:
-    """What is stored; several storages may be given the same."""
+    """The stored epoch and records, which several MemoryStorage instances may share."""
 
     epoch: int = 0
     records: dict[str, bytes] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""Carries the core's writes to the storage: in order, folded, one batch at a time."""
+"""Write the core's registry changes to storage in order, one batch at a time."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.registrar")
 
-# Of one batch; the first operation is always taken.  What was asked for first need not
-# wait for the last of a flood.
+# Batch limits, so that early writes do not wait for a whole burst. A batch always takes at least
+# one operation.
 MAX_OPERATIONS: Final = 2_000
 MAX_BYTES: Final = 4 * 1024 * 1024
 
 
 @dataclass
 class Figures:
-    """What the registrar has done, for metrics."""
+    """Write statistics of the registrar, for metrics."""
 
     batches: int = 0
     operations: int = 0
@@ -33,12 +33,11 @@ class Figures:
 
 
 class Registrar:
-    """Of one leadership.  All calls from the event loop's thread.
+    """The background registry writer of one leader term. Use only from the event loop thread.
 
-    `writes` is filled by others, who call `wake` afterwards.  `stored(number)` is called
-    for the last write of each batch, when all of it is certain.  At the first error
-    everything ends and `on_lost(error)` is called, once: what was under way may have
-    been stored or not, and the leadership must end.
+    Producers append to `writes` and call `wake`. Once a batch is durable, `stored` receives the
+    number of its last write. The first error stops the writer and calls `on_lost`; the batch's
+    outcome is then unknown and the term must end.
     """
 
     def __init__(
@@ -55,25 +54,25 @@ class Registrar:
         self._on_lost = on_lost
         self._clock = clock
         self._woken = asyncio.Event()
-        # An epoch to pass, and who is told of the new one.
+        # Pending epoch raise: (epoch to exceed, callback).
         self._to_pass: tuple[int, Callable[[int], None]] | None = None
         self._task: asyncio.Task[None] | None = None
         self.figures = Figures()
 
     def start(self) -> None:
-        """Begin to take what is in `writes`.  Called once, when the storage is claimed."""
+        """Start the writer task. Call once, after the storage has been claimed."""
         self._task = asyncio.create_task(self._run(), name="registrar")
         self.wake()
 
     def wake(self) -> None:
-        """There may be something in `writes`.  Cheap, and never wrong."""
+        """Wake the writer if writes are queued. Cheap and safe to call at any time."""
         if self._writes:
             self._woken.set()
 
     def raise_epoch(self, at_least: int, then: Callable[[int], None]) -> None:
-        """Between two batches, go on with an epoch above `at_least`: `then` is told which.
+        """Raise the epoch above `at_least` between batches, and pass the result to `then`.
 
-        One that is asked for while another waits replaces it, if it is higher.
+        A higher request replaces a pending one.
         """
         if self._to_pass is None or at_least > self._to_pass[0]:
             self._to_pass = (at_least, then)
@@ -81,13 +80,13 @@ class Registrar:
 
     @property
     def waiting(self) -> int:
-        """How many writes have not been taken yet."""
+        """The number of queued writes."""
         return len(self._writes)
 
     async def stop(self) -> None:
-        """Take no more; return when nothing is under way.  `on_lost` is not called.
+        """Cancel the writer and wait for it to exit, without calling `on_lost`.
 
-        A write that is under way is given up: nobody is told whether it was done.
+        The outcome of a write in flight is not reported.
         """
         task, self._task = self._task, None
         if task is not None:
@@ -114,7 +113,7 @@ class Registrar:
 
     async def _batch(self) -> None:
         number, operations = self._taken()
-        # Changes may be none: then it was about the order only.
+        # Empty writes are only ordering barriers.
         if operations:
             begun_s = self._clock.now().monotonic_s
             await self._storage.write(operations)
@@ -122,7 +121,7 @@ class Registrar:
         self._stored(number)
 
     def _taken(self) -> tuple[int, list[Operation]]:
-        """The next batch: the number of its last write, and what changes."""
+        """Pop the next batch; return the number of its last write and its operations."""
         number, changes = self._writes.popleft()
         operations = [changes] if changes else []
         size = size_of(operations)

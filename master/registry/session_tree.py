@@ -1,4 +1,4 @@
-"""ZooKeeper as the registry's tree: one session after the other."""
+"""The registry's ZooKeeper client, which replaces expired sessions automatically."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from mesos_py.errors import InternalError
 
 
 class SessionTree:
-    """A `Tree`, connected when it is first asked.
+    """A `Tree` that connects lazily and opens a new session when one expires.
 
-    Nothing here is bound to a session: when one is over, another one takes its place.
+    That is safe because the registry uses no ephemeral nodes.
     """
 
     def __init__(self, url: ZooKeeperUrl, timeout_s: float) -> None:
@@ -46,7 +46,7 @@ class SessionTree:
             await session.close()
 
     async def _connected(self) -> Session:
-        """A session that is connected.  Raises its end, when it comes to one."""
+        """Wait for a connected session. Raises the session's error if it ends first."""
         if self._closed:
             raise InternalError("the registry was closed")
         session = self._session

@@ -1,7 +1,7 @@
-"""The registry as one SQLite file in the master's work directory.
+"""The registry as a SQLite file in the master's work directory.
 
-A transaction is on the platter when `write` returns: what it says has been told to
-others (an agent is gone for good), and must outlive the machine's going down.
+Every transaction is fsynced before `write` returns. Peers act on these changes, so they must
+survive a machine crash.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from master.registry.base import Claimed, Operation, Storage, check, fold, next_
 from mesos_py.errors import InternalError, InvalidValue, Superseded, Unavailable, shown
 
 NAME: Final = "registry.sqlite"
-# The layout of the file; what is in the records may grow without a new one.
+# Schema version. Adding fields to records does not require a new one.
 FORMAT: Final = 1
-# "mprg": a file that another program made is not taken for ours.
+# "mprg"; distinguishes a registry from other SQLite files.
 _APPLICATION_ID: Final = 0x6D707267
-# Hardly anybody but a backup holds the file that long.
+# Busy timeout. Normally only a backup locks the file.
 _LOCKED_S: Final = 5.0
-_WAY_OUT: Final = "restore a backup, or move the file away to begin anew"
+_WAY_OUT: Final = "restore a backup, or move the file away to start with an empty registry"
 
 _SCHEMA: Final = (
     "CREATE TABLE head (one INTEGER PRIMARY KEY CHECK (one = 1), epoch INTEGER NOT NULL)",
@@ -38,13 +38,12 @@ _REMOVE: Final = "DELETE FROM records WHERE key = ?"
 
 
 class SqliteStorage(Storage):
-    """All that touches the file is done in a thread of its own, in order."""
+    """A SQLite registry backend that performs all I/O on one dedicated thread."""
 
     def __init__(self, work_dir: Path) -> None:
-        """Open the file, or make it; returns when all of it has been looked through.
+        """Open or create the database, and block until it has been verified.
 
-        Raises InvalidValue, naming it, for a file that is no registry, is of a later
-        version, is damaged, or cannot be used.
+        Raises InvalidValue if the file is not a registry, is too new, is corrupt or is unusable.
         """
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="registry")
         try:
@@ -68,13 +67,13 @@ class SqliteStorage(Storage):
 
     async def close(self) -> None:
         loop = asyncio.get_running_loop()
-        with contextlib.suppress(RuntimeError):  # closed before
+        with contextlib.suppress(RuntimeError):  # Already closed.
             await loop.run_in_executor(self._thread, self._file.close)
         self._thread.shutdown()
 
 
 class _File:
-    """The same calls, blocking, all from one thread."""
+    """The blocking implementation of SqliteStorage. Use from a single thread."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -100,9 +99,9 @@ class _File:
         (version,) = db.execute("PRAGMA user_version").fetchone()
         (tables,) = db.execute("SELECT count(*) FROM sqlite_master").fetchone()
         if tables and application != _APPLICATION_ID:
-            raise self._invalid("is not a registry of a master")
+            raise self._invalid("is not a master registry")
         if version > FORMAT:
-            raise self._invalid(f"has format {version}, and this version knows up to {FORMAT}")
+            raise self._invalid(f"has format {version}, and this version supports up to {FORMAT}")
         db.execute("PRAGMA journal_mode = WAL")
         db.execute("PRAGMA synchronous = FULL")
         if not tables:
@@ -143,7 +142,7 @@ class _File:
     def close(self) -> None:
         self._db.close()
 
-    # ---- Their parts -----------------------------------------------------------------
+    # --- Helpers ---------------------------------------------------------------------------------
 
     def _stored_epoch(self) -> int:
         row = self._db.execute("SELECT epoch FROM head").fetchone()
@@ -162,20 +161,20 @@ class _File:
 
     @contextlib.contextmanager
     def _transaction(self) -> Iterator[None]:
-        """All of the block, or nothing of it."""
-        # Nobody else may begin to write after what is read here.
+        """Run the block in a transaction, rolling back on error."""
+        # Take the write lock first, so that reads in the block stay valid.
         self._db.execute("BEGIN IMMEDIATE")
         try:
             yield
             self._db.execute("COMMIT")
         except BaseException:
-            with contextlib.suppress(sqlite3.Error):  # SQLite has already done so
+            with contextlib.suppress(sqlite3.Error):  # SQLite may have rolled back already.
                 self._db.execute("ROLLBACK")
             raise
 
     @contextlib.contextmanager
     def _fenced(self) -> Iterator[None]:
-        """A transaction of this leadership."""
+        """Run the block in a transaction, raising Superseded if the stored epoch has changed."""
         if not self._epoch:
             raise InternalError("the registry was not claimed")
         with self._transaction():

@@ -1,4 +1,4 @@
-"""What the registry needs of ZooKeeper: a few calls, so that tests bring a tree of their own."""
+"""The ZooKeeper operations that the registry uses, as a protocol that tests can fake."""
 
 from __future__ import annotations
 
@@ -9,36 +9,35 @@ from mesos_py.election.zookeeper.steps import Step
 
 
 class Tree(Protocol):
-    """Nodes by path.  Calls of one owner take effect in the order in which they are made.
+    """A tree of versioned nodes. One client's calls take effect in order.
 
-    Every call may raise Unavailable: there was no answer, and what was asked for is
-    done, or is not, or still will be.  It may be called again at once, and waits for a
-    connection then.  Refused: no permission.
+    Any call may raise Refused (no permission) or Unavailable. After Unavailable, the request may
+    have been applied or may still be. An immediate retry waits for a connection.
     """
 
     async def make(self, path: str) -> None:
-        """An empty node, and those above it, unless they are there."""
+        """Create an empty node and its parents, unless they exist."""
         ...
 
     async def read(self, path: str) -> tuple[bytes, int]:
-        """What the node holds, and its version.  Raises NotFound."""
+        """Return a node's data and version. Raises NotFound."""
         ...
 
     async def children(self, path: str) -> list[str]:
-        """Their names.  Raises NotFound."""
+        """Return the names of a node's children. Raises NotFound."""
         ...
 
     async def commit(self, steps: Sequence[Step]) -> None:
-        """All steps or none.  Raises Conflict if one of them does not fit what is there.
+        """Apply the steps atomically. Raises Conflict if a precondition fails.
 
-        A node's version grows by one with each Put.
+        Each Put increments the node's version.
         """
         ...
 
     async def catch_up(self) -> None:
-        """What is read afterwards is at least as new as anything done before, by anybody."""
+        """Sync with the ensemble, so that later reads see all previously committed writes."""
         ...
 
     async def close(self) -> None:
-        """Idempotent."""
+        """Close the connection. Idempotent."""
         ...

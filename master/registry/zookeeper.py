@@ -1,18 +1,16 @@
-"""The registry in ZooKeeper: buckets of records, and a head that every change replaces.
+"""The registry in ZooKeeper: buckets of records and a head node that fences writes.
 
-::
+```
+/mesos-registry/head             format, epoch, claim token, transaction number
+/mesos-registry/records/000000   a bucket; see buckets.py
+/mesos-registry/records/000001
+```
 
-    /mesos-registry/head             format, epoch, whose claim it is, number of the transaction
-    /mesos-registry/records/000000   a bucket; see buckets.py
-    /mesos-registry/records/000001
+Each transaction updates its buckets and does a compare-and-set on the head. As a result:
 
-Each transaction replaces the head, if that is still the one which this leadership has
-seen last, together with the buckets that it changes.  So
-
-- an older leadership can change nothing: a newer claim has replaced the head;
-- a transaction whose answer was lost is decided by reading the head: it is either the
-  one that was there before or the one that was to be. Repeating it does no harm even
-  when the first is still on its way: whichever comes second finds another head.
+- An old leader cannot write, because a newer claim has replaced the head.
+- If a response is lost, reading the head shows whether the transaction committed. A retry is safe
+  even while the first attempt is in flight, because only one can match the version.
 """
 
 from __future__ import annotations
@@ -47,9 +45,9 @@ from mesos_py.v1.registry_pb2 import Head
 
 log = logs.get("master.registry")
 
-# The layout of the nodes; what is in the records may grow without a new one.
+# Layout version. Adding fields to records does not require a new one.
 FORMAT: Final = 1
-# Of its path, which is beside that of the election: there are only candidates below that.
+# The registry is a sibling of the election path, whose children must all be candidates.
 SUFFIX: Final = "-registry"
 _CLAIM_BYTES: Final = 16
 _FIRST_RETRY_S: Final = 0.05
@@ -59,7 +57,7 @@ T = TypeVar("T")
 
 
 class ZooKeeperStorage(Storage):
-    """`path` is that of the registry; a claim and each transaction take `limit_s` at most."""
+    """A registry backend under `path`. Each claim and transaction times out after `limit_s`."""
 
     def __init__(
         self,
@@ -74,8 +72,8 @@ class ZooKeeperStorage(Storage):
         self._records_path = f"{path}/records"
         self._limit_s = limit_s
         self._pause = pause
-        # The head as this leadership has left it, and its version.  None before a claim,
-        # and when it is not certain how the last transaction ended.
+        # The head last written by this term, and its version. None before a claim, and while the
+        # outcome of a transaction is unknown.
         self._head: Head | None = None
         self._version = 0
         self._buckets = Buckets()
@@ -92,10 +90,10 @@ class ZooKeeperStorage(Storage):
         if now.claim != head.claim:
             raise Superseded(head.epoch, now.epoch)
         if len(nodes) != head.buckets:
-            text = f"is damaged: {head.buckets} nodes are noted, and {len(nodes)} are there"
+            text = f"is damaged: expected {head.buckets} nodes, found {len(nodes)}"
             raise self._invalid(text, self._records_path)
         try:
-            # Megabytes to expand: the loop has other things to do.
+            # Decompressing megabytes would block the event loop.
             self._buckets = await asyncio.to_thread(buckets.decoded, nodes)
         except InvalidValue as error:
             raise self._invalid(error.reason, f"{self._records_path}/{error.value}") from None
@@ -107,7 +105,7 @@ class ZooKeeperStorage(Storage):
         check(operations)
         done = 0
         while done < len(operations):
-            # Also a plan of no steps is committed: nothing is certain unless this leads.
+            # Commit even an empty plan, to confirm that this master still leads.
             count, plan = await asyncio.to_thread(self._buckets.next_plan, operations[done:])
             await self._commit(self._steps(plan), buckets=self._buckets.after(plan))
             self._buckets.adopt(plan)
@@ -129,7 +127,7 @@ class ZooKeeperStorage(Storage):
     # ---- The head --------------------------------------------------------------------
 
     async def _take(self, at_least: int) -> tuple[Head, int]:
-        """Make the head ours; the head and its version."""
+        """Write this term's claim to the head, and return the head and its version."""
         claim = os.urandom(_CLAIM_BYTES)
         backoff = _backoff()
         while True:
@@ -138,7 +136,7 @@ class ZooKeeperStorage(Storage):
             except NotFound:
                 await self._make()
                 continue
-            # Else an earlier round has succeeded, and its answer was lost.
+            # A matching claim means that an earlier attempt succeeded but lost its response.
             if head.claim != claim:
                 epoch = next_epoch(head.epoch, at_least)
                 head = Head(format=FORMAT, epoch=epoch, claim=claim, buckets=head.buckets)
@@ -146,25 +144,25 @@ class ZooKeeperStorage(Storage):
                 try:
                     await self._tree.commit([put])
                 except Conflict:
-                    continue  # somebody was faster
+                    continue  # Another master updated the head first.
                 except Unavailable as error:
-                    log.warning("claiming the registry again", why=error.message)
+                    log.warning("retrying registry claim", why=error.message)
                     await self._pause(backoff.next())
                     continue
                 version += 1
             return head, version
 
     async def _make(self) -> None:
-        """The nodes of an empty registry; what is there of them stays."""
+        """Create the nodes of an empty registry, keeping any that exist."""
         await self._answered(lambda: self._tree.make(self._records_path))
         head = Create(self._head_path, Head(format=FORMAT).SerializeToString())
         try:
             await self._answered(lambda: self._tree.commit([head]))
         except Conflict:
-            pass  # it is there already
+            pass  # Already exists.
 
     async def _read_head(self) -> tuple[Head, int]:
-        """The newest head and its version.  Raises NotFound."""
+        """Sync, then return the latest head and its version. Raises NotFound."""
 
         async def read() -> tuple[bytes, int]:
             await self._tree.catch_up()
@@ -179,7 +177,7 @@ class ZooKeeperStorage(Storage):
         if not head.format:
             raise self._invalid("is damaged: it has no format")
         if head.format > FORMAT:
-            text = f"has format {head.format}, and this version knows up to {FORMAT}"
+            text = f"has format {head.format}, and this version supports up to {FORMAT}"
             raise InvalidValue("registry", self._head_path, text)
         return head, version
 
@@ -188,7 +186,7 @@ class ZooKeeperStorage(Storage):
     async def _commit(
         self, steps: Sequence[Step], *, epoch: int | None = None, buckets: int | None = None
     ) -> None:
-        """Do all steps and replace the head, or nothing of it."""
+        """Atomically apply the steps and advance the head, retrying until the timeout."""
         before = self._claimed()
         head = Head()
         head.CopyFrom(before)
@@ -196,7 +194,7 @@ class ZooKeeperStorage(Storage):
         head.epoch = before.epoch if epoch is None else epoch
         head.buckets = before.buckets if buckets is None else buckets
         put = Put(self._head_path, head.SerializeToString(), self._version)
-        # Unless it ends well it is not certain what the head is.
+        # The head is unknown until the transaction is confirmed.
         self._head = None
         backoff = _backoff()
         async with self._limited():
@@ -206,14 +204,14 @@ class ZooKeeperStorage(Storage):
         self._version += 1
 
     async def _done(self, steps: Sequence[Step], before: Head, after: Head) -> bool:
-        """Try it once.  False: there was no answer, and so far it was not done."""
+        """Attempt a transaction. Return False if it got no response and has not been applied."""
         conflict: Conflict | None = None
         try:
             await self._tree.commit(steps)
         except Conflict as error:
             conflict = error
         except Unavailable as error:
-            log.warning("a transaction had no answer", why=error.message)
+            log.warning("no response to registry transaction", why=error.message)
         else:
             return True
         try:
@@ -221,13 +219,13 @@ class ZooKeeperStorage(Storage):
         except NotFound:
             raise self._gone() from None
         if now == after:
-            # This one, or an earlier try that was taken for lost.
+            # This attempt or an earlier unconfirmed one committed.
             return True
         if now.claim != before.claim:
             self._head = before
             raise Superseded(before.epoch, now.epoch)
         if conflict is not None or now != before:
-            raise InternalError(f"registry {self._path}: changed by somebody else: {conflict}")
+            raise InternalError(f"registry {self._path}: modified externally: {conflict}")
         return False
 
     def _steps(self, plan: Plan) -> list[Step]:
@@ -241,9 +239,9 @@ class ZooKeeperStorage(Storage):
     # ---- Reading ---------------------------------------------------------------------
 
     async def _read_all(self) -> list[tuple[str, bytes]]:
-        """All buckets.  Those that go in the meantime are left out."""
+        """Read all buckets, skipping any that are deleted concurrently."""
         names = await self._answered(lambda: self._tree.children(self._records_path))
-        # All at once: what takes long is the way there and back.
+        # Read concurrently, because round trips dominate.
         found = await asyncio.gather(*map(self._read_bucket, names), return_exceptions=True)
         nodes: list[tuple[str, bytes]] = []
         for name, data in zip(names, found, strict=True):
@@ -259,13 +257,13 @@ class ZooKeeperStorage(Storage):
         return data
 
     async def _answered(self, ask: Callable[[], Awaitable[T]]) -> T:
-        """Ask until there is an answer: for what may be done twice."""
+        """Retry an idempotent request with backoff until ZooKeeper responds."""
         backoff = _backoff()
         while True:
             try:
                 return await ask()
             except Unavailable as error:
-                log.debug("asking zookeeper again", why=error.message)
+                log.debug("retrying zookeeper request", why=error.message)
             await self._pause(backoff.next())
 
     @asynccontextmanager
@@ -274,23 +272,26 @@ class ZooKeeperStorage(Storage):
             async with asyncio.timeout(self._limit_s):
                 yield
         except TimeoutError:
-            text = f"registry {self._path}: no answer of zookeeper within {self._limit_s:g} s"
+            text = f"registry {self._path}: no response from zookeeper within {self._limit_s:g} s"
             raise Unavailable(text, path=self._path) from None
 
-    # ---- Words -----------------------------------------------------------------------
+    # --- Errors ----------------------------------------------------------------------------------
 
     def _invalid(self, reason: str, path: str | None = None) -> InvalidValue:
-        way_out = f"restore a backup, or begin anew by removing {self._path} when no master runs"
+        way_out = (
+            f"restore a backup, or stop all masters and remove {self._path} to start with an "
+            "empty registry"
+        )
         return InvalidValue("registry", path or self._head_path, f"{reason}; {way_out}")
 
     def _gone(self) -> Unavailable:
-        return Unavailable(f"registry {self._path}: somebody has removed it", path=self._path)
+        return Unavailable(f"registry {self._path}: removed externally", path=self._path)
 
 
 def open_storage(zk: ZooKeeperUrl, session_timeout_s: float) -> ZooKeeperStorage:
-    """The registry of the masters that are elected at `zk`.  Called in an event loop."""
+    """Open the registry that belongs to the election at `zk`. Call within an event loop."""
     tree = SessionTree(zk, session_timeout_s)
-    # Who has no answer for so long may have been replaced.
+    # After a session timeout without a response, another master may be the leader.
     return ZooKeeperStorage(tree, zk.path + SUFFIX, limit_s=session_timeout_s)
 
 

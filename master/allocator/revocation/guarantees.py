@@ -1,15 +1,13 @@
-"""What every framework is guaranteed, per resource.
+"""Compute each framework's guarantee of each resource.
 
-A role for which an operator has set a guarantee gets that, and divides it: what roles
-below it have set for themselves is theirs, the rest goes by weight to the other roles
-below and to its own frameworks, which together weigh as much as one role of weight 1.
-All that no guarantee takes, whether it is used or not, is divided in the same way from
-the top (`fair_guarantee`), but scarce resources, of which nobody has a fair share.
-Inside a role all frameworks get the same.
+A role's explicit guarantee first covers the explicit guarantees of its subroles. The rest is
+divided by weight among the other subroles and the role's own frameworks, which together have weight
+1 and share equally. With `fair_guarantee`, non-scarce resources outside all explicit guarantees are
+divided the same way from the root.
 
-Only those count that compete, hold something or state needs: so a guarantee is what a
-framework gets when everybody who is there wants as much as he can have, the sharing
-incentive of dominant resource fairness (Ghodsi et al., NSDI 2011, section 3).
+Only frameworks that accept offers, hold resources or declare needs take part. A guarantee is thus
+what a framework would get if all of them had unlimited demand: the sharing incentive of dominant
+resource fairness (Ghodsi et al., NSDI 2011, section 3).
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ from mesos_py.allocation import AllocatorOptions, ClusterView
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 
 _NOTHING: Amounts = {}
-# Whether a framework states needs in a role of its.
+# (framework ID, role) -> whether the framework declares needs in that role.
 States: TypeAlias = Callable[[str, str], bool]
 OnFailure: TypeAlias = Callable[[str, Exception], None]
 
@@ -36,13 +34,13 @@ class _Node:
     policy: RolePolicy = DEFAULT_POLICY
     children: list[_Node] = field(default_factory=list)
     members: list[Contender] = field(default_factory=list)
-    # All that it and those below get.
+    # Total assigned to the role and its descendants.
     amounts: dict[str, int] = field(default_factory=dict)
     # The resources of the agents dedicated to it, while it is idle.
     idle_agents: Amounts = field(default_factory=dict)
 
     def set_aside(self, name: str) -> int:
-        """What guarantees of this role, or else of those below, take of the resource."""
+        """Return the role's explicit guarantee or, if it has none, the sum over its children."""
         own = self.policy.guarantee.get(name)
         return own if own is not None else sum(child.set_aside(name) for child in self.children)
 
@@ -56,14 +54,14 @@ class _Node:
         return max(self.policy.guarantee.get(name, 0), below, self.idle_agents.get(name, 0))
 
     def shares(self, name: str) -> bool:
-        """Whether somebody here or below has no guarantee of the resource but this."""
+        """Return whether any framework in the subtree depends on this role's share."""
         return bool(self.members) or any(
             name not in child.policy.guarantee and child.shares(name) for child in self.children
         )
 
 
 class Guarantees:
-    """The guarantees of one moment.  Takes as long as there are roles and frameworks."""
+    """A snapshot of all guarantees, computed in time linear in roles and frameworks."""
 
     def __init__(
         self,
@@ -75,8 +73,11 @@ class Guarantees:
         reserved: Amounts = _NOTHING,
         dedicated: Mapping[str, Amounts] | None = None,
     ) -> None:
-        """`reserved`: resources that are already assigned and excluded from fair shares.
-        `dedicated`: by role, the resources of the agents that only it may use."""
+        """Compute the guarantees.
+
+        `reserved` is excluded from fair shares. `dedicated` maps each role to the resources of its
+        dedicated agents.
+        """
         self._view = view
         self._states_needs = states_needs
         self._on_failure = on_failure
@@ -97,21 +98,20 @@ class Guarantees:
             self._give(root, name, left, options.fair_guarantee)
 
     def of(self, framework_id: str, role: str) -> Amounts:
-        """Of the framework in that role.  Names that are absent are nobody's business:
-        neither an operator nor a fair share says anything of them."""
+        """Return the framework's guarantee in a role, omitting resources without one."""
         return self._by_pair.get((framework_id, role), _NOTHING)
 
     def of_framework(self, framework_id: str) -> Amounts:
-        """In all its roles together."""
+        """Return the framework's guarantee summed over its roles."""
         return self._by_framework.get(framework_id, _NOTHING)
 
     def of_role(self, role: str) -> Amounts:
-        """Of the role with those below it: what its operator set, else what they get."""
+        """Return the role's explicit guarantee, falling back to its subtree's computed share."""
         node = self._nodes.get(role)
         return {**node.amounts, **node.policy.guarantee} if node is not None else _NOTHING
 
     def by_framework(self) -> dict[str, dict[str, int]]:
-        """All that are guaranteed something."""
+        """Return all non-zero guarantees by framework ID."""
         found = {}
         for framework_id, amounts in self._by_framework.items():
             some = {name: milli for name, milli in amounts.items() if milli}
@@ -153,7 +153,7 @@ class Guarantees:
             return False
 
     def _give(self, node: _Node, name: str, amount: int, said: bool) -> None:
-        """Divide the amount among those that have no guarantee of their own below."""
+        """Divide `amount` among the node's frameworks and subroles without explicit guarantees."""
         if name in node.policy.limit and node.population() > 1:
             # Larger shares would protect a framework that holds the whole limit.
             below = sum(child.set_aside(name) for child in node.children)
@@ -187,8 +187,10 @@ class Guarantees:
 
 
 def _parts(weights: list[float], own: bool) -> list[float]:
-    """In the proportion of the weights, and at the end of 1 for the `own` frameworks of the
-    role; none above 1, so that no sum is infinite.  Powers of two round nothing."""
+    """Scale weights below 1 to avoid overflow, appending a weight of 1 first if `own`.
+
+    Scaling by a power of two introduces no rounding error.
+    """
     both = [*weights, 1.0] if own else weights
     _, exponent = frexp(max(both, default=1.0))
     return [ldexp(weight, -exponent) for weight in both]

@@ -1,4 +1,4 @@
-"""Room on agents that is kept for whom it was taken back."""
+"""Holds, which set revoked resources aside for the framework that they were revoked for."""
 
 from __future__ import annotations
 
@@ -15,25 +15,24 @@ from mesos_py.resources.vector import EMPTY
 
 @dataclass(slots=True, eq=False)
 class Hold:
-    """What becomes free on the agent is kept for these bundles of one framework.
+    """One framework's claim on the resources that revocations free on an agent.
 
-    It begins with the revocations, of which some are `in_progress`, and is no offer
-    before a whole bundle is free: half of one is no use to anybody.  When they are
-    done it lasts until `until_s`.
+    Held resources are not offered until a whole bundle is free. After the last revocation ends, the
+    hold lasts until `until_s`.
     """
 
     framework_id: str
     role: str
     agent_id: str
     bundles: list[Bundle]
-    # In the order in which they were planned.
+    # Unfinished revocations, in planning order.
     in_progress: dict[Revocation, None] = field(default_factory=dict)
     until_s: float | None = None
-    # Whether anything of it became free.
+    # Whether any revocation has freed resources.
     freed: bool = False
-    # Since when the framework lacks less than what is kept.
+    # When the hold began to exceed the framework's unmet needs.
     idle_since_s: float | None = None
-    # Of the first bundle, what was granted already (offers of part of an agent).
+    # The part of the first bundle already granted through partial offers.
     granted: dict[str, int] = field(default_factory=dict)
     # Free on the agent at planning time, but not available to this framework.
     withheld: Amounts = field(default_factory=dict)
@@ -46,7 +45,7 @@ class Hold:
         return self.in_deficit and self.freed and not self.in_progress
 
     def left(self) -> Amounts:
-        """Scalars still to be granted."""
+        """Return the scalars still to be granted."""
         wanted: dict[str, int] = {}
         for bundle in self.bundles:
             add(wanted, bundle.resources.scalars)
@@ -59,7 +58,7 @@ class Hold:
         return bool(self.granted) or any(free.contains(one.resources) for one in self.bundles)
 
     def take(self, resources: Resources) -> None:
-        """So much was granted of it."""
+        """Deduct a grant from the hold, removing the bundles that it completes."""
         add(self.granted, resources.scalars)
         while self.bundles:
             scalars = self.bundles[0].resources.scalars
@@ -70,7 +69,7 @@ class Hold:
 
 
 class Holds:
-    """All holds, by agent: few, each there for a revocation."""
+    """All active holds, indexed by agent."""
 
     def __init__(self) -> None:
         self._by_agent: dict[str, list[Hold]] = {}
@@ -86,7 +85,7 @@ class Holds:
         return self._by_agent.get(agent_id, ())
 
     def add(self, hold: Hold) -> Hold:
-        """Returns the hold that counts: what the framework has there already grows."""
+        """Add a hold, or merge it into the contender's existing one; return the stored hold."""
         for known in self._by_agent.setdefault(hold.agent_id, []):
             if (known.framework_id, known.role) == (hold.framework_id, hold.role):
                 known.bundles += hold.bundles
@@ -106,7 +105,7 @@ class Holds:
             self._by_agent.pop(hold.agent_id, None)
 
     def kept(self, agent_id: str) -> Amounts:
-        """All that is kept there."""
+        """Return the total scalars held on the agent."""
         kept: dict[str, int] = {}
         for hold in self.on(agent_id):
             add(kept, hold.left())
@@ -114,9 +113,9 @@ class Holds:
 
 
 class HeldBack:
-    """What holds leave to whom during one cycle, or while one is played.
+    """A copy-on-write view of the holds for one allocation cycle or dry run.
 
-    `charge` tells of each grant; the holds themselves change when the cycle is over.
+    `charge` affects only this view. The real holds are updated after the cycle.
     """
 
     def __init__(self, holds: Holds) -> None:
@@ -124,9 +123,9 @@ class HeldBack:
         self._own: dict[str, list[Hold]] = {}
 
     def left_to(self, contender: Contender, agent: AgentRow, free: Resources) -> Resources:
-        """What of `free` is not kept for others; EMPTY where that is no scalar at all.
+        """Return the part of `free` not held for others, or EMPTY if no scalar remains.
 
-        The first hold comes first: what is complete for it does not wait for the others.
+        Earlier holds take precedence and do not wait for later ones to fill.
         """
         holds: Sequence[Hold] | None = self._own.get(agent.agent_id)
         if holds is None:
@@ -154,17 +153,17 @@ class HeldBack:
                 hold.take(resources)
 
     def names(self, agent: AgentRow, but: Contender, known: Mapping[str, str]) -> str:
-        """For whom something is kept there, in words."""
+        """Describe the frameworks for which the agent's resources are held."""
         found = dict.fromkeys(
             hold.framework_id for hold in self._holds.on(agent.agent_id) if not hold.is_for(but)
         )
         if not found:
-            return "the framework itself, until all that it needs there is free"
+            return "the framework itself, until a whole bundle is free"
         return ", ".join(f"{known.get(one, one)!r} ({one})" for one in found)
 
 
 def _beside(own: Amounts, free: Resources, kept: Amounts) -> Amounts:
-    """What can be kept of what is free, when so much is somebody's `own`."""
+    """Cap the held scalars at what remains free after deducting `own`."""
     if not own:
         return kept
     left = less(free.scalars, own)

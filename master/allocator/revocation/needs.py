@@ -1,8 +1,8 @@
-"""What frameworks say they need, and what of it they lack.
+"""Frameworks' declared needs and their unmet portion.
 
-A need counts in total: all that a framework holds in the role, offers too, counts
-towards it, wherever it is.  It counts towards the first lines first, mandatory ones
-before others, since nobody knows which of its tasks belongs to which line.
+Everything that a framework holds in a role, including offers, counts towards its needs on any
+agent. Tasks are not linked to individual needs, so holdings are matched to needs in order,
+mandatory ones first.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from mesos_py.resources.vector import EMPTY
 
 
 class Bundle(NamedTuple):
-    """`resources` on one agent; `agent_id`: on that one, empty: on any."""
+    """Resources needed together on one agent; an empty `agent_id` means any agent."""
 
     resources: Resources
     agent_id: str = ""
@@ -26,15 +26,15 @@ class Bundle(NamedTuple):
 
 @dataclass(slots=True)
 class Demand:
-    """All that a framework needs in one role: how many of each bundle, and in total."""
+    """A framework's needs in one role, as bundle counts and as scalar totals."""
 
     bundles: dict[Bundle, int] = field(default_factory=dict)
     total: dict[str, int] = field(default_factory=dict)
-    # What was asked for last, and the answer: each cycle asks, and little has changed.
+    # Cached last argument and result; holdings rarely change between cycles.
     _last: tuple[Amounts, Mapping[Bundle, int]] | None = field(default=None, compare=False)
 
     def lacking(self, held: Amounts) -> Mapping[Bundle, int]:
-        """The bundles that are not covered by what is held."""
+        """Return the counts of bundles that `held` does not cover."""
         if self._last is None or self._last[0] != held:
             self._last = dict(held), self._lacking(dict(held))
         return self._last[1]
@@ -54,17 +54,21 @@ class Demand:
 
 @dataclass(slots=True)
 class Lacking:
-    """What a framework is granted before it is anybody else's turn: the bundles that it
-    lacks, and no more of each resource than `most`, up to its guarantee."""
+    """Unmet bundles that a framework is offered ahead of others.
+
+    `most` caps each resource so that the framework stays within its guarantee.
+    """
 
     bundles: list[Bundle]
     most: dict[str, int]
-    # Whatever it refused before: that was when it lacked less.
+    # Set when the shortfall has grown since the framework last declined.
     anew: bool = False
 
     def of(self, agent_id: str, free: Resources) -> Resources:
-        """What of the free room there that is; EMPTY if no whole bundle is.  Resources that
-        it did not speak of go along, as with any offer."""
+        """Return the part of `free` to offer for these needs, or EMPTY if no bundle fits.
+
+        Resources that the needs do not mention are included, as in any offer.
+        """
         scalars = {name: min(m, self.most.get(name, m)) for name, m in free.scalars.items()}
         scalars = {name: milli for name, milli in scalars.items() if milli}
         part = Resources(scalars, free.ranges, free.sets) if scalars else EMPTY
@@ -74,8 +78,7 @@ class Lacking:
         return part if fits else EMPTY
 
     def take(self, resources: Resources) -> bool:
-        """So much was granted; false if nothing is left to be granted.  What is reserved
-        counts, as it does once it is held."""
+        """Deduct a grant, reserved or not, and return whether another bundle may be granted."""
         granted = resources.plain.scalars
         for name in self.most:
             self.most[name] = max(0, self.most[name] - granted.get(name, 0))
@@ -83,7 +86,7 @@ class Lacking:
 
 
 def demands(row: FrameworkRow) -> dict[str, Demand]:
-    """By role.  Lines without a scalar say nothing that could be counted."""
+    """Group a framework's needs by role, ignoring needs without scalar resources."""
     found: dict[str, Demand] = {}
     for need in _mandatory_first(row.needs):
         if need.role in row.roles and need.count > 0 and need.resources.scalars:

@@ -1,9 +1,8 @@
-"""One round: what is taken back from whom, for those that lack what they need.
+"""Plan one revocation round: choose the tasks and offers to revoke for unmet needs.
 
-For each claim, in the order in which frameworks are asked, first what is free (or will
-be, when what is in progress is done) is counted: R_a.  Only for bundles that fit nowhere
-tasks are looked for, on one agent for each bundle, the cheapest set of all agents first.
-Whatever a claim uses is there no more for the claims behind it.
+Claims are served in allocation order. Each first uses resources that are free or already being
+revoked. For each bundle that still does not fit, the planner picks the agent with the cheapest set
+of victims. Resources used by one claim are unavailable to later claims.
 """
 
 from __future__ import annotations
@@ -35,22 +34,21 @@ from mesos_py.policy import is_under
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
-# Sets of tasks looked at in one round: about a tenth of a second.
+# Maximum victim searches per round; takes about 0.1 s.
 _LOOKS: Final = 500
-# Agents gone through in one round, bundle by bundle: about as long.
+# Maximum agent and bundle pairs scanned per round; takes about as long.
 _STEPS: Final = 25_000
-# Agents on which a bundle could be made to fit are looked for until there are so many, and
-# two for each that is needed.
+# Stop searching at this number of candidate agents, plus two per needed bundle.
 _ENOUGH: Final = 100
-# By cost: agents, each by its number, once; how many bundles had been found then.
+# Heap of (cost, victim count, agent index, bundles placed when evaluated, choice).
 _Queue: TypeAlias = list[tuple[float, int, int, int, Choice]]
 
 
 @dataclass(slots=True)
 class Claim:
-    """What a framework needs in a role.
+    """A framework's needs in one role, as input to a round.
 
-    `patient`: what others have on offer may come back by itself, and is waited for.
+    If `patient`, the round waits for recent offers to other frameworks to be declined.
     """
 
     contender: Contender
@@ -60,7 +58,7 @@ class Claim:
 
 @dataclass(slots=True)
 class Taking:
-    """What is to end on one agent for one claim, and the bundles that fit there then."""
+    """The victims chosen on one agent for one claim, and the bundles that will then fit."""
 
     contender: Contender
     agent: AgentRow
@@ -73,12 +71,14 @@ class Taking:
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What the round asks of whoever knows.
+    """The policy inputs of a revocation round.
 
-    `room`: what operators' rules let somebody have.
-    `strict(contender, tenant)`: whether it may take the tenant only from above needs and
-    guarantee (for what is beyond its own guarantee), or always (True) or never (False).
-    `old_enough(tenant)`: whether an offer has been out so long that it is rescinded.
+    Attributes:
+        headroom: Quota and reservation restrictions.
+        strict: Given (contender, tenant, within guarantee), whether the victim's declared needs are
+            protected in addition to its guarantee.
+        old_enough: Whether an offer has been outstanding long enough to rescind.
+        cap: Maximum fraction of the cluster to revoke in the round.
     """
 
     room: Room
@@ -89,7 +89,7 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """What a round is about: the cluster, and `agents`, those that are looked at."""
+    """The cluster state for a round; `agents` is the subset to examine."""
 
     view: ClusterView
     agents: Sequence[AgentRow]
@@ -99,10 +99,10 @@ class Scene:
 
 @dataclass(slots=True)
 class _Place:
-    """One agent during the round.
+    """An agent's simulated state during a round.
 
-    `room`: what nobody has a claim on, or will have when what was chosen has ended.
-    `own`: what the framework whose claim is served has on offer there itself.
+    `available` is unclaimed once the chosen victims have ended. `own` is currently on offer to the
+    framework being served.
     """
 
     agent: AgentRow
@@ -115,17 +115,16 @@ class _Place:
         return self.room + self.own if self.own else self.room
 
     def use(self, resources: Resources) -> None:
-        """For the claim; of its own offers first."""
+        """Consume resources for the current claim, using its own offers first."""
         left = self.in_all() - resources
         self.own = common(self.own, left)
         self.room = left - self.own
 
 
 class Round:
-    """Made for one round.  `takings` are what it comes to.
+    """One revocation round, which collects its result in `takings`.
 
-    `exhausted`: it has looked at so many sets of tasks, or agents, that it is over,
-    whoever still lacks something.
+    The round is `exhausted` once its search budget is spent, even if needs remain unmet.
     """
 
     def __init__(
@@ -157,7 +156,7 @@ class Round:
         return self._looks >= _LOOKS or self._steps >= _STEPS
 
     def in_progress(self, agent_id: str, tenant: Tenant, task_ids: Iterable[str]) -> None:
-        """That will be free there, and is gone for its framework."""
+        """Account for an ongoing revocation as if its resources were already released."""
         self._spare.take(tenant)
         place = self._place(agent_id)
         if place is not None:
@@ -170,7 +169,7 @@ class Round:
             place.offers_taken.add((tenant.framework_id, tenant.role))
 
     def serve(self, claim: Claim, held: Mapping[str, int]) -> bool:
-        """Plan for one claim.  False if it lacks something that nothing is done about."""
+        """Plan revocations for one claim. Return False if some of its needs stay unmet."""
         offers = self._with_own_offers(claim.contender)
         mine: dict[str, int] = {}
         for agent, offer in offers:
@@ -189,7 +188,7 @@ class Round:
                     place.own = EMPTY
 
     def _with_own_offers(self, contender: Contender) -> list[tuple[AgentRow, Tenant]]:
-        """Count the contender's outstanding offers as room for it, and return them."""
+        """Count the contender's outstanding offers as available to it, and return them."""
         mine = []
         for agent in self._agents:
             place = self._place(agent.agent_id)
@@ -229,14 +228,14 @@ class Round:
         return served
 
     def _able(self, contender: Contender, bundle: Bundle) -> list[AgentRow]:
-        """Agents that would do if nothing was on them."""
+        """Return the agents that could host the bundle if they were empty."""
         self._steps += 1 if bundle.agent_id else len(self._agents)
         if bundle.agent_id:
             agent = self._by_id.get(bundle.agent_id)
             return [agent] if agent is not None and _suits(contender, agent, bundle) else []
         return [agent for agent in self._agents if _suits(contender, agent, bundle)]
 
-    # ---- What is free -----------------------------------------------------
+    # --- Free resources --------------------------------------------------------------------------
 
     def _from_free(
         self,
@@ -246,8 +245,10 @@ class Round:
         count: int,
         here: dict[str, Taking],
     ) -> int:
-        """Set aside what is free for so many of them; how many that was.  It is kept where
-        something else is taken back, too."""
+        """Place up to `count` bundles on free resources and return how many fit.
+
+        These resources are held only on agents where the claim also has victims.
+        """
         found = 0
         for agent in agents:
             place = self._place(agent.agent_id)
@@ -271,7 +272,7 @@ class Round:
                 taking.bundles += [bundle] * fitting
         return found
 
-    # ---- What others have ---------------------------------------------------
+    # --- Resources of other frameworks -----------------------------------------------------------
 
     def _from_others(
         self,
@@ -282,7 +283,7 @@ class Round:
         has: dict[str, int],
         here: dict[str, Taking],
     ) -> int:
-        """Choose who has to go for up to so many of them; for how many that helps."""
+        """Choose victims for up to `count` bundles and return how many bundles they free."""
         contender = claim.contender
         if not self._spare.is_any_above(contender.framework_id, bundle.resources.scalars):
             return 0
@@ -294,7 +295,7 @@ class Round:
         while found < count:
             if entitled != (entitled := self._is_entitled(contender, bundle, has)):
                 queue = []
-                # Half of the looks are for what was found: each victim changes the rest.
+                # Save half the budget for re-evaluation: each victim changes the other costs.
                 enough = min(_ENOUGH + 2 * (count - found), (_LOOKS - self._looks) // 2)
                 for number, agent in enumerate(agents):
                     if queue and len(queue) >= enough:
@@ -323,8 +324,7 @@ class Round:
         found: int,
         entitled: bool,
     ) -> tuple[int, Choice] | None:
-        """The cheapest agent.  What was reckoned before others were chosen is reckoned
-        again: it can only have become dearer."""
+        """Pop the cheapest choice, re-evaluating stale entries (costs can only increase)."""
         while queue:
             _, _, number, seen, choice = heapq.heappop(queue)
             if seen == found:
@@ -353,7 +353,7 @@ class Round:
         if place is None or self.exhausted:
             return None
         self._looks += 1
-        # What it will use is free for nobody else.
+        # The bundle's resources will not be available to other frameworks.
         self._spare.use(bundle.resources.scalars)
         deficit = self._deficit if entitled else {}
         try:
@@ -429,7 +429,7 @@ class Round:
                 yield tenant
 
     def _may_come_back(self, contender: Contender, agent: AgentRow, bundle: Bundle) -> bool:
-        """Whether it would fit there if what was offered a moment ago came back."""
+        """Return whether the bundle would fit if the agent's recent offers were declined."""
         place = self._place(agent.agent_id)
         young = [
             one
@@ -454,7 +454,7 @@ class Round:
         here: dict[str, Taking],
     ) -> None:
         place = self._place(agent.agent_id)
-        assert place is not None, "chosen on an agent that there is not"
+        assert place is not None, "victims chosen on an unknown agent"
         taking = here.setdefault(agent.agent_id, Taking(contender, agent))
         taking.bundles.append(bundle)
         if not taking.victims:
@@ -477,7 +477,7 @@ class Round:
             )
 
     def _usable(self, contender: Contender, agent: AgentRow, room: Resources) -> Resources:
-        """What it could be offered of it."""
+        """Return the part of the given resources that could be offered to the contender."""
         rules = self._rules.room
         enough = rules.is_enough(agent, room)
         usable = rules.part(contender, agent, room, enough=enough).resources
@@ -485,9 +485,9 @@ class Round:
         return usable if wanted else EMPTY
 
     def _tighten(self, taking: Taking) -> None:
-        """Spare victims that later ones on the agent have made needless, the dearest first."""
+        """Drop victims that later choices made unnecessary, most expensive first."""
         place = self._place(taking.agent.agent_id)
-        assert place is not None, "chosen on an agent that there is not"
+        assert place is not None, "victims chosen on an unknown agent"
         for item in sorted(
             taking.victims, key=lambda one: (-one[0], one[1].since_s, one[1].task_id)
         ):
@@ -518,7 +518,7 @@ class Round:
             rules.assume(role, agent, planned)
 
     def _is_entitled(self, contender: Contender, bundle: Bundle, has: Mapping[str, int]) -> bool:
-        """Whether it is guaranteed one more of them."""
+        """Return whether one more bundle stays within the contender's guarantee."""
         guarantee = self._guarantees.of(contender.framework_id, contender.role)
         concerned = [name for name in bundle.resources.scalars if name in guarantee]
         return bool(concerned) and all(
@@ -529,7 +529,7 @@ class Round:
     # ---- Agents ----------------------------------------------------------------
 
     def _place(self, agent_id: str) -> _Place | None:
-        """None: nothing can be planned there."""
+        """Return the agent's simulated state, or None if it cannot be used in this round."""
         if agent_id not in self._places:
             self._places[agent_id] = self._opened(agent_id)
         return self._places[agent_id]
@@ -553,7 +553,7 @@ class Round:
 
 
 def _suits(contender: Contender, agent: AgentRow, bundle: Bundle) -> bool:
-    """Whether an agent with nothing on it would do."""
+    """Return whether the agent could host the contender's bundle if it were empty."""
     return (
         agent.active
         and agent.total.contains(bundle.resources)

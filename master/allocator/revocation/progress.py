@@ -1,4 +1,4 @@
-"""What is being taken back, and what is kept of it for whom."""
+"""Track ongoing revocations and the holds on the resources that they free."""
 
 from __future__ import annotations
 
@@ -26,23 +26,23 @@ K = TypeVar("K")
 V = TypeVar("V")
 Pair: TypeAlias = tuple[str, str]
 
-# What is not answered for so long, in times for which room is kept, is believed to be lost.
+# A revocation that has not ended after this many hold periods is abandoned.
 _FORGET: Final = 10.0
 _LEAST_FORGET_S: Final = 600.0
 
 
 @dataclass(slots=True)
 class _Entry:
-    """`hold` is None when it was called off."""
+    """An ongoing revocation; `hold` is None once it has been cancelled."""
 
     hold: Hold | None
     since_s: float
 
 
 class Progress:
-    """From a revocation's beginning until what it freed was granted, or is kept no more.
+    """A tracker that follows each revocation until its resources are granted or its hold ends.
 
-    `released` are agents to be looked at again, since something is kept there no more.
+    `released` collects agents whose holds changed and that need another allocation pass.
     """
 
     def __init__(self, options: AllocatorOptions) -> None:
@@ -52,22 +52,22 @@ class Progress:
         self.released: dict[str, None] = {}
         self._entries: dict[Revocation, _Entry] = {}
         self._called_off: list[Revocation] = []
-        # Who lost something to whom, and until when he may not just take it back.
+        # (victim, beneficiary) -> end of the cooldown on revoking in the other direction.
         self._lost: dict[Pair, float] = {}
-        # What was granted of what was kept, by framework, role and agent.
+        # Latest grant of held resources, by (framework, role, agent).
         self._fed: dict[tuple[str, str, str], Resources] = {}
 
     def __iter__(self) -> Iterator[Revocation]:
-        """What the master has not answered yet, also if it was called off."""
+        """Iterate over revocations that the master has not ended, including cancelled ones."""
         return iter(self._entries)
 
     def __bool__(self) -> bool:
         return bool(self._entries or self.holds)
 
-    # ---- What happens -------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def begin(self, taking: Taking, now_s: float) -> list[Revocation]:
-        """From now on it is in progress, and what becomes free is kept."""
+        """Create the revocations and the hold for an agent's plan, and return the revocations."""
         contender, agent_id = taking.contender, taking.agent.agent_id
         by_holder: dict[tuple[str, str, bool], list[Tenant]] = {}
         for _, tenant in taking.victims:
@@ -102,7 +102,7 @@ class Progress:
         return list(found)
 
     def ended(self, revocation: Revocation, freed: bool) -> None:
-        """The master does no more about it.  Harmless when it is not known (any more)."""
+        """Record that the master has ended a revocation. Unknown revocations are ignored."""
         entry = self._entries.pop(revocation, None)
         if entry is not None and entry.hold is not None:
             entry.hold.in_progress.pop(revocation, None)
@@ -111,10 +111,10 @@ class Progress:
 
     def granted(self, grants: Collection[Grant]) -> None:
         if self.holds or self._fed:
-            # Room for short tasks is not what was revoked.
+            # Short-task grants do not come from revoked resources.
             grants = [grant for grant in grants if grant.max_task_s is None]
         for grant in grants if self._fed else ():
-            # What is refused from now on is this, not what was freed for it before.
+            # Later declines refer to this grant, not to the earlier grant of held resources.
             self._fed.pop((grant.framework_id, grant.role, grant.agent_id), None)
         for grant in grants:
             for hold in list(self.holds.on(grant.agent_id)):
@@ -125,7 +125,7 @@ class Progress:
                         self._release(hold)
 
     def refused(self, refusal: Refusal) -> bool:
-        """True if it hands back untouched what was freed for it."""
+        """Release the hold and return True if the framework declined its held resources in full."""
         if refusal.max_task_s is not None:
             return False
         key = refusal.framework_id, refusal.role, refusal.agent_id
@@ -138,7 +138,7 @@ class Progress:
         return True
 
     def forget_framework(self, framework_id: str) -> None:
-        """It is gone: what is in progress for it is called off."""
+        """Cancel the revocations and holds that benefit a removed framework."""
         for hold in self.holds:
             if hold.framework_id == framework_id:
                 self._release(hold)
@@ -152,24 +152,24 @@ class Progress:
         drop(self._fed, lambda key: key[2] == agent_id)
 
     def has_lost(self, loser: str, winner: str, now_s: float) -> bool:
-        """Whether that one has just lost something to the other."""
-        # `tidy` may not have come since: there is none while nothing is in progress.
+        """Return whether resources were recently revoked from `loser` for `winner`."""
+        # Check the expiry here, because `tidy` does not run while nothing is in progress.
         return self._lost.get((loser, winner), -math.inf) > now_s
 
     def called_off(self) -> list[Revocation]:
-        """What is not needed, after all; each once."""
+        """Return and clear the revocations that are no longer needed."""
         found, self._called_off = self._called_off, []
         return found
 
     def moments_s(self) -> Iterator[float]:
-        """When holds end, or shrink."""
+        """Yield the times at which holds expire or shrink."""
         for hold in self.holds:
             if hold.until_s is not None:
                 yield hold.until_s
             if hold.idle_since_s is not None:
                 yield hold.idle_since_s + self._patience_s
 
-    # ---- A cycle begins -------------------------------------------------------
+    # --- Start of a cycle ------------------------------------------------------------------------
 
     def tidy(
         self,
@@ -179,8 +179,11 @@ class Progress:
         restated: Iterable[str],
         on_failure: OnFailure,
     ) -> list[Pair]:
-        """Keep nothing too long, or for nothing.  `restated` are frameworks whose needs
-        have changed.  Returns those for whom something was kept in vain."""
+        """Shrink or release holds that have expired or are no longer needed.
+
+        `restated` lists frameworks whose needs changed. Returns the (framework, role) pairs whose
+        holds expired unused.
+        """
         lost_s = max(_LEAST_FORGET_S, _FORGET * self._hold_s)
         for revocation, entry in list(self._entries.items()):
             if entry.since_s + lost_s <= now_s:
@@ -208,7 +211,7 @@ class Progress:
         if hold.until_s is None:
             hold.until_s = now_s + self._hold_s
         if not hold.freed and not hold.is_ready(_available(view, hold)):
-            # It was all called off, or the agent has lost it otherwise.
+            # All revocations were cancelled or ended without freeing anything.
             hold.until_s = math.inf
             return True
         return hold.until_s <= now_s
@@ -221,10 +224,9 @@ class Progress:
         wanted: dict[Bundle, int],
         patience_s: float,
     ) -> None:
-        """Keep no more than is wanted.
+        """Shrink a hold to the framework's unmet needs after `patience_s`.
 
-        If it is its needs that shrank, at once; if it has got something elsewhere, only
-        after a while: that may be an offer that it does not take.
+        The delay matters when the needs were met by an offer elsewhere, which may be declined.
         """
         needless = []
         for bundle in hold.bundles:
@@ -264,7 +266,7 @@ class Progress:
         self.released[hold.agent_id] = None
 
     def _call_off(self, hold: Hold, revocation: Revocation) -> None:
-        """It counts as taken until the master answers: it may be too late."""
+        """Cancel a revocation. It still counts until the master confirms, as it may be too late."""
         hold.in_progress.pop(revocation, None)
         entry = self._entries.get(revocation)
         if entry is not None:

@@ -1,4 +1,4 @@
-"""Arithmetic on scalars by name, in thousandths, and on bundles of which many are needed."""
+"""Arithmetic on scalar quantities (in thousandths) and on repeated resource bundles."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def add(amounts: dict[str, int], more: Amounts, times: int = 1) -> None:
 
 
 def less(one: Amounts, other: Amounts) -> dict[str, int]:
-    """What is left above zero."""
+    """Subtract `other` from `one`, keeping only positive results."""
     left = {name: milli - other.get(name, 0) for name, milli in one.items()}
     return {name: milli for name, milli in left.items() if milli > 0}
 
@@ -26,14 +26,14 @@ def covers(amounts: Amounts, wanted: Amounts) -> bool:
 
 
 def keep_back(free: Resources, kept: Amounts) -> Resources:
-    """What is left of `free` where so much of it is kept, as far as it is there."""
+    """Subtract scalars from `free`, stopping at zero."""
     if not any(name in free.scalars for name in kept):
         return free
     return Resources(less(free.scalars, kept), free.ranges, free.sets)
 
 
 def common(one: Resources, other: Resources) -> Resources:
-    """What both have; of ports and items of sets only what is all of one of them."""
+    """Return `one` if `other` contains it, otherwise the element-wise minimum of their scalars."""
     if other.contains(one):
         return one
     scalars = {name: min(m, other.scalars.get(name, 0)) for name, m in one.scalars.items()}
@@ -41,8 +41,7 @@ def common(one: Resources, other: Resources) -> Resources:
 
 
 def times(room: Resources, bundle: Resources) -> int:
-    """How many of the bundle fit.  One at most where it names ports or items of a set,
-    which are there once."""
+    """Return how many copies of the bundle fit; at most one if it has ranges or sets."""
     if not room.contains(bundle):
         return 0
     if bundle.ranges or bundle.sets:
@@ -57,5 +56,5 @@ def repeated(bundle: Resources, count: int) -> Resources:
 
 
 def dominant(amounts: Amounts, total: Amounts) -> float:
-    """The largest part of any one resource of the total."""
+    """Return the dominant share: the largest fraction of any one resource in `total`."""
     return max((m / total[name] for name, m in amounts.items() if total.get(name)), default=0.0)

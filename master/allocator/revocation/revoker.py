@@ -1,8 +1,7 @@
-"""When something is taken back, and what is kept of it meanwhile.
+"""Decide when to run revocation rounds, and keep the state between them.
 
-The planner says what a round would take; this keeps what has to be known from one
-round to the next: since when somebody lacks what he needs, what is in progress, what
-is kept for whom, who lost something to whom.  Without needs it costs nothing.
+The state covers how long needs have been unmet, ongoing revocations, holds and cooldowns. There is
+no overhead while no framework declares needs.
 """
 
 from __future__ import annotations
@@ -39,31 +38,30 @@ from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.victims import OFF, POLICIES, VictimPolicy
 
-# Whether what the second has may be taken for the first whatever the second needs.
+# Whether the contender may preempt the tenant regardless of the needs of the tenant's framework.
 Outranks: TypeAlias = Callable[[Contender, Tenant], bool]
 
-# Agents looked at in one round at most; the next one goes on behind them.
+# Size of the rotating window of agents that one round examines.
 _AT_ONCE: Final = 500
-# Agents with something left that are searched for room outside of these, for so many kinds
-# of what is needed.
+# Maximum agents and distinct bundles checked for free capacity outside the window.
 _OPEN: Final = 10_000
 _KINDS: Final = 20
-# A round that found nothing is repeated after the interval, twice it, ... so many times it.
+# Maximum exponential backoff after unsuccessful rounds, in intervals.
 _BACK_OFF: Final = 8.0
-# No round follows another sooner, whatever the options say.
+# Lower bound on the interval between rounds.
 _LEAST_S: Final = 0.05
-# A postponed framework waits so long at most.
+# Maximum delay for a postponed framework.
 _LONGEST_WAIT_S: Final = 600.0
-# Roles that it has left are remembered, so many.
+# Maximum roles remembered per framework, including former ones.
 _FORMER_ROLES: Final = 32
-# So many frameworks are served in a round, those behind them in the next.
+# Maximum claims served per round; the rest wait for the next.
 _CLAIMS: Final = 20
 _NOTHING: Amounts = {}
 
 
 @dataclass(slots=True)
 class _Lack:
-    """Since when a framework has lacked something of what it needs in a role."""
+    """When a contender's needs became unmet, and the backoff for its next round."""
 
     since_s: float
     next_s: float
@@ -71,21 +69,20 @@ class _Lack:
 
 
 def policy_of(options: AllocatorOptions) -> VictimPolicy | None:
-    """None: nothing is ever taken back.  Raises InvalidValue for a name without a policy."""
+    """Return the victim policy, or None if revocation is off. Raises InvalidValue if unknown."""
     if options.victims == OFF:
         return None
     policy = options.victim_policy or POLICIES.get(options.victims)
     if policy is None:
         known = ", ".join(sorted({*POLICIES, OFF}))
-        raise InvalidValue("victims", options.victims, f"is not known; built in are: {known}")
+        raise InvalidValue("victims", options.victims, f"is unknown; built-in policies: {known}")
     return policy
 
 
 class Revoker:
-    """See the module's docstring.
+    """The scheduler of revocation rounds for frameworks with unmet needs.
 
-    `look` opens each cycle, `granted` tells what came of it, `plan` follows it; the
-    other methods tell what happens between cycles.
+    Call `look` before each allocation cycle and `plan` after it.
     """
 
     def __init__(
@@ -95,7 +92,7 @@ class Revoker:
         agents: Mapping[str, AgentRow],
         open_agents: Collection[str] = (),
     ) -> None:
-        """`open_agents`: those, of all, on which nobody has taken what is free."""
+        """Create a revoker. `open_agents` is a live view of the agents with free resources."""
         self._options = options
         self._policy = policy_of(options)
         self._interval_s = max(_LEAST_S, options.revocation_interval_s)
@@ -103,33 +100,33 @@ class Revoker:
         self._agents = agents
         self._open = open_agents
         self.progress = Progress(options)
-        # What frameworks need, by framework and role.
+        # Declared needs, by framework and role.
         self._demands: dict[str, dict[str, Demand]] = {}
-        # The roles of each, former ones too: it may have tasks under them.
+        # Includes former roles, under which a framework may still have tasks.
         self._roles: dict[str, dict[str, None]] = {}
         self._lacks: dict[Pair, _Lack] = {}
-        # Who did not take what was freed for him: how long he waits for more.
+        # (retry time, next delay) for frameworks that did not use resources revoked for them.
         self._waits: dict[Pair, tuple[float, float]] = {}
-        # Whose needs have changed since the last look.
+        # Frameworks whose needs changed since the last cycle.
         self._restated: set[str] = set()
-        # Those who lacked something in the last round, which was over before their turn.
+        # Claims that the last round did not reach.
         self._left_over: set[Pair] = set()
-        # Who lacked how many bundles when last looked at, and who refused something since.
+        # Unmet bundle counts at the last cycle, and contenders that have declined since.
         self._lacked: dict[Pair, int] = {}
         self._refused: set[Pair] = set()
-        # Who lacks something since tasks of its own have ended, and has refused nothing since.
+        # Contenders whose shortfall grew and that have not declined since.
         self._anew: set[Pair] = set()
-        # What those lack who compete, now; and who lacks more than before.
+        # Current unmet needs, and the contenders whose shortfall just grew.
         self.wanted: dict[Contender, Lacking] = {}
         self.bereft: list[Contender] = []
         self._round_s = -math.inf
         self._now_s = -math.inf
         self._cursor = 0
 
-    # ---- What happens -------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def follow(self, row: FrameworkRow) -> bool:
-        """Take over its needs; true if they have changed."""
+        """Record the framework's needs and return whether they changed."""
         found = demands(row)
         before = self._demands.get(row.framework_id, {})
         former = self._roles.setdefault(row.framework_id, {})
@@ -152,7 +149,7 @@ class Revoker:
         return True
 
     def forget(self, framework_id: str) -> None:
-        """It is gone: what is in progress for it is called off."""
+        """Drop a removed framework and cancel the revocations made for it."""
         self._demands.pop(framework_id, None)
         self._roles.pop(framework_id, None)
         self._restated.discard(framework_id)
@@ -163,16 +160,15 @@ class Revoker:
         self._left_over = {key for key in self._left_over if key[0] != framework_id}
 
     def refused(self, refusal: Refusal) -> None:
-        """Whoever does not take what was freed for him is not freed more at once."""
+        """Record a decline, and back off if it returned resources revoked for the framework."""
         self._refused.add((refusal.framework_id, refusal.role))
         if self.progress.refused(refusal):
             self._postpone((refusal.framework_id, refusal.role))
 
-    # ---- A cycle begins -------------------------------------------------------
+    # --- Start of a cycle ------------------------------------------------------------------------
 
     def look(self, view: ClusterView, now_s: float, on_failure: OnFailure) -> list[str]:
-        """What was kept too long, or for nothing, is kept no more; the agents on which
-        something has changed by that."""
+        """Refresh unmet needs, release stale holds and return the IDs of affected agents."""
         self._now_s = now_s
         lacking = self._lacking(view, now_s, on_failure)
         self._follow_lacks(lacking)
@@ -196,8 +192,10 @@ class Revoker:
         return trial._entitled_to(view, lacking, lambda *_: None) if lacking else {}
 
     def _follow_lacks(self, lacking: Mapping[Contender, Mapping[Bundle, int]]) -> None:
-        """Who lacks more than before, and has not refused anything meanwhile, has lost what
-        he had.  What he refused when he lacked less says nothing of what he wants now."""
+        """Find contenders whose shortfall grew without a decline.
+
+        They have lost resources, so their older decline filters no longer reflect their demand.
+        """
         counts = {(one.framework_id, one.role): sum(what.values()) for one, what in lacking.items()}
         self.bereft = [
             one
@@ -216,7 +214,7 @@ class Revoker:
         lacking: Mapping[Contender, Mapping[Bundle, int]],
         on_failure: OnFailure,
     ) -> dict[Contender, Lacking]:
-        """What of it they are guaranteed."""
+        """Restrict each contender's unmet needs to its remaining guarantee."""
         guarantees = self.guarantees(view, on_failure)
         found = {}
         for one, what in lacking.items():
@@ -239,7 +237,7 @@ class Revoker:
     def _lacking(
         self, view: ClusterView, now_s: float, on_failure: OnFailure
     ) -> dict[Contender, Mapping[Bundle, int]]:
-        """What those who compete lack, and since when."""
+        """Return the unmet bundles of active contenders, recording when each shortfall began."""
         found: dict[Contender, Mapping[Bundle, int]] = {}
         for framework_id, by_role in self._demands.items() if self._policy else ():
             for role, demand in by_role.items():
@@ -261,18 +259,18 @@ class Revoker:
         return found
 
     def _postpone(self, key: Pair) -> None:
-        """Each time twice as long, to a maximum, until its needs change."""
+        """Delay revocation for a contender with exponential backoff, until its needs change."""
         wait_s = self._waits.get(key, (0.0, self._interval_s))[1]
         wait_s = max(wait_s, self._options.revocation_hold_s)
         self._waits[key] = self._now_s + wait_s, min(2 * wait_s, _LONGEST_WAIT_S)
 
-    # ---- A cycle is over ------------------------------------------------------
+    # --- End of a cycle --------------------------------------------------------------------------
 
     def next_wake_s(self) -> float | None:
-        """When a hold ends, or a round may be due."""
+        """Return the next time at which a hold changes or a round may be due."""
         moments = list(self.progress.moments_s())
         moments += [self._due_s(key, lack) for key, lack in self._lacks.items()]
-        # What was due in this cycle was looked at, or nobody asks.
+        # Past deadlines were handled in this cycle; avoid a busy loop.
         after = [at_s if at_s > self._now_s else self._now_s + self._interval_s for at_s in moments]
         return min(after, default=None)
 
@@ -293,7 +291,7 @@ class Revoker:
         outranks: Outranks,
         on_failure: OnFailure,
     ) -> list[Revocation]:
-        """What to take back now."""
+        """Run a round if one is due, and return the new revocations."""
         self._now_s = now_s
         if self._policy is None or not self._demands:
             return []
@@ -308,7 +306,7 @@ class Revoker:
         wanted = dict.fromkeys(bundle for one in ripe for bundle in lacking[one])
         window = self._window(view, [one.resources for one in islice(wanted, _KINDS)])
         planned = self._round(window, view, now_s, room(), outranks, on_failure)
-        # Whom the last round did not come to comes first, else he might never be.
+        # Serve claims left over from the last round first, to avoid starvation.
         turns = [one for one in order().walk(frozenset(lacking)) if one in ripe]
         turns.sort(key=lambda one: (one.framework_id, one.role) not in self._left_over)
         served = 0
@@ -347,7 +345,7 @@ class Revoker:
             lack.wait_s = min(2 * lack.wait_s, _BACK_OFF * self._interval_s)
 
     def roles(self, framework_id: str) -> Iterable[str]:
-        """In which it may hold something."""
+        """Return the current and former roles in which the framework may hold resources."""
         return self._roles.get(framework_id, ())
 
     def guarantees(self, view: ClusterView, on_failure: OnFailure = lambda *_: None) -> Guarantees:
@@ -378,12 +376,12 @@ class Revoker:
         return found
 
     def total(self, framework_id: str, role: str) -> Amounts:
-        """All that the framework needs in the role."""
+        """Return the framework's total needs in the role."""
         demand = self._demands.get(framework_id, {}).get(role)
         return demand.total if demand is not None else _NOTHING
 
     def lacks(self, framework_id: str, role: str, view: ClusterView) -> Amounts:
-        """What it lacks of that."""
+        """Return the framework's unmet needs in the role, as scalars."""
         held = view.held(framework_id, role)
         wanted = self.total(framework_id, role).items()
         return {name: m - held.get(name, 0) for name, m in wanted if m > held.get(name, 0)}
@@ -392,7 +390,7 @@ class Revoker:
         return role in self._demands.get(framework_id, ())
 
     def _is_coming(self, contender: Contender, lacking: Mapping[Bundle, int]) -> bool:
-        """Whether room is kept, or being made, for all that it lacks."""
+        """Return whether existing holds cover all of the contender's unmet needs."""
         kept: dict[Bundle, int] = {}
         for hold in self.progress.holds:
             if hold.is_for(contender):
@@ -443,8 +441,11 @@ class Revoker:
         return planned
 
     def _window(self, view: ClusterView, wanted: Sequence[Resources]) -> list[AgentRow]:
-        """The agents of this round: all of a small cluster; those that are named, those
-        with room for something that is wanted, and some of a large one, others each time."""
+        """Select the agents to examine in this round.
+
+        A small cluster is examined in full. In a large one, take agents named by needs or holds,
+        agents where a wanted bundle is free, and a rotating window of the rest.
+        """
         agents = self._agents
         if len(agents) <= _AT_ONCE:
             return list(agents.values())
@@ -463,11 +464,11 @@ class Revoker:
         return [agents[one] for one in dict.fromkeys((*named, *roomy, *ring)) if one in agents]
 
     def _roomy(self, view: ClusterView, wanted: Sequence[Resources]) -> Iterator[str]:
-        """Nobody has to go for what is free, and was refused, outside of the window."""
+        """Yield agents where a wanted bundle is already free, so that no task is revoked for it."""
         for agent_id in islice(self._open, _OPEN):
             try:
                 free = view.free(agent_id)
-            except Exception:  # it is told of when it is its turn
+            except Exception:  # Reported when a cycle reaches this agent.
                 continue
             if any(map(free.contains, wanted)):
                 yield agent_id

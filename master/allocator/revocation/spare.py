@@ -1,4 +1,4 @@
-"""What may be taken from whom: the amounts that frameworks hold above their floor."""
+"""Compute revocable resources: those that frameworks hold above their protected minimum."""
 
 from __future__ import annotations
 
@@ -11,26 +11,25 @@ from mesos_py.allocation import ClusterView, Tenant
 
 
 class Stated(Protocol):
-    """What frameworks have said of themselves."""
+    """A source of frameworks' roles and declared needs."""
 
     def roles(self, framework_id: str) -> Iterable[str]:
-        """In which it may hold something, also those that it has left; none of one that
-        is not known."""
+        """Return the framework's current and former roles; empty if it is unknown."""
         ...
 
     def total(self, framework_id: str, role: str) -> Amounts:
-        """All that the framework needs in the role."""
+        """Return the framework's total needs in the role."""
         ...
 
 
 class Spare:
-    """Counts down while a plan is made; what is being taken back already is gone.
+    """The resources that remain revocable from each framework as a plan is built.
 
-    The floor is the guarantee or, `strict`, the larger of guarantee and needs; of the
-    role and of the framework in all its roles, so that nobody who is below one of them
-    is taken from.  A resource of which nothing is short does not matter as long as what is
-    missing to the floor is free: it can be had at any time.  Else all who hold many cpus and
-    little memory could not be taken from, since they are below their share of memory.
+    A framework is protected down to a floor, both per role and across its roles. The floor is its
+    guarantee or, if `strict`, the larger of its guarantee and its needs.
+
+    An uncontended resource may fall below the floor if the difference is free in the cluster.
+    Otherwise a framework with many CPUs and little memory would be immune to revocation.
     """
 
     def __init__(
@@ -40,14 +39,14 @@ class Spare:
         self._view = view
         self._guarantees = guarantees
         self._stated = stated
-        # What each framework holds still, by role and in all.
+        # Remaining holdings of each framework, per role and in total.
         self._held: dict[str, dict[str, dict[str, int]]] = {}
         self._in_all: dict[str, dict[str, int]] = {}
         self._floors: dict[tuple[str, str, str, bool], tuple[int, int]] = {}
-        # How many tenants of each role of a framework go, by resource.
+        # Number of victims by (framework, role, resource name).
         self._going: dict[tuple[str, str, str], int] = {}
         self._total = view.cluster_total()
-        # In the cluster, when all that is planned is done.
+        # Free cluster-wide once the plan is complete.
         self._free = dict(self._total)
         for framework_id in frameworks:
             for amounts in self._of(framework_id).values():
@@ -63,8 +62,10 @@ class Spare:
             self._going[key] = self._going.get(key, 0) + sign
 
     def keeps_promises(self, victims: Collection[Tenant] = ()) -> bool:
-        """Whether, were these taken too, as much is free as those lack of their guarantees
-        from whom something is taken that was not short: it is theirs."""
+        """Return whether free resources would still cover every victim's guarantee.
+
+        The check includes both the planned victims and the additional `victims`.
+        """
         for tenant in victims:
             self.take(tenant)
         lacking: dict[str, int] = {}
@@ -78,11 +79,11 @@ class Spare:
         return kept
 
     def use(self, amounts: Amounts, sign: int = 1) -> None:
-        """So much of what is free has found somebody."""
+        """Deduct scalars from the cluster's free total."""
         add(self._free, amounts, -sign)
 
     def allows(self, tenant: Tenant, short: Collection[str], strict: bool) -> bool:
-        """Whether the tenant may go, for one who is short of these resources there."""
+        """Return whether the tenant may be revoked, given the contended resources in `short`."""
         for name, milli in tenant.resources.scalars.items():
             left = self.of(tenant.framework_id, tenant.role, name, strict) - milli
             if left < 0 and (name in short or self._free.get(name, 0) + milli < -left):
@@ -101,7 +102,7 @@ class Spare:
     def _find_floors(
         self, framework_id: str, role: str, name: str, strict: bool
     ) -> tuple[int, int]:
-        """Of the role, and of all roles of the framework."""
+        """Return the framework's protected minimum in the role and across all its roles."""
         own = self._guarantees.of(framework_id, role).get(name, 0)
         in_all = self._guarantees.of_framework(framework_id).get(name, 0)
         if strict:
@@ -112,7 +113,7 @@ class Spare:
         return own, in_all
 
     def is_any_above(self, but: str, names: Iterable[str]) -> bool:
-        """Whether anybody else holds more than his guarantee of one of the resources."""
+        """Return whether another framework exceeds its guarantee of any named resource."""
         wanted = list(names)
         return any(
             self.of(framework_id, role, name, strict=False) > 0
@@ -123,7 +124,7 @@ class Spare:
         )
 
     def over(self, framework_id: str) -> float:
-        """How far the framework is above its guarantee, as a part of the cluster."""
+        """Return the framework's excess over its guarantee as a dominant cluster share."""
         self._of(framework_id)
         floor = self._guarantees.of_framework(framework_id)
         above = {
@@ -134,7 +135,7 @@ class Spare:
         return max(0.0, dominant(above, self._total))
 
     def _of(self, framework_id: str) -> dict[str, dict[str, int]]:
-        """By role.  One that is not known, or cannot be told of, is left alone."""
+        """Return the framework's holdings by role; empty if they are unknown or unreadable."""
         held = self._held.get(framework_id)
         if held is None:
             try:
@@ -142,7 +143,7 @@ class Spare:
                     role: dict(self._view.held(framework_id, role))
                     for role in self._stated.roles(framework_id)
                 }
-            except Exception:  # it is told of where its guarantee is reckoned
+            except Exception:  # Reported when guarantees are computed.
                 held = {}
             in_all: dict[str, int] = {}
             for amounts in held.values():

@@ -1,4 +1,4 @@
-"""Which tasks of one agent have to end so that a bundle fits there."""
+"""Select the tasks to revoke on one agent so that a bundle fits."""
 
 from __future__ import annotations
 
@@ -17,17 +17,14 @@ OnFailure: TypeAlias = Callable[[str, Exception], None]
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """`cost`: the sum of what the policy says of the victims, none of which could stay."""
+    """A minimal set of victims and their total cost under the victim policy."""
 
     cost: float
     victims: tuple[Tenant, ...]
 
 
 class Chooser:
-    """Picks victims of one agent, for one framework.
-
-    `strict_for` says of a tenant's framework and role which floor holds (Spare).
-    """
+    """A greedy search for the cheapest set of victims on one agent."""
 
     def __init__(
         self,
@@ -50,7 +47,10 @@ class Chooser:
         tenants: Iterable[Tenant],
         strict_for: Callable[[Tenant], bool],
     ) -> Choice | None:
-        """The cheapest set that was found and is minimal; None if there is none."""
+        """Return the cheapest minimal victim set found, or None if the bundle cannot fit.
+
+        `strict_for` selects which floor protects a tenant's framework (see `Spare`).
+        """
         short = [
             name for name, milli in bundle.scalars.items() if room.scalars.get(name, 0) < milli
         ]
@@ -63,7 +63,7 @@ class Chooser:
         cheap = self._picked(bundle, room, useful, short)
         if cheap is None or len(cheap.victims) == 1:
             return cheap
-        # The cheapest first may take many small ones where one large one is enough.
+        # Cheapest-first may pick many small tasks where one large task suffices.
         large = sorted(useful, key=lambda item: -_part(item[0], bundle, short))
         few = self._picked(bundle, room, large, short, in_order=True)
         if few is None:
@@ -71,8 +71,7 @@ class Chooser:
         return min(cheap, few, key=lambda choice: (choice.cost, len(choice.victims)))
 
     def cost(self, tenant: Tenant) -> float | None:
-        """What its end costs now; None: the policy cannot say.  An offer costs nobody
-        anything."""
+        """Return the cost of revoking the tenant: 0 for an offer, None if the policy raises."""
         if not tenant.task_id:
             return 0.0
         victim = Victim(
@@ -114,7 +113,7 @@ class Chooser:
             self._spare.take(tenant)
             picked.append((cost, tenant))
             room = room + tenant.resources
-            # How far its framework is above its guarantee may count for the others.
+            # Costs may depend on how far the framework is above its guarantee.
             for other, (mate, _) in left.items():
                 if mate.framework_id == tenant.framework_id:
                     costs[other] = self.cost(mate)
@@ -126,7 +125,7 @@ class Chooser:
 
 
 def _pruned(bundle: Resources, room: Resources, picked: list[tuple[float, Tenant]]) -> Choice:
-    """Without those that are not needed, the dearest of them first."""
+    """Drop unnecessary victims, most expensive first."""
     kept = sorted(picked, key=lambda item: (-item[0], item[1].since_s, item[1].task_id))
     for item in list(kept):
         less = room - item[1].resources
@@ -146,7 +145,7 @@ def _helps(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> bool:
 
 
 def _part(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> float:
-    """How much of what is short it would give, of each resource at most all."""
+    """Score a tenant by the fraction of each contended resource that it would supply."""
     scalars = tenant.resources.scalars
     return sum(min(1.0, scalars.get(name, 0) / bundle.scalars[name]) for name in short)
 
@@ -156,7 +155,7 @@ def _first(
     left: dict[str | int, tuple[Tenant, bool]],
     key: str | int,
 ) -> tuple[bool, float, float, str]:
-    """Offers first; then the cheapest, of them the one that was launched last."""
+    """Return a sort key: offers first, then lowest cost, then most recently launched."""
     cost, tenant = costs[key], left[key][0]
     return (
         bool(tenant.task_id),

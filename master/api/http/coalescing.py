@@ -1,7 +1,7 @@
-"""Long answers for many who ask at once: one at a time is made, for all who wait for it.
+"""Coalesce concurrent requests for the same expensive response.
 
-Whoever asks gets an answer that was begun after that, so nobody misses what was changed
-before; and however many ask, the master does no more than one such work beside its own.
+A request only joins a computation that has not started, so its response reflects all earlier
+changes. At most one computation runs at a time.
 """
 
 from __future__ import annotations
@@ -11,20 +11,20 @@ from collections.abc import Awaitable, Callable, Hashable
 
 
 class Batches:
-    """All calls from the event loop's thread."""
+    """A queue of response computations shared by key. Use only from the event loop thread."""
 
     def __init__(self) -> None:
         self._one = asyncio.Lock()
-        # Those that have not begun.
+        # Computations that have not started.
         self._waiting: dict[Hashable, asyncio.Task[bytes]] = {}
 
     async def get(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> bytes:
-        """What the `make` of the first who has asked for `key` gives.  Raises what it raises."""
+        """Join the queued computation for `key`, or queue `make`, and await the result."""
         making = self._waiting.get(key)
         if making is None:
             making = self._waiting[key] = asyncio.create_task(self._make(key, make))
             making.add_done_callback(_told)
-        # Who asked first may go away; the others still want it.
+        # One caller disconnecting must not cancel the computation for the others.
         return await asyncio.shield(making)
 
     async def _make(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> bytes:
@@ -35,7 +35,7 @@ class Batches:
 
 def _told(done: asyncio.Task[bytes]) -> None:
     if not done.cancelled():
-        done.exception()  # those who wait are told, if anybody does
+        done.exception()  # Mark it as retrieved, in case no waiter is left.
 
 
 __all__ = ["Batches"]

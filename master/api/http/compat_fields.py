@@ -1,7 +1,7 @@
-"""What clients of Mesos find in events, and our own peers do without.
+"""Add fields that Mesos clients expect to scheduler events.
 
-Offers say where the agent's HTTP is, and that resources belong to the role `*`, in the way of
-schedulers that do not know of refined reservations.
+Offers get the agent's HTTP URL. For schedulers without RESERVATION_REFINEMENT, unreserved resources
+also get the role `*`.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-# The agents' path of Mesos, which clients put in front of what they ask for.
+# Path prefix that Mesos clients use for agent endpoints.
 AGENT_PATH = "/slave(1)"
 
 
 def refined(info: pb.FrameworkInfo) -> bool:
-    """Whether the framework reads resources in the newer form."""
+    """Return whether the framework has the RESERVATION_REFINEMENT capability."""
     newer = pb.FrameworkInfo.Capability.RESERVATION_REFINEMENT
     return any(capability.type == newer for capability in info.capabilities)
 
@@ -28,7 +28,7 @@ def dressed(
     newer_resources: bool,
     ours: bool,
 ) -> sched.Event | None:
-    """The event for a client of HTTP; None if there is nothing in it for this one."""
+    """Return the event with compatibility fields, or None if this client must not receive it."""
     if event.type == sched.Event.OFFERS:
         made = sched.Event()
         made.CopyFrom(event)
@@ -51,8 +51,8 @@ def _inverse(
 ) -> sched.Event | None:
     made = sched.Event(type=sched.Event.INVERSE_OFFERS)
     for offer in event.inverse_offers.inverse_offers:
-        # Without a time of absence it asks for resources back, which Mesos does not know:
-        # what is not answered is decided by the master.
+        # An inverse offer without unavailability is a revocation, which Mesos clients do not
+        # understand. For them, the master chooses the victims.
         if ours or offer.HasField("unavailability"):
             kept = made.inverse_offers.inverse_offers.add()
             kept.CopyFrom(offer)

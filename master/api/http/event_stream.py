@@ -1,4 +1,4 @@
-"""SUBSCRIBE of the operator API: the state as it is, and then all that happens."""
+"""The operator API's SUBSCRIBE call: a state snapshot followed by a stream of events."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ def _encoder(media: Media) -> Callable[[op.Event], bytes]:
     return encode
 
 
-# The same for all subscribers of a kind: an event is encoded once for all of them.
+# One encoder per media type, so that each event is encoded once for all subscribers.
 _ENCODERS: Final = {media: _encoder(media) for media in Media}
 
 
 async def subscribe(
     operator: OperatorService, request: web.Request, media: Media, batches: Batches
 ) -> web.StreamResponse:
-    """Until the client goes, reads too slowly, or this master leads no more."""
+    """Stream events until the client disconnects or falls behind, or leadership ends."""
     encode = _ENCODERS[media]
     subscriber = Subscriber(encode, cutter(request))
     interval_s = operator.cluster.options.heartbeat_s
     beat = encode(op.Event(type=op.Event.HEARTBEAT))
-    # Before the state is looked at: all is told that comes after what it shows.
+    # Join before taking the snapshot, so that no later event is missed.
     operator.events.join(subscriber)
     try:
         first = await batches.get(

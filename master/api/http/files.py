@@ -1,4 +1,4 @@
-"""`/files/*` and the calls of files: of a master there is its own log, if that is a file."""
+"""The `/files/*` routes and file calls. A master serves only its own log file."""
 
 from __future__ import annotations
 
@@ -20,28 +20,31 @@ OWN_LOG: Final = "/master/log"
 
 
 class MasterFiles:
-    """Answers any method, as Mesos does, whoever leads.  Raises MesosPyError."""
+    """Handlers for reading the master's log, on leaders and standbys alike.
+
+    As in Mesos, any HTTP method is accepted. Failures raise MesosPyError.
+    """
 
     def __init__(self, log: OwnLog | None = None) -> None:
         self._log = log if log is not None else OwnLog(OWN_LOG)
 
     def add_to(self, routes: Routes) -> None:
-        """Have them answered."""
+        """Register the `/files/*` routes."""
         routes.add("/files/browse", self.browse)
         routes.add("/files/read", self.read)
         routes.add("/files/download", self.download)
         routes.add("/files/debug", self.debug)
 
-    # ---- Over HTTP -----------------------------------------------------------------
+    # --- HTTP routes -----------------------------------------------------------------------------
 
     async def browse(self, request: web.Request) -> web.StreamResponse:
-        """A file has no entries."""
+        """Return an empty listing, because the only valid path is a file."""
         callback_of(request.query)
         self._require(path_of(request))
         return json_answer(request, [])
 
     async def read(self, request: web.Request) -> web.StreamResponse:
-        """Without an offset, or with -1, the size of the file in its place and no data."""
+        """Read part of the log. If the offset is absent or -1, return only the file size."""
         callback_of(request.query)
         path = path_of(request)
         offset, length = number_of(request, "offset"), number_of(request, "length")
@@ -61,7 +64,7 @@ class MasterFiles:
         real = self._log.real_path()
         return json_answer(request, {} if real is None else {self._log.path: real})
 
-    # ---- By calls of the operator API ----------------------------------------------
+    # --- Operator API calls ----------------------------------------------------------------------
 
     def list_files(self, call: Call) -> Response:
         self._require(call.list_files.path)
@@ -78,7 +81,7 @@ class MasterFiles:
         if not path:
             raise InvalidValue("path", path, "is missing")
         if not self._log.is_meant_by(path):
-            raise NotFound("path", path, "is no file of this master; it logs to stderr")
+            raise NotFound("path", path, "is not a file on this master; it logs to stderr")
 
     def _read(self, path: str, offset: int | None, length: int | None) -> tuple[int, bytes]:
         with self._opened(path) as fd:

@@ -1,4 +1,4 @@
-"""Who leads, as HTTP clients are told."""
+"""Redirect HTTP clients to the leading master."""
 
 from __future__ import annotations
 
@@ -12,19 +12,17 @@ from mesos_py.http.error_responses import HttpRefusal
 
 
 def redirect(leader: Address, path: str) -> HttpRefusal:
-    """The answer that sends a client to the master that leads.  Without a scheme, as in
-    Mesos: the client keeps its own."""
+    """Build a 307 redirect to the leader. As in Mesos, the URL has no scheme."""
     where = f"//{leader}{path}"
     return HttpRefusal(
-        307, f"this master does not lead; the leader is {leader}", {"Location": where}
+        307, f"this master is not the leader; the leader is {leader}", {"Location": where}
     )
 
 
 def require_leading(leading: Leading, request: web.Request) -> Streams:
-    """The streams of the present leadership.
+    """Return the stream handlers of the current term.
 
-    Raises HttpRefusal: 307 to who leads instead, 503 if nobody does that is known, or this
-    master is about to.
+    Raises HttpRefusal: 307 if another master leads, 503 if no leader is known or ready.
     """
     if leading.streams is not None:
         return leading.streams
@@ -32,7 +30,7 @@ def require_leading(leading: Leading, request: web.Request) -> Streams:
 
 
 def require_operator(leading: Leading, request: web.Request) -> OperatorService:
-    """What the present leadership answers operators by.  Raises as require_leading."""
+    """Return the current term's operator service. Raises like `require_leading`."""
     if leading.operator is not None:
         return leading.operator
     raise _not_leading(leading, request)

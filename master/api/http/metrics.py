@@ -1,4 +1,4 @@
-"""The numbers of the HTTP server, for Prometheus."""
+"""Prometheus metrics for the master's HTTP server."""
 
 from __future__ import annotations
 
@@ -9,18 +9,20 @@ from mesos_py.http.server import HttpServer
 
 
 def http_families(server: HttpServer) -> list[Metric]:
-    """Answers by status, and what went wrong with connections and with us."""
+    """Collect the response, connection and error counts of the HTTP server."""
     answers = CounterMetricFamily(
-        PREFIX + "http_answers", "Requests over HTTP that were answered", labels=("status",)
+        PREFIX + "http_answers", "HTTP responses sent", labels=("status",)
     )
     for status, count in sorted(server.answered.items()):
         answers.add_metric((str(status),), count)
-    failures = "Requests over HTTP that failed by a fault of this master; see its log"
-    crowded = "Connections that were closed, or not taken, for want of room"
-    unreadable = "What came over HTTP and is no request, or not the body that its head says"
+    failures = "HTTP requests that failed with an internal error; see the master's log"
+    crowded = "HTTP connections closed or rejected because the server was at capacity"
+    unreadable = "HTTP requests with a malformed header or body"
     return [
         answers,
-        GaugeMetricFamily(PREFIX + "http_connections", "At this moment", value=server.connections),
+        GaugeMetricFamily(
+            PREFIX + "http_connections", "Open HTTP connections", value=server.connections
+        ),
         CounterMetricFamily(PREFIX + "http_failures", failures, value=server.failures),
         CounterMetricFamily(PREFIX + "http_crowded_out", crowded, value=server.crowded_out),
         CounterMetricFamily(PREFIX + "http_unreadable", unreadable, value=server.unreadable),

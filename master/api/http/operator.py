@@ -1,4 +1,4 @@
-"""POST /api/v1: the operator API of Mesos, carried out by the handlers of OperatorService."""
+"""The Mesos v1 operator API (POST /api/v1), backed by OperatorService."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from mesos_py.v1 import types_pb2 as pb
 
 Call: Final = op.Call
 Body: TypeAlias = Callable[[web.Request], Awaitable[bytes]]
-# What GET_METRICS answers with: the numbers under the names of Mesos.
+# Supplies the values for GET_METRICS, under their Mesos names.
 Numbers: TypeAlias = Callable[[], dict[str, float]]
 
-# Calls of Mesos for which there is nothing in this master.
+# Mesos call types that this master does not implement.
 _NOT_THERE: Final = {
-    Call.UNKNOWN: "is no call",
+    Call.UNKNOWN: "is not a valid call",
 }
-# Calls whose answers may be long, and are the same for all who ask.
+# Calls with potentially large responses that are identical for all clients.
 _LONG: Final = frozenset(
     {
         Call.GET_STATE,
@@ -45,9 +45,9 @@ _OF_FILES: Final = {
     Call.LIST_FILES: MasterFiles.list_files,
     Call.READ_FILE: MasterFiles.read_file,
 }
-# Of calls that can do without a member of their own.
+# Calls whose payload field may be omitted.
 _OPTIONAL: Final = frozenset({"get_tasks", "get_usage", "explain"})
-# What Mesos only accepts: agents carry it out afterwards.
+# Calls that return 202 because agents apply them asynchronously.
 _ACCEPTED: Final = frozenset(
     {
         Call.RESERVE_RESOURCES,
@@ -58,7 +58,7 @@ _ACCEPTED: Final = frozenset(
         Call.SHRINK_VOLUME,
     }
 )
-# Where Mesos takes what cannot be done for a bad request.
+# Calls for which Mesos reports not-found and conflict errors as 400.
 _BAD_REQUEST: Final = frozenset(
     {
         Call.TEARDOWN,
@@ -74,7 +74,7 @@ _BAD_REQUEST: Final = frozenset(
 
 
 class OperatorApi:
-    """Answers POST /api/v1."""
+    """The handler for POST /api/v1."""
 
     def __init__(self, leading: Leading, body: Body, numbers: Numbers, files: MasterFiles) -> None:
         self._leading = leading
@@ -84,7 +84,7 @@ class OperatorApi:
         self._batches = Batches()
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        """Raises MesosPyError for what is refused."""
+        """Handle an operator call. Raises MesosPyError if it is rejected."""
         require_operator(self._leading, request)
         if request.method != "POST":
             raise not_allowed(request.method, "POST")
@@ -98,7 +98,7 @@ class OperatorApi:
             return _with_body(accepted.dumps(answering(self._files, of_files)), accepted)
         if call.type == Call.GET_METRICS:
             return await _answer(self._metrics(), accepted)
-        # It may be over by now.
+        # Leadership may have ended while the body was being read.
         operator = require_operator(self._leading, request)
         if call.type == Call.SUBSCRIBE:
             return await subscribe(operator, request, accepted, self._batches)
@@ -116,7 +116,7 @@ class OperatorApi:
 
 
 def read_call(media: Media, data: bytes) -> op.Call:
-    """The call of a body.  Raises InvalidValue, and HttpRefusal 501 for one that is not there."""
+    """Parse a request body. Raises InvalidValue, or HttpRefusal 501 for an unsupported call."""
     call = media.loads(op.Call, data)
     if not call.HasField("type"):
         raise InvalidValue("type", "", "is missing")
@@ -133,9 +133,9 @@ def read_call(media: Media, data: bytes) -> op.Call:
 
 
 def read_files_call(media: Media, data: bytes, call: op.Call) -> agent_operator_pb2.Call | None:
-    """The call of a body if it is one of files: they are the same of masters and of agents.
+    """Re-parse a file call with the agent's identical schema; return None for other calls.
 
-    Raises InvalidValue.
+    Raises InvalidValue if the payload is missing.
     """
     if call.type not in _OF_FILES:
         return None
@@ -147,9 +147,9 @@ def read_files_call(media: Media, data: bytes, call: op.Call) -> agent_operator_
 
 
 async def carry_out(operator: OperatorService, call: op.Call, media: Media) -> web.Response:
-    """Have the call carried out; 200 with what it answers, or with nothing if it is a change.
+    """Execute an operator call and build its HTTP response, which is empty for mutations.
 
-    Raises MesosPyError, with the statuses that Mesos has for them.
+    Raises MesosPyError with the status code that Mesos uses.
     """
     try:
         response = await operator.answer(call)

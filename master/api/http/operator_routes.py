@@ -1,4 +1,4 @@
-"""All that operators, dashboards and monitoring ask of a master over HTTP."""
+"""HTTP routes for operators, dashboards and monitoring."""
 
 from __future__ import annotations
 
@@ -24,8 +24,11 @@ def add_operators(
     render: Callable[[], bytes] | None = None,
     log: OwnLog | None = None,
 ) -> None:
-    """Have it answered.  `body` reads that of a request; `render` gives what Prometheus is
-    to be shown, at /metrics; `log` is what this master logs to, stderr unless given."""
+    """Register the operator routes.
+
+    `body` reads a request body, `render` produces the Prometheus page at /metrics, and `log` is the
+    master's log file (stderr by default).
+    """
     older = OlderEndpoints(leading, flags, render)
     older.add_to(routes)
     OlderCalls(leading, body).add_to(routes)

@@ -1,4 +1,4 @@
-"""Operators' answers as bodies: as Mesos would give them, and without keeping others waiting."""
+"""Convert operator responses to the Mesos format and encode them without blocking the loop."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from mesos_py.version import MESOS_VERSION
 
 Response: Final = op.Response
 
-# Answers whose members are lists that may be long, or objects of such lists.
+# Responses that contain potentially long lists.
 _LONG: Final = frozenset(
     {
         Response.GET_STATE,
@@ -30,14 +30,14 @@ _LONG: Final = frozenset(
         Response.GET_TASKS,
     }
 )
-# Agents that Mesos does not count among those that it has.
+# Agent states that Mesos omits from its agent list.
 _NOT_THERE: Final = frozenset({"unreachable", "gone", "expected"})
-# What lists say of a framework, and events do not.
+# Framework fields that appear in listings but not in events.
 _NOT_TOLD: Final = ("offers", "inverse_offers", "allocated_resources", "offered_resources")
 
 
 async def as_mesos(response: op.Response, slice_s: float = SLICE_S) -> None:
-    """What is known to clients of Mesos, as it is known to them."""
+    """Rewrite a response in place to the form that Mesos clients expect."""
     match response.type:
         case Response.GET_STATE:
             state = response.get_state
@@ -58,7 +58,7 @@ async def as_mesos(response: op.Response, slice_s: float = SLICE_S) -> None:
 
 
 def event_as_mesos(event: op.Event) -> None:
-    """The same of an event.  Done again it changes nothing."""
+    """Rewrite an event in place to the form that Mesos clients expect. Idempotent."""
     match event.type:
         case op.Event.TASK_ADDED:
             _task_as_mesos(event.task_added.task)
@@ -88,7 +88,7 @@ async def _frameworks_as_mesos(found: op.Response.GetFrameworks, slice_s: float)
 
 
 def _framework_as_mesos(framework: op.Response.GetFrameworks.Framework) -> None:
-    """As it is in lists."""
+    """Add the fields that Mesos includes in framework listings."""
     if not framework.HasField("reregistered_time"):
         framework.reregistered_time.CopyFrom(framework.registered_time)
     _with_role(framework.allocated_resources)
@@ -96,7 +96,7 @@ def _framework_as_mesos(framework: op.Response.GetFrameworks.Framework) -> None:
 
 
 def _framework_told(framework: op.Response.GetFrameworks.Framework) -> None:
-    """As it is in events: all its moments are there, and nothing that it has."""
+    """Convert a framework for an event: all timestamps, but no offers or resources."""
     _framework_as_mesos(framework)
     framework.unregistered_time.SetInParent()
     for name in _NOT_TOLD:
@@ -104,7 +104,7 @@ def _framework_told(framework: op.Response.GetFrameworks.Framework) -> None:
 
 
 async def _agents_as_mesos(found: op.Response.GetAgents, slice_s: float) -> None:
-    """Without those that are away for good; those that are to come back, by their own name."""
+    """Drop unreachable and gone agents, and move expected ones to `recovered_agents`."""
     agents = found.agents
     await sliced(_agent_as_mesos, agents, slice_s)
     away = [at for at, agent in enumerate(agents) if agent.state in _NOT_THERE]
@@ -115,7 +115,7 @@ async def _agents_as_mesos(found: op.Response.GetAgents, slice_s: float) -> None
 
 
 def _agent_as_mesos(agent: op.Response.GetAgents.Agent) -> None:
-    """Its port is that of its HTTP."""
+    """Set the agent's HTTP port, PID and reservation fields as Mesos reports them."""
     info = agent.agent_info
     info.port = http_port(info)
     agent.pid = agent_pid(info)
@@ -125,13 +125,13 @@ def _agent_as_mesos(agent: op.Response.GetAgents.Agent) -> None:
 
 
 def _with_role(resources: Iterable[pb.Resource]) -> None:
-    """In both forms that there are for reservations."""
+    """Fill in both the legacy and the refined reservation format."""
     for resource in resources:
         put_both_forms(resource)
 
 
 async def body(response: op.Response, media: Media, slice_s: float = SLICE_S) -> bytes:
-    """The answer as a body.  It must not be changed meanwhile."""
+    """Encode a response. The caller must not modify it until this returns."""
     ours = response.type >= OURS
     if response.type not in _LONG:
         return media.dumps(response, ours=ours)
@@ -143,14 +143,15 @@ async def body(response: op.Response, media: Media, slice_s: float = SLICE_S) ->
 
 
 async def state_object(state: op.Response.GetState, slice_s: float = SLICE_S) -> str:
-    """The state as a JSON object."""
+    """Encode the cluster state as a JSON object."""
     return "{" + ",".join(await _members(state, slice_s)) + "}"
 
 
 async def _members(message: Message, slice_s: float) -> list[str]:
-    """The messages within `message`, which has nothing else that is told of, as JSON.
+    """Encode the message-typed fields of `message` as JSON members, in time slices.
 
-    As in Mesos, lists are there also when they are empty; elsewhere they are not."""
+    As in Mesos, empty lists are included at this level but omitted within list entries.
+    """
     found = []
     for field in message.DESCRIPTOR.fields:
         if field.message_type is None or field.number >= OURS:

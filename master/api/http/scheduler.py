@@ -1,10 +1,9 @@
-"""The Scheduler API, `/api/v1/scheduler`.
+"""The Mesos v1 scheduler API (`/api/v1/scheduler`).
 
-SUBSCRIBE is answered by a stream of events, which is a link of the core like a stream of
-gRPC; every other call comes in a request of its own, names its stream by the header
-Mesos-Stream-Id, and is handed to the core as if it had come on that stream.
+SUBSCRIBE opens an event stream, which the core treats like a gRPC stream. Every other call is a
+separate request that identifies its stream in the Mesos-Stream-Id header.
 
-What is wrong with a request is found in Mesos' order: the first fault names the status.
+Requests are validated in the same order as in Mesos; the first error determines the status.
 """
 
 from __future__ import annotations
@@ -38,13 +37,13 @@ log = logs.get("master.http")
 Call = sched.Call
 REALM: Final = "mesos-master-scheduler"
 STREAM_ID: Final = "Mesos-Stream-Id"
-# Calls whose answer has a form, and so are asked what they accept.
+# Calls whose Accept header is validated.
 _WITH_FORM: Final = frozenset({Call.SUBSCRIBE, Call.RECONCILE_OPERATIONS})
 T = TypeVar("T")
 
 
 class SchedulerApi:
-    """See the module's docstring.  Used from one event loop."""
+    """The handler for POST /api/v1/scheduler. Use from a single event loop."""
 
     def __init__(
         self,
@@ -54,14 +53,14 @@ class SchedulerApi:
         *,
         echoed: bool,
     ) -> None:
-        """Without `credentials` nobody has to say who he is; `echoed`: see Form."""
+        """Create the handler. Without `credentials`, authentication is disabled."""
         self._server = server
         self._leading = leading
         self._credentials = credentials
         self._echoed = echoed
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        """Raises what is wrong with the request."""
+        """Handle a scheduler call. Raises MesosPyError if the request is rejected."""
         principal = self._principal(request)
         require_leading(self._leading, request)
         if request.method != "POST":
@@ -70,13 +69,13 @@ class SchedulerApi:
         call = media.loads(sched.Call, await self._server.body(request))
         check_call(call)
         accepted = accepted_media(request.headers) if call.type in _WITH_FORM else media
-        # It may be another leadership by now.
+        # The term may have changed while the body was being read.
         streams = require_leading(self._leading, request)
         if call.type == Call.SUBSCRIBE:
             _put_principal(call, principal)
             if STREAM_ID in request.headers:
                 given = request.headers[STREAM_ID]
-                raise InvalidValue(STREAM_ID, given, "must not come with a SUBSCRIBE")
+                raise InvalidValue(STREAM_ID, given, "must not be sent with SUBSCRIBE")
             form = Form(
                 accepted,
                 ours=call.subscribe.HasField("protocol_version"),
@@ -91,7 +90,7 @@ class SchedulerApi:
             return empty(_certainly(streams, take))
         taking = asyncio.create_task(_in_turn(streams, take))
         taking.add_done_callback(_noted)
-        # Whoever sends a call and goes away at once has sent it.
+        # Execute the call even if the client disconnects right after sending it.
         return empty(await asyncio.shield(taking))
 
     def _principal(self, request: web.Request) -> str | None:
@@ -117,7 +116,7 @@ class SchedulerApi:
         try:
             done = await _in_turn(streams, partial(_hand_in, streams, link.number, call))
             if not done:
-                link.queue.close("the call could not be carried out; see the master's log")
+                link.queue.close("the call failed; see the master's log")
             return await stream.respond(
                 request, link.queue, headers, may_write=shell.certainty.wait
             )
@@ -130,30 +129,30 @@ class SchedulerApi:
 
 
 def _noted(taking: asyncio.Task[int]) -> None:
-    """Nobody may be left who would hear of its error."""
+    """Mark the task's exception as retrieved, in case the client has disconnected."""
     if not taking.cancelled():
         taking.exception()
 
 
 def _put_principal(call: Call, principal: str | None) -> None:
-    """Who has proved who he is speaks for himself only.  Raises InvalidValue."""
+    """Default the framework's principal to the authenticated one; reject a mismatch."""
     info = call.subscribe.framework_info
     if principal is None:
         return
     if not info.HasField("principal"):
         info.principal = principal
     if info.principal != principal:
-        reason = f"authenticated is {principal!r}"
+        reason = f"does not match the authenticated principal {principal!r}"
         raise InvalidValue("subscribe.framework_info.principal", info.principal, reason)
 
 
-# ---- In the core's turn ------------------------------------------------------------------
+# --- Calls into the core -------------------------------------------------------------------------
 
 
 async def _in_turn(streams: Streams, step: Callable[[], T]) -> T:
-    """Take a step of the core when it is its turn and this master certainly leads.
+    """Run `step` through the fair queue while the leader lease is valid, and return its result.
 
-    Returns and raises what the step does; raises Unavailable if the leadership has ended.
+    Raises Unavailable if leadership has ended.
     """
     shell = streams.schedulers.shell
     if not await shell.certainty.wait():
@@ -176,8 +175,8 @@ async def _in_turn(streams: Streams, step: Callable[[], T]) -> T:
 def _certainly(streams: Streams, step: Callable[[], T]) -> T:
     shell = streams.schedulers.shell
     if not shell.certainty.certain():
-        # While it waited for its turn.
-        raise Unavailable("this master is not sure that it leads; nothing was done")
+        # The lease expired while the call was queued.
+        raise Unavailable("this master cannot confirm its leadership; nothing was done")
     try:
         return step()
     finally:
@@ -189,28 +188,31 @@ def _hand_in(streams: Streams, link: int, call: Call) -> bool:
 
 
 def _take(streams: Streams, call: Call, principal: str | None, stream_id: str | None) -> int:
-    """Hand a call to the core; the status of its answer.  Raises what is wrong with it."""
+    """Validate a call's stream, pass the call to the core and return the HTTP status."""
     link = _link(streams, call, principal, stream_id)
-    # Who knows us hears on the stream of what is refused, as of all other calls.
+    # mesos-py clients receive rejections on the stream, as for all other calls.
     if call.type == Call.UPDATE_FRAMEWORK and not link.form.ours:
         shell = streams.schedulers.shell
         shell.core.change_framework(call.framework_id.value, call.update_framework, shell.now())
         return 200
     if not _hand_in(streams, link.number, call):
-        raise Unavailable("the call could not be carried out; see the master's log")
+        raise Unavailable("the call failed; see the master's log")
     return 202
 
 
 def _link(
     streams: Streams, call: Call, principal: str | None, stream_id: str | None
 ) -> SchedulerLink:
-    """The stream that the call names, that of the framework for which it speaks.  Raises."""
+    """Return the calling framework's link, after checking the principal and stream ID."""
     framework_id = call.framework_id.value
     framework = streams.schedulers.shell.core.cluster.frameworks.get(framework_id)
     if framework is None:
-        raise InvalidValue("framework_id", framework_id, "is no framework of this master")
+        raise InvalidValue("framework_id", framework_id, "is not a known framework")
     if principal is not None and principal != framework.info.principal:
-        reason = f"is of {framework.info.principal!r}, authenticated is {principal!r}"
+        reason = (
+            f"belongs to {framework.info.principal!r}, not to the authenticated principal "
+            f"{principal!r}"
+        )
         raise InvalidValue("framework_id", framework_id, reason)
     if framework.link is None:
         raise HttpRefusal(403, f"framework_id: {framework_id!r}: is not subscribed")
@@ -218,7 +220,7 @@ def _link(
         raise InvalidValue(STREAM_ID, "", "is missing")
     link = streams.schedulers.links.get(framework.link)
     if not isinstance(link, SchedulerLink) or link.stream_id != stream_id:
-        raise InvalidValue(STREAM_ID, stream_id, "is not that of the framework's stream")
+        raise InvalidValue(STREAM_ID, stream_id, "does not match the framework's stream")
     return link
 
 

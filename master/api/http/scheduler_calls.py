@@ -1,6 +1,6 @@
-"""What a call of a scheduler must be like before anybody looks at what it is about.
+"""Stateless validation of HTTP scheduler calls.
 
-Rules: Mesos v1, src/master/validation.cpp (scheduler::call::validate).
+The rules follow Mesos v1, src/master/validation.cpp (scheduler::call::validate).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from mesos_py.v1 import scheduler_pb2 as sched
 
 Call = sched.Call
 
-# The message that goes with a call, where there must be one.
+# Call type -> required payload field.
 _WITH: Final[dict[int, str]] = {
     Call.SUBSCRIBE: "subscribe",
     Call.ACCEPT: "accept",
@@ -35,9 +35,9 @@ _TYPES: Final = frozenset(Call.Type.values())
 
 
 def check_call(call: Call) -> None:
-    """Raises InvalidValue naming what is missing or wrong; HttpRefusal 501 for UNKNOWN."""
+    """Raise InvalidValue for a missing or invalid field, or HttpRefusal 501 for UNKNOWN."""
     if not call.HasField("type") or call.type not in _TYPES:
-        raise InvalidValue("type", call.type, "is missing, or none that is known")
+        raise InvalidValue("type", call.type, "is missing or unknown")
     given = call.framework_id.value
     if call.type == Call.SUBSCRIBE:
         _require(call)
@@ -46,7 +46,7 @@ def check_call(call: Call) -> None:
     if not given:
         raise InvalidValue("framework_id", given, "is missing")
     if call.type == Call.UNKNOWN:
-        raise HttpRefusal(501, "type: UNKNOWN: is no call")
+        raise HttpRefusal(501, "type: UNKNOWN: is not a valid call")
     _require(call)
     if call.type == Call.UPDATE_FRAMEWORK:
         _same_id(given, "update_framework", call.update_framework.framework_info.id.value)

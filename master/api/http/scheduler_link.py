@@ -1,4 +1,4 @@
-"""A scheduler's stream over HTTP as a link of the core."""
+"""The link that delivers core events to an HTTP scheduler."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ _HEARTBEAT: Final = sched.Event(type=sched.Event.HEARTBEAT)
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How a client wants its events."""
+    """The event encoding options of one HTTP scheduler."""
 
     media: Media
-    # Also those that Mesos does not have: it has said that it knows us.
+    # Whether the client supports mesos-py extensions.
     ours: bool
-    # Resources in the form of refined reservations.
+    # Whether resources use the refined reservation format.
     newer_resources: bool
     # A heartbeat follows each event, for clients that read one record behind.
     echoed: bool
 
 
 class SchedulerLink(Link):
-    """Its queue holds records, ready to be sent; `stream_id` is what its calls must bear."""
+    """A link that queues RecordIO-framed events. The scheduler's calls must carry `stream_id`."""
 
     def __init__(
         self,

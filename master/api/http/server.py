@@ -1,4 +1,4 @@
-"""The master's HTTP port, whether it leads or not: who answers which path."""
+"""The master's HTTP server and route table, on leaders and standbys alike."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from mesos_py.version import MESOS_VERSION, VERSION
 
 
 class HttpFront:
-    """One server for all that the master says over HTTP."""
+    """The server for all of the master's HTTP endpoints."""
 
     def __init__(
         self,
@@ -27,7 +27,7 @@ class HttpFront:
         *,
         echoed: bool = False,
     ) -> None:
-        """As SchedulerApi."""
+        """Register the scheduler, health, version and redirect routes."""
         self.routes = Routes("master")
         self.server = HttpServer(self.routes, limits)
         self._leading = leading
@@ -38,11 +38,11 @@ class HttpFront:
         self.routes.add("/redirect", self._redirect, exact=True)
 
     def add_operators(self, flags: Mapping[str, str], render: Callable[[], bytes]) -> None:
-        """As operators.add_operators."""
+        """Register the operator routes; `render` produces the Prometheus page."""
         add_operators(self.routes, self._leading, self.server.body, flags, render)
 
     async def _redirect(self, _: web.Request) -> web.StreamResponse:
-        """To the master that leads, also if that is this one."""
+        """Redirect to the leading master, even if that is this one."""
         leader = self._leading.http_leader()
         if leader is None:
             raise HttpRefusal(503, "No leader elected")
@@ -54,7 +54,7 @@ async def _health(_: web.Request) -> web.StreamResponse:
 
 
 async def _version(_: web.Request) -> web.StreamResponse:
-    # Clients turn each part of `version` into a number, and look what of Mesos is there.
+    # Clients parse `version` numerically to detect Mesos features.
     return as_json(
         {
             "build_date": "",

@@ -1,7 +1,6 @@
-"""The older forms of operators' calls: /weights, /quota, /teardown, /reserve,
-/create-volumes, maintenance.
+"""Legacy (v0) endpoints for weights, quota, teardown, reservations, volumes and maintenance.
 
-Each is made a call of the operator API, and carried out as that.
+Each request is translated into a v1 operator call.
 """
 
 from __future__ import annotations
@@ -29,19 +28,19 @@ from mesos_py.v1 import quota_pb2 as qt
 from mesos_py.v1 import types_pb2 as pb
 
 Call: Final = op.Call
-# Given who leads: what is to be carried out, or answered.
+# Handles a request using the current term's operator service.
 Handler: TypeAlias = Callable[[web.Request, OperatorService], Awaitable[web.Response]]
 
 
 class OlderCalls:
-    """Answers each of them."""
+    """Handlers that translate v0 requests into v1 operator calls."""
 
     def __init__(self, leading: Leading, body: Body) -> None:
         self._leading = leading
         self._body = body
 
     def add_to(self, routes: Routes) -> None:
-        """Have them answered."""
+        """Register the v0 operator routes."""
         rows: dict[str, dict[str, Handler]] = {
             "/weights": {"GET": self.get_weights, "PUT": self.put_weights},
             "/quota": {
@@ -125,7 +124,7 @@ class OlderCalls:
         return await _done(operator, Call(type=Call.DESTROY_VOLUMES, destroy_volumes=asked))
 
     async def _about(self, request: web.Request, field: str = "resources") -> dict[str, Any]:
-        """Of which agent, and what."""
+        """Parse the agent ID and the resource list from a form body."""
         agent_id, text = _form(await self._body(request), "slaveId", field)
         return {"agent_id": {"value": agent_id}, field: _array(text.encode(), field)}
 
@@ -157,27 +156,27 @@ class OlderCalls:
 
 
 def _form(data: bytes, *names: str) -> list[str]:
-    """The values of a body that is a form.  Raises InvalidValue."""
+    """Return the named fields of a form body. Raises InvalidValue if one is missing."""
     form = urllib.parse.parse_qs(data.decode("utf-8", "replace"))
     for name in names:
         if name not in form:
-            raise InvalidValue(name, "", "is missing in the body, which is a form")
+            raise InvalidValue(name, "", "is missing from the form body")
     return [form[name][-1] for name in names]
 
 
 def _array(data: bytes, field: str = "body") -> list[Any]:
-    """The JSON array of a body, or of a field of it.  Raises InvalidValue."""
+    """Parse a JSON array. Raises InvalidValue naming `field`."""
     try:
         content = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise InvalidValue(field, data[:100], f"is no JSON: {error}") from None
+        raise InvalidValue(field, data[:100], f"is not valid JSON: {error}") from None
     if not isinstance(content, list):
         raise InvalidValue(field, data[:100], "must be a JSON array")
     return content
 
 
 async def _done(operator: OperatorService, call: op.Call) -> web.Response:
-    """200 once it is done."""
+    """Execute a mutating call and return its empty HTTP response."""
     return await carry_out(operator, call, Media.JSON)
 
 

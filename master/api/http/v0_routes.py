@@ -1,4 +1,4 @@
-"""The older endpoints over HTTP: /state and its siblings, /flags and the metrics."""
+"""Read-only legacy (v0) HTTP routes: /state and related pages, /flags and metrics."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _DURATION: Final = re.compile(r"[0-9]+(\.[0-9]+)?(ns|us|ms|secs|mins|hrs|days|we
 
 
 class OlderEndpoints:
-    """Answers each of them, with any method, as Mesos does."""
+    """Handlers for the read-only v0 endpoints. As in Mesos, any HTTP method is accepted."""
 
     def __init__(
         self,
@@ -43,19 +43,19 @@ class OlderEndpoints:
         now_s: Callable[[], float] = time.monotonic,
         wall_s: Callable[[], float] = time.time,
     ) -> None:
-        """`render` gives what Prometheus is to be shown, if it is."""
+        """Create the handlers. /metrics is served only if `render` is given."""
         self._leading = leading
         self._render = render
         self._flags = dict(flags)
         self._now_s, self._wall_s = now_s, wall_s
         self._started_wall_s = wall_s()
         self._cache = PageCache(now_s)
-        # Of which leadership the pages are that the cache has.
+        # Identifies the term that the cached pages belong to.
         self._operator: OperatorService | None = None
         self._pages: Pages | None = None
 
     def add_to(self, routes: Routes) -> None:
-        """Have them answered."""
+        """Register the read-only v0 routes."""
         routes.add("/state", self.state)
         routes.add("/state-summary", self.state_summary)
         routes.add("/slaves", self.slaves)
@@ -69,13 +69,13 @@ class OlderEndpoints:
             routes.add("/metrics", self.prometheus, exact=True)
 
     def numbers(self) -> dict[str, float]:
-        """Those of /metrics/snapshot, as they are now."""
+        """Return the current values for /metrics/snapshot."""
         operator = self._leading.operator
         cluster = operator.cluster if operator is not None else None
         uptime_s = self._wall_s() - self._started_wall_s
         return snapshot(cluster, uptime_s=uptime_s, leading=operator is not None)
 
-    # ---- Of whoever leads --------------------------------------------------------
+    # --- Leader only -----------------------------------------------------------------------------
 
     async def state(self, request: web.Request) -> web.Response:
         return await self._page(request, "state", self._led(request).state)
@@ -106,17 +106,17 @@ class OlderEndpoints:
         return await self._page(request, "roles", self._led(request).roles)
 
     def _led(self, request: web.Request) -> Pages:
-        """The pages of this leadership.  Raises HttpRefusal when this master does not lead."""
+        """Return the current term's page renderer. Raises HttpRefusal if not the leader."""
         operator = require_operator(self._leading, request)
         if operator is not self._operator or self._pages is None:
-            # Who waits for a page of an earlier leadership still gets it.
+            # Replace the cache, so that requests from the previous term can still finish.
             self._operator, self._cache = operator, PageCache(self._now_s)
             self._pages = Pages(
                 lambda: operator.cluster, lambda: about(operator, self._started_wall_s), as_object
             )
         return self._pages
 
-    # ---- Of any master -----------------------------------------------------------
+    # --- Any master ------------------------------------------------------------------------------
 
     async def flags(self, request: web.Request) -> web.Response:
         async def make() -> bytes:
@@ -127,7 +127,7 @@ class OlderEndpoints:
     async def metrics(self, request: web.Request) -> web.Response:
         timeout = request.query.get("timeout")
         if timeout is not None and not _DURATION.fullmatch(timeout):
-            raise InvalidValue("timeout", timeout, "is no duration, such as 5secs")
+            raise InvalidValue("timeout", timeout, "is not a valid duration, such as 5secs")
 
         async def make() -> bytes:
             return text(dict(sorted(self.numbers().items()))).encode()
@@ -135,22 +135,22 @@ class OlderEndpoints:
         return await self._page(request, ("metrics", self._leading.operator is None), make)
 
     async def system(self, request: web.Request) -> web.Response:
-        """The machine's numbers."""
+        """Serve the host's system statistics."""
         return json_answer(request, stats())
 
     async def prometheus(self, _: web.Request) -> web.Response:
-        """Our own numbers, under their own names."""
-        assert self._render is not None, "there is no such route"
+        """Serve the mesos-py metrics in Prometheus format."""
+        assert self._render is not None, "/metrics is not registered"
         return web.Response(body=self._render(), headers={"Content-Type": CONTENT_TYPE})
 
     async def _page(self, request: web.Request, key: Hashable, make: Make) -> web.Response:
-        # Asked for by a name that is none, it is not made.
+        # Reject an invalid JSONP callback before rendering the page.
         callback_of(request.query)
         return await answer(request, await self._cache.get(key, make))
 
 
 def about(operator: OperatorService, started_wall_s: float) -> About:
-    """What /state says of the master."""
+    """Collect the master's own fields for /state."""
     info = operator.cluster.info
     return About(
         version=MESOS_VERSION,
@@ -165,11 +165,11 @@ def about(operator: OperatorService, started_wall_s: float) -> About:
     )
 
 
-# ---- What was asked ------------------------------------------------------------------
+# --- Query parameters ----------------------------------------------------------------------------
 
 
 def _number(given: str | None, absent: int) -> int:
-    """What is no number, or negative, counts as absent, as in Mesos."""
+    """Parse an integer parameter. As in Mesos, invalid or negative values count as absent."""
     if given is not None and _NUMBER.fullmatch(given):
         return int(given)
     return int(given, 16) if given is not None and _HEX.fullmatch(given) else absent

@@ -1,9 +1,8 @@
-"""One TCP connection of a peer, and the streams that it has opened.
+"""The server side of one HTTP/2 connection.
 
-What arrives is handed on in the order in which it lies in the buffer, until the turn is
-over (`Turns`): then nothing more is read from the socket, so that the peer is held back
-by TCP itself, and the rest is taken in a later round.  What is sent waits in a list for
-the end of the round and leaves in one write.
+Frames are processed in order until the fair queue's time budget is spent. The rest waits for a
+later loop iteration, and reading pauses so that TCP applies backpressure. Output is buffered and
+written once per iteration.
 """
 
 from __future__ import annotations
@@ -23,38 +22,38 @@ from mesos_py.telemetry import logs
 
 log = logs.get("master.front")
 
-# What a peer may send beyond what was read.
+# Connection-level flow-control window for incoming data.
 CONNECTION_WINDOW: Final = 16 * 1024 * 1024
 MAX_STREAMS: Final = 100_000
 MAX_HEADER_BYTES: Final = 16 * 1024
-# Who has said no more than that has his turn before those who say much.
+# Input up to this size is processed ahead of larger input.
 SHORT_BYTES: Final = 4096
-# What a peer may ask for while it does not read what it is answered.
+# Maximum frames requiring a reply that a peer may send while it is not reading.
 MAX_UNREAD: Final = 100_000
-# While so much waits to be written to the socket, streams are not asked for more.
+# Write buffer size at which streams stop sending.
 WRITE_BUFFER: Final = 256 * 1024
 
 _ANSWERED: Final = frozenset({frames.HEADERS, frames.PING, frames.SETTINGS})
 
 
 class Accepting(Protocol):
-    """Who decides what a new stream is for."""
+    """The server callbacks for stream and connection events."""
 
     def opened(self, stream: Stream, path: str, headers: Mapping[str, str]) -> Receiver | None:
-        """None: it has been finished at once."""
+        """Return the receiver for a new stream, or None if the stream was finished at once."""
         ...
 
     def ended(self) -> None:
-        """A stream is over."""
+        """Handle the end of a stream."""
         ...
 
     def lost(self, connection: Connection) -> None:
-        """The connection is no more."""
+        """Handle a closed connection."""
         ...
 
 
 class Connection(asyncio.Protocol):
-    """See the module's docstring."""
+    """An asyncio protocol that multiplexes gRPC streams over one HTTP/2 connection."""
 
     def __init__(self, accepting: Accepting, flusher: Flusher, turns: Turns) -> None:
         self._accepting = accepting
@@ -63,19 +62,19 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self.peer = ""
         self.streams: dict[int, Stream] = {}
-        # What may be sent; whether the socket takes no more for now.
+        # Send window, and whether the socket's write buffer is full.
         self.window = frames.FIRST_WINDOW
         self.paused = False
         self._first_window = frames.FIRST_WINDOW
         self._waiting: dict[int, Stream] = {}
         self._rest = b""
         self._greeted = self._over = self._held = self._leaving = False
-        # Frames that are answered, since the socket took no more.
+        # Frames requiring a reply that arrived since writing was paused.
         self._unread = 0
         self._last = 0
         self._received = 0
         self._decoder: Decoder | None = None
-        # A block of headers that is not complete: its stream, flags and bytes.
+        # Incomplete header block: (stream ID, flags, bytes).
         self._block: tuple[int, int, bytes] | None = None
         self._out: list[bytes] = []
         self._heard = True
@@ -84,7 +83,7 @@ class Connection(asyncio.Protocol):
     # ---- For streams -------------------------------------------------------------
 
     def put(self, part: bytes) -> None:
-        """Goes out at the end of this round."""
+        """Buffer bytes to be written at the end of this loop iteration."""
         if not self._out:
             self._flusher.add_connection(self)
         self._out.append(part)
@@ -95,7 +94,7 @@ class Connection(asyncio.Protocol):
         self._out.clear()
 
     def wait(self, stream: Stream) -> None:
-        """Tell it when more can be sent."""
+        """Register the stream to be woken when it can send again."""
         self._waiting[stream.number] = stream
 
     def forget(self, stream: Stream) -> None:
@@ -106,25 +105,24 @@ class Connection(asyncio.Protocol):
     # ---- For the server ----------------------------------------------------------
 
     def look(self) -> None:
-        """Called now and then: a peer that says nothing is asked, and if it does not
-        answer until the next time, it is gone."""
+        """Ping an idle peer; abort the connection if it has sent nothing by the next check."""
         if self._heard or self._held:
-            # What waits to be taken may be the answer.
+            # Deferred input may contain the ping reply.
             self._heard = self._asked = False
         elif self._asked:
-            log.info("peer does not answer", peer=self.peer)
+            log.info("keepalive timed out", peer=self.peer)
             self.abort()
         else:
             self._asked = True
             self.put(frame(frames.PING, 0, 0, bytes(8)))
 
     def leave(self) -> None:
-        """Take no new streams; those that there are go on."""
+        """Send GOAWAY and refuse new streams; existing streams continue."""
         self._leaving = True
         self.put(_goaway(self._last, Code.NO_ERROR, ""))
 
     def close(self) -> None:
-        """End it after what was put."""
+        """Flush buffered output and close the connection."""
         self.flush()
         if self._transport is not None:
             self._transport.close()
@@ -170,8 +168,8 @@ class Connection(asyncio.Protocol):
             data = self._rest + data
             self._rest = b""
         if self._held:
-            # Only now: mostly its turn comes before it says more, and to ask the kernel
-            # for silence and then for news again costs more than to read.
+            # Pause only on the second read. Deferred input is usually processed before more
+            # arrives, and pausing and resuming costs more than a read.
             self._rest = data
             if self._transport is not None:
                 self._transport.pause_reading()
@@ -181,7 +179,7 @@ class Connection(asyncio.Protocol):
             self._hold(data)
 
     def _hold(self, data: bytes) -> None:
-        """Take it in a later round."""
+        """Defer input to a later loop iteration."""
         self._rest = data
         if not self._held:
             self._held = True
@@ -208,7 +206,7 @@ class Connection(asyncio.Protocol):
         except Broken as broken:
             self._break(broken)
         except Exception as error:
-            # A fault of ours with this peer's bytes must not concern the others.
+            # A bug triggered by one peer must not affect the others.
             log.exception("connection failed", peer=self.peer)
             self._break(Broken(Code.INTERNAL_ERROR, type(error).__name__))
 
@@ -227,7 +225,7 @@ class Connection(asyncio.Protocol):
             word, flags, number = HEAD.unpack_from(data, at)
             size, kind = word >> 8, word & 0xFF
             if size > frames.FRAME_BYTES:
-                raise Broken(Code.FRAME_SIZE_ERROR, f"a frame of {size} bytes")
+                raise Broken(Code.FRAME_SIZE_ERROR, f"frame too large: {size} bytes")
             end = at + HEAD_BYTES + size
             if most < end:
                 break
@@ -238,7 +236,7 @@ class Connection(asyncio.Protocol):
             at = end
             number &= frames.STREAM_MASK
             if self._block is not None and kind != frames.CONTINUATION:
-                raise Broken(Code.PROTOCOL_ERROR, "headers are not continued")
+                raise Broken(Code.PROTOCOL_ERROR, "expected a CONTINUATION frame")
             if kind:
                 self._take(kind, flags, number, payload)
             else:
@@ -246,12 +244,12 @@ class Connection(asyncio.Protocol):
         self._rest = data[at:]
 
     def _greeting(self, data: bytes) -> int:
-        """Where the frames begin; where they would if not all of the preface is there."""
+        """Check the client preface and return the number of bytes consumed (0 if incomplete)."""
         if self._greeted:
             return 0
         most = len(frames.PREFACE)
         if data[:most] != frames.PREFACE[: len(data)]:
-            raise Broken(Code.PROTOCOL_ERROR, "no HTTP/2")
+            raise Broken(Code.PROTOCOL_ERROR, "invalid HTTP/2 preface")
         self._greeted = len(data) >= most
         return most if self._greeted else 0
 
@@ -261,7 +259,7 @@ class Connection(asyncio.Protocol):
             self._widen()
         if stream is None or stream.remote_done:
             if number > self._last or not number % 2:
-                raise Broken(Code.PROTOCOL_ERROR, f"data on stream {number}")
+                raise Broken(Code.PROTOCOL_ERROR, f"data on unopened stream {number}")
         elif flags:
             self._flagged(stream, flags, payload)
         else:
@@ -290,7 +288,7 @@ class Connection(asyncio.Protocol):
         if self.paused and kind in _ANSWERED:
             self._unread += 1
             if self._unread > MAX_UNREAD:
-                raise Broken(Code.ENHANCE_YOUR_CALM, "asks on and on, and reads no answer")
+                raise Broken(Code.ENHANCE_YOUR_CALM, "too many unread responses")
         match kind:
             case frames.HEADERS:
                 self._headers(number, flags, payload)
@@ -306,25 +304,25 @@ class Connection(asyncio.Protocol):
             case frames.RST_STREAM:
                 self._reset(number)
             case frames.PUSH_PROMISE:
-                raise Broken(Code.PROTOCOL_ERROR, "a client promises nothing")
+                raise Broken(Code.PROTOCOL_ERROR, "PUSH_PROMISE from a client")
             case _:
-                pass  # PRIORITY, GOAWAY, and what we do not know
+                pass  # Ignore PRIORITY, GOAWAY and unknown frame types.
 
     def _pinged(self, flags: int, payload: bytes) -> None:
         if len(payload) != 8:
-            raise Broken(Code.FRAME_SIZE_ERROR, "a ping of another size")
+            raise Broken(Code.FRAME_SIZE_ERROR, "invalid PING size")
         if not flags & frames.ACK:
             self.put(frame(frames.PING, frames.ACK, 0, payload))
 
     def _settings(self, payload: bytes) -> None:
         if len(payload) % 6:
-            raise Broken(Code.FRAME_SIZE_ERROR, "settings of another size")
+            raise Broken(Code.FRAME_SIZE_ERROR, "invalid SETTINGS size")
         for at in range(0, len(payload), 6):
             name = int.from_bytes(payload[at : at + 2], "big")
             value = int.from_bytes(payload[at + 2 : at + 6], "big")
             if name == frames.INITIAL_WINDOW:
                 if value > frames.MOST:
-                    raise Broken(Code.FLOW_CONTROL_ERROR, "a window beyond all bounds")
+                    raise Broken(Code.FLOW_CONTROL_ERROR, "flow-control window too large")
                 for stream in self.streams.values():
                     stream.window += value - self._first_window
                 self._first_window = value
@@ -334,11 +332,11 @@ class Connection(asyncio.Protocol):
     def _window_update(self, number: int, payload: bytes) -> None:
         by = int.from_bytes(payload, "big") & frames.MOST
         if len(payload) != 4 or (not by and not number):
-            raise Broken(Code.PROTOCOL_ERROR, "a window is opened by nothing")
+            raise Broken(Code.PROTOCOL_ERROR, "invalid WINDOW_UPDATE")
         if not number:
             self.window += by
             if self.window > frames.MOST:
-                raise Broken(Code.FLOW_CONTROL_ERROR, "a window beyond all bounds")
+                raise Broken(Code.FLOW_CONTROL_ERROR, "flow-control window too large")
             self._open_all()
             return
         stream = self.streams.get(number)
@@ -346,7 +344,7 @@ class Connection(asyncio.Protocol):
             was = stream.window
             stream.window += by
             if stream.window > frames.MOST:
-                raise Broken(Code.FLOW_CONTROL_ERROR, "a window beyond all bounds")
+                raise Broken(Code.FLOW_CONTROL_ERROR, "flow-control window too large")
             if number in self._waiting or was <= 0:
                 self._waiting.pop(number, None)
                 stream.opened()
@@ -378,11 +376,11 @@ class Connection(asyncio.Protocol):
 
     def _continued(self, number: int, flags: int, payload: bytes) -> None:
         if self._block is None or self._block[0] != number:
-            raise Broken(Code.PROTOCOL_ERROR, "a continuation of nothing")
+            raise Broken(Code.PROTOCOL_ERROR, "unexpected CONTINUATION frame")
         _, first, content = self._block
         content += payload
         if len(content) > MAX_HEADER_BYTES:
-            raise Broken(Code.ENHANCE_YOUR_CALM, "headers without an end")
+            raise Broken(Code.ENHANCE_YOUR_CALM, "header block too large")
         self._block = None
         if flags & frames.END_HEADERS:
             self._opened(number, first, content)
@@ -393,17 +391,17 @@ class Connection(asyncio.Protocol):
         headers = self._decoded(block)
         known = self.streams.get(number)
         if known is not None:
-            # Trailers of the peer, which end its side.
+            # Trailers half-close the peer's side.
             self._half_closed(known)
             return
         if number <= self._last:
-            return  # of a stream that is over
+            return  # The stream is already closed.
         if not number % 2:
-            raise Broken(Code.PROTOCOL_ERROR, f"stream {number} is none of a client")
+            raise Broken(Code.PROTOCOL_ERROR, f"invalid client stream id {number}")
         self._last = number
         stream = Stream(self, number, self._first_window)
         if self._leaving or len(self.streams) >= MAX_STREAMS:
-            # The peer may safely ask somebody else.
+            # REFUSED_STREAM tells the peer that a retry is safe.
             stream.reset(Code.REFUSED_STREAM)
             return
         self.streams[number] = stream
@@ -422,7 +420,7 @@ class Connection(asyncio.Protocol):
             self._decoder = Decoder(MAX_HEADER_BYTES)
         try:
             found = self._decoder.decode(block, raw=True)
-            # Latin 1: any byte may stand in metadata, and of those we read none.
+            # Latin-1 never fails, and metadata may contain arbitrary bytes.
             return {bytes(k).decode("latin-1"): bytes(v).decode("latin-1") for k, v in found}
         except HPACKError as error:
             raise Broken(Code.COMPRESSION_ERROR, f"headers: {error}") from None

@@ -1,4 +1,4 @@
-"""Who has something to write does so at the end of the round, all together."""
+"""Batch all socket writes at the end of each event loop iteration."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ log = logs.get("master.front")
 
 
 class Written(Protocol):
-    """A connection."""
+    """A connection with buffered output."""
 
     def flush(self) -> None:
-        """Hand what was put to the socket."""
+        """Write the buffered output to the socket."""
         ...
 
     def abort(self) -> None:
-        """Something went wrong with it: end it."""
+        """Drop the connection after a failure."""
         ...
 
 
 class Flushed(Protocol):
     def flush(self) -> None:
-        """Write what there is, as far as the stream is ready."""
+        """Send queued messages as far as flow control allows."""
         ...
 
     def cut(self) -> None:
-        """Something went wrong with it: end it."""
+        """Reset the stream after a failure."""
         ...
 
 
 class Flusher:
-    """At the end of each round of the loop everybody writes who has something to write."""
+    """A scheduler that flushes pending streams, then connections, once per loop iteration."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -68,8 +68,10 @@ class Flusher:
 
 
 def _try(step: Callable[[], None], end: Callable[[], None]) -> None:
-    """One peer's trouble is his alone: were it to stop the round, nobody would be written
-    to ever again."""
+    """Run one peer's flush and drop that peer if it raises.
+
+    An escaping exception would stop all future flushes.
+    """
     try:
         step()
     except Exception:
@@ -77,4 +79,4 @@ def _try(step: Callable[[], None], end: Callable[[], None]) -> None:
         try:
             end()
         except Exception:
-            log.exception("cannot end a peer")
+            log.exception("cannot close a peer")

@@ -1,4 +1,4 @@
-"""The bytes of HTTP/2 (RFC 9113) and of gRPC over it, as far as a server needs them."""
+"""Server-side wire format of HTTP/2 (RFC 9113) and gRPC."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import Final
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEAD: Final = struct.Struct(">IBI")
-# Head and prefix of a message that is a frame of its own.
+# Frame header plus gRPC prefix, for a message that fits in one frame.
 MESSAGE_HEAD: Final = struct.Struct(">IBIBI")
 HEAD_BYTES: Final = 9
-# Before each message: whether it is compressed, and its length.
+# The gRPC message prefix: a compression flag and the length.
 PREFIX_BYTES: Final = 5
-# What every peer takes, and the most that we do.
+# The default maximum frame size, which every peer supports.
 FRAME_BYTES: Final = 16_384
 FIRST_WINDOW: Final = 65_535
 MOST: Final = 2**31 - 1
@@ -44,7 +44,7 @@ MAX_HEADER_LIST: Final = 6
 
 
 class Code(IntEnum):
-    """Why a stream or a connection is ended (RFC 9113, section 7)."""
+    """HTTP/2 error codes (RFC 9113, section 7)."""
 
     NO_ERROR = 0
     PROTOCOL_ERROR = 1
@@ -59,7 +59,7 @@ class Code(IntEnum):
 
 
 class Broken(Exception):
-    """The peer's bytes are no HTTP/2 that may be: the connection ends."""
+    """An HTTP/2 protocol violation that terminates the connection."""
 
     def __init__(self, code: Code, reason: str) -> None:
         super().__init__(reason)
@@ -71,16 +71,16 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 def unpadded(flags: int, payload: bytes) -> bytes:
-    """What stands between the padding of a DATA or HEADERS frame, and before it."""
+    """Strip the padding from the payload of a DATA or HEADERS frame."""
     if flags & PADDED:
         if not payload or payload[0] >= len(payload):
-            raise Broken(Code.PROTOCOL_ERROR, "a frame is padded beyond its length")
+            raise Broken(Code.PROTOCOL_ERROR, "padding exceeds the frame length")
         payload = payload[1 : len(payload) - payload[0]]
     return payload
 
 
-# ---- What we say in headers ------------------------------------------------------------
-# Literals only, never put into the peer's table: so there is no state on this side.
+# --- Response headers ----------------------------------------------------------------------------
+# Only non-indexed HPACK literals are used, so the encoder is stateless.
 
 
 def _length(size: int) -> bytes:
@@ -100,14 +100,14 @@ def header(name: bytes, value: bytes) -> bytes:
 
 # Entry 8 of the static table is ":status: 200".
 ANSWER: Final = b"\x88" + header(b"content-type", b"application/grpc")
-# Entry 8's name with another value; for who does not speak gRPC at all.
+# ":status: 415", for non-gRPC clients.
 UNSUPPORTED: Final = b"\x08\x03415"
 
 
 def trailer(
     code: int, details: str = "", metadata: Iterable[tuple[str, str | bytes]] = ()
 ) -> bytes:
-    """The status of a call, as a block of headers."""
+    """Encode a gRPC status as a header block."""
     block = header(b"grpc-status", b"%d" % code)
     if details:
         block += header(b"grpc-message", _percent(details))
@@ -130,7 +130,7 @@ _UNITS: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e
 
 
 def timeout_s(text: str | None) -> float | None:
-    """The seconds of a grpc-timeout; None for none, and for what is none."""
+    """Convert a grpc-timeout header to seconds; return None if it is absent or malformed."""
     if not text or text[-1] not in _UNITS or not text[:-1].isdecimal() or len(text) > 9:
         return None
     return int(text[:-1]) * _UNITS[text[-1]]

@@ -1,8 +1,7 @@
-"""What the long-lived streams of schedulers and agents say to the core, and it to them.
+"""The built-in HTTP/2 transport for scheduler and agent streams.
 
-The same as `master/api/grpc_streams.py`, without a task per stream: the core is called while
-the bytes are read, and what it has put into a link's queue is written at the end of the
-round.
+Unlike `master.api.grpc_streams`, it needs no task per stream. The stream handler is called as
+frames are parsed, and each link's queue is written at the end of the loop iteration.
 """
 
 from __future__ import annotations
@@ -27,17 +26,17 @@ log = logs.get("master.streams")
 
 
 def trailer_of(error: BaseException) -> bytes:
-    """How a call ends with `error`."""
+    """Encode an exception as gRPC trailers."""
     code, details, metadata = rpc.to_status(error)
     number: int = code.value[0]
     return frames.trailer(number, details, metadata)
 
 
 class Talk:
-    """One stream, from its opening to its end.  All on the event loop's thread.
+    """An adapter between one HTTP/2 stream and a `StreamHandler`.
 
-    While it is not certain who leads, what the peer says waits in `_backlog`, and the
-    peer is held back by the stream's window.
+    While leadership is unconfirmed, incoming messages wait in `_backlog` and flow control throttles
+    the peer. Use only from the event loop thread.
     """
 
     __slots__ = ("_at", "_backlog", "_dirty", "_flusher", "_half", "_over", "_stream")
@@ -45,22 +44,22 @@ class Talk:
     def __init__(self, stream: Stream, flusher: Flusher) -> None:
         self._stream = stream
         self._flusher = flusher
-        # What it talks to, from `begin` on.
+        # Set by `begin`.
         self._at: tuple[Kind, Link] | None = None
         self._backlog: list[bytes] | None = None
-        # `_half`: the peer has ended its side, behind what waits.
+        # `_half`: the peer half-closed the stream while messages were still in the backlog.
         self._dirty = self._over = self._half = False
 
-    # ---- The beginning ---------------------------------------------------------
+    # --- Setup -----------------------------------------------------------------------------------
 
     def begin(self, kind: Kind) -> None:
-        """This master leads."""
+        """Attach the stream to the current term's handler."""
         link = kind.links.open(self._stream.connection.peer, self.cut)
         link.queue.on_some = self._some
         self._at = kind, link
 
     async def begin_soon(self, soon: Callable[[], Awaitable[Streams]], agent: bool) -> None:
-        """It may be about to lead: wait for it, or send the peer away."""
+        """Wait for an imminent term, or finish the stream with NotLeader."""
         self._backlog = []
         try:
             streams = await soon()
@@ -72,14 +71,14 @@ class Talk:
             self.begin(kind)
             await self._catch_up(kind)
 
-    # ---- In ----------------------------------------------------------------------
+    # --- Receiving -------------------------------------------------------------------------------
 
     def received(self, message: bytes) -> bool:
         if self._backlog is not None:
             self._backlog.append(message)
             return False
         if self._at is None:
-            return True  # it has been sent away
+            return True  # The stream was rejected.
         kind, link = self._at
         if not kind.shell.certainty.certain():
             self._backlog = [message]
@@ -89,7 +88,7 @@ class Talk:
         return True
 
     async def _catch_up(self, kind: Kind) -> None:
-        """Take what has come meanwhile, once that is certain to be right."""
+        """Process the backlog once the leader lease is valid."""
         certainty, turns = kind.shell.certainty, kind.shell.turns
         while self._backlog and self._at is not None and not self._over:
             if not certainty.certain() and not await certainty.wait():
@@ -103,7 +102,7 @@ class Talk:
             self._end_by_peer()
 
     def _take(self, kind: Kind, link: Link, message: bytes) -> bool:
-        """Hand the calls of one batch to the core."""
+        """Decode a batch and pass it to the handler."""
         if self._over:
             return True
         shell = kind.shell
@@ -122,7 +121,7 @@ class Talk:
 
     def half_closed(self) -> None:
         if self._backlog is not None:
-            # Its last words come first: they may be TEARDOWN.
+            # Process the backlog first; it may contain a TEARDOWN.
             self._half = True
         else:
             self._end_by_peer()
@@ -136,7 +135,7 @@ class Talk:
     def gone(self) -> None:
         self._end()
 
-    # ---- Out ---------------------------------------------------------------------
+    # --- Sending ---------------------------------------------------------------------------------
 
     def _some(self) -> None:
         if not self._dirty:
@@ -175,10 +174,10 @@ class Talk:
             return trailer_of(Unavailable(overflow))
         return frames.trailer(0) if ended is None else trailer_of(ended)
 
-    # ---- The end -----------------------------------------------------------------
+    # --- Closing ---------------------------------------------------------------------------------
 
     def cut(self) -> None:
-        """The peer reads too slowly, or something is wrong with it."""
+        """Reset the stream because the peer is too slow or a write failed."""
         self._stream.reset()
         self._end()
 
@@ -201,7 +200,7 @@ class Talk:
             shell.rearm_soon()
 
 
-# The loop keeps no task that nobody holds.
+# The event loop holds only weak references to tasks.
 _tasks: set[asyncio.Task[None]] = set()
 
 

@@ -1,4 +1,4 @@
-"""The port, its connections, and the calls that are none of the long-lived streams."""
+"""The built-in gRPC server: listening sockets, keepalive and unary-request calls."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ log = logs.get("master.front")
 
 BACKLOG: Final = 4096
 _LOOK_EVERY_S: Final = rpc.KEEPALIVE_S
-# Connections are looked after in so many groups, one after the other.
+# Keepalive checks are staggered over this number of connection groups.
 _GROUPS: Final = 10
 _UNIMPLEMENTED: Final = 12
 _UNKNOWN: Final = 2
@@ -36,8 +36,11 @@ _INTERNAL: Final = 13
 
 
 class LeanServer:
-    """Of one event loop.  Services are added by the generated functions, as to a server of
-    grpc.aio; `add_streams` adds those of this package."""
+    """A minimal replacement for `grpc.aio.Server`, bound to one event loop.
+
+    Register services with the generated `add_*_to_server` functions, and the scheduler and agent
+    streams with `add_streams`.
+    """
 
     def __init__(self, turns: Turns) -> None:
         self._methods: dict[str, Any] = {}
@@ -55,10 +58,10 @@ class LeanServer:
         # Set whenever a stream or a connection has ended.
         self._changed = asyncio.Event()
 
-    # ---- As a server of grpc.aio --------------------------------------------------
+    # --- grpc.aio.Server interface ---------------------------------------------------------------
 
     def bind(self, ip: str, port: int) -> int:
-        """As rpc.bind."""
+        """Bind a listening socket and return its port. Raises like `rpc.bind`."""
         family = socket.AF_INET6 if ":" in ip else socket.AF_INET
         try:
             bound = socket.create_server(
@@ -72,7 +75,7 @@ class LeanServer:
         return int(bound.getsockname()[1])
 
     def add_generic_rpc_handlers(self, handlers: object) -> None:
-        """What the generated functions call beside the next one; it says nothing more."""
+        """Do nothing; generated code also calls `add_registered_method_handlers`."""
 
     def add_registered_method_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
         for name, handler in handlers.items():
@@ -81,8 +84,10 @@ class LeanServer:
     def add_streams(
         self, now: Callable[[], Streams | None], soon: Callable[[], Awaitable[Streams]]
     ) -> None:
-        """Serve SchedulerService and AgentService: see streams.add_streams; `now` gives
-        the streams of a leadership that has begun."""
+        """Register SchedulerService and AgentService.
+
+        `now` returns the current term's handlers, if any; `soon` waits for an imminent term.
+        """
         self._now, self._soon = now, soon
         for module, service, method, agent in (
             (scheduler_pb2, "SchedulerService", "Subscribe", False),
@@ -100,7 +105,7 @@ class LeanServer:
         self._looking = loop.call_later(_LOOK_EVERY_S / _GROUPS, self._look, 0)
 
     async def stop(self, grace_s: float) -> None:
-        """Take nothing new, give what there is `grace_s` to end, and cut the rest."""
+        """Stop accepting calls, allow `grace_s` for active ones, then close all connections."""
         if self._looking is not None:
             self._looking.cancel()
         for listening in self._listening:
@@ -112,7 +117,7 @@ class LeanServer:
         await self._until(lambda: not any(c.streams for c in self._connections()), grace_s)
         for connection in self._connections():
             connection.close()
-        # Who does not read what is left for him is cut.
+        # Abort peers that do not read their remaining output.
         await self._until(lambda: not self._connections(), grace_s)
         for connection in self._connections():
             connection.abort()
@@ -122,7 +127,7 @@ class LeanServer:
         await asyncio.gather(*self._calls, return_exceptions=True)
 
     async def _until(self, condition: Callable[[], bool], within_s: float) -> None:
-        """Connections and streams have ended so far that the condition holds."""
+        """Wait up to `within_s` for `condition`, rechecking when a stream or connection ends."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(within_s):
                 while not condition():
@@ -143,7 +148,7 @@ class LeanServer:
         for connection in list(self._groups[group]):
             connection.look()
 
-    # ---- As who accepts --------------------------------------------------------------
+    # --- Connection callbacks --------------------------------------------------------------------
 
     def ended(self) -> None:
         self._changed.set()
@@ -183,7 +188,7 @@ class _Aborted(Exception):
 
 
 class Context:
-    """As much of grpc.aio's ServicerContext as our services use."""
+    """The subset of `grpc.aio.ServicerContext` that the master's services use."""
 
     def __init__(self, peer: str) -> None:
         self._peer = peer
@@ -202,7 +207,7 @@ class Context:
 
 
 class PlainCall:
-    """One request, and one answer or several."""
+    """An RPC with a single request and a unary or streaming response."""
 
     def __init__(
         self, stream: Stream, handler: Any, timeout_s: float | None, keep: Callable[[Any], Any]
@@ -255,7 +260,7 @@ class PlainCall:
         try:
             request = handler.request_deserializer(raw)
         except Exception:
-            raise _Aborted(frames.trailer(_INVALID_ARGUMENT, "the request is none")) from None
+            raise _Aborted(frames.trailer(_INVALID_ARGUMENT, "malformed request")) from None
         if handler.response_streaming:
             async for response in handler.unary_stream(request, context):
                 await self._write(handler.response_serializer(response))

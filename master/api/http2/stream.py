@@ -1,4 +1,4 @@
-"""One call of a peer: its messages in both directions, within its windows."""
+"""gRPC message framing and flow control for one HTTP/2 stream."""
 
 from __future__ import annotations
 
@@ -8,37 +8,39 @@ from master.api.http2 import frames
 from master.api.http2.frames import MESSAGE_HEAD, PREFIX_BYTES, Code, frame
 from mesos_py.transport import rpc
 
-# What a stream may send beyond what was taken of it.
+# Stream-level flow-control window for incoming data.
 STREAM_WINDOW: Final = 256 * 1024
 _UNIMPLEMENTED: Final = 12
 _RESOURCE_EXHAUSTED: Final = 8
 
 
 class Receiver(Protocol):
-    """Who is told of one stream."""
+    """The application callbacks for one stream."""
 
     def received(self, message: bytes) -> bool:
-        """A message.  False: it is not taken yet; `Stream.grant` will say when it is."""
+        """Handle a message. Return False to withhold window credit until `Stream.grant`."""
         ...
 
     def half_closed(self) -> None:
-        """The peer says nothing more, and may still listen."""
+        """Handle the peer closing its sending side."""
         ...
 
     def gone(self) -> None:
-        """The stream is over, by the peer's will or with its connection; once, and never
-        after `Stream.finish` or `reset`."""
+        """Handle a reset by the peer or a lost connection.
+
+        Called at most once, and never after the receiver finished or reset the stream.
+        """
         ...
 
     def writable(self) -> None:
-        """`Stream.ready` is true again."""
+        """Resume sending, because `Stream.ready` is true again."""
         ...
 
 
 class Wire(Protocol):
-    """What a stream needs of its connection.
+    """The connection interface that a stream uses.
 
-    `window`: what the connection may still send; `paused`: its socket takes no more.
+    `window` is the connection's send window; `paused` is true while its write buffer is full.
     """
 
     peer: str
@@ -46,20 +48,20 @@ class Wire(Protocol):
     paused: bool
 
     def put(self, part: bytes) -> None:
-        """Send it at the end of this round."""
+        """Buffer bytes to be written at the end of this loop iteration."""
         ...
 
     def wait(self, stream: Stream) -> None:
-        """Call its `opened` when more can be sent."""
+        """Register the stream to be woken when it can send again."""
         ...
 
     def forget(self, stream: Stream) -> None:
-        """It is over."""
+        """Remove a closed stream."""
         ...
 
 
 class Stream:
-    """One call of the peer."""
+    """An HTTP/2 stream that carries one gRPC call."""
 
     __slots__ = (
         "_answered",
@@ -79,14 +81,14 @@ class Stream:
     def __init__(self, connection: Wire, number: int, window: int) -> None:
         self.connection = connection
         self.number = number
-        # What may be sent on it.
+        # Send window, in bytes.
         self.window = window
         self.receiver: Receiver | None = None
-        # Whether the peer, and whether this side, has ended it.
+        # Whether the peer and the server, respectively, have closed the stream.
         self.remote_done = self.done = False
         self._part: bytearray | None = None
-        # Taken since the window was opened last, and how much of `_part` counts there:
-        # that is taken back once the message is whole, for then all of it counts.
+        # Credit since the last WINDOW_UPDATE, and credit advanced for a partial message. The
+        # advance is deducted when the message completes, to avoid counting it twice.
         self._given = self._early = 0
         self._answered = False
         self._unsent = b""
@@ -94,13 +96,13 @@ class Stream:
 
     @property
     def ready(self) -> bool:
-        """Whether a message would be sent at once, or at least begun."""
+        """Whether the stream can start sending another message."""
         return not (self._unsent or self.done or self.connection.paused) and self.window > 0
 
-    # ---- Out -------------------------------------------------------------------
+    # --- Sending ---------------------------------------------------------------------------------
 
     def send(self, message: bytes) -> None:
-        """Send a message, all of it sooner or later.  Only while `ready`."""
+        """Send a message, buffering what exceeds the windows. Call only while `ready`."""
         connection, size = self.connection, len(message) + PREFIX_BYTES
         if not self._answered:
             self._answer()
@@ -114,7 +116,7 @@ class Stream:
         self.go_on()
 
     def go_on(self) -> None:
-        """Send more of what is left, as far as the windows are open."""
+        """Send buffered data as far as the flow-control windows allow."""
         connection, unsent, at = self.connection, self._unsent, 0
         while at < len(unsent) and not connection.paused:
             room = min(self.window, connection.window, frames.FRAME_BYTES)
@@ -132,7 +134,7 @@ class Stream:
             self._end(self._ending)
 
     def opened(self) -> None:
-        """A window is open again, or the socket takes more."""
+        """Resume sending after a window update or once the socket has drained."""
         if self.done:
             return
         if self._unsent:
@@ -143,7 +145,7 @@ class Stream:
             self.receiver.writable()
 
     def finish(self, trailer: bytes) -> None:
-        """End the call with a status, after what is still being sent."""
+        """Finish the call with a status once buffered data has been sent."""
         if self.done or self._ending is not None:
             return
         self.receiver = None
@@ -153,7 +155,7 @@ class Stream:
             self._end(trailer)
 
     def reset(self, code: Code = Code.CANCEL) -> None:
-        """End the call at once, without a status."""
+        """Abort the call with RST_STREAM, without a gRPC status."""
         if not self.done:
             self.done, self.receiver = True, None
             self.connection.put(
@@ -171,15 +173,15 @@ class Stream:
         flags = frames.END_HEADERS | frames.END_STREAM
         self.connection.put(frame(frames.HEADERS, flags, self.number, block))
         if not self.remote_done:
-            # So that the peer stops sending, too.
+            # Tell the peer to stop sending as well.
             no_error = int(Code.NO_ERROR).to_bytes(4, "big")
             self.connection.put(frame(frames.RST_STREAM, 0, self.number, no_error))
         self.connection.forget(self)
 
-    # ---- In --------------------------------------------------------------------
+    # --- Receiving -------------------------------------------------------------------------------
 
     def grant(self, size: int) -> None:
-        """So much of what the peer has sent is taken: it may send as much again."""
+        """Return `size` bytes of flow-control credit to the peer."""
         self._given += size
         if self._given >= STREAM_WINDOW // 2 and not (self.done or self.remote_done):
             opened = self._given.to_bytes(4, "big")
@@ -187,16 +189,16 @@ class Stream:
             self.connection.put(frame(frames.WINDOW_UPDATE, 0, self.number, opened))
 
     def take(self, payload: bytes) -> None:
-        """A part of the peer's messages."""
+        """Consume a DATA payload and deliver the messages that it completes."""
         if self.receiver is None:
-            # Its end waits for what is still being sent: nobody wants to hear more.
+            # The call is finishing; discard further input.
             self._part = None
             self.grant(len(payload))
             return
         part = self._part
         if part is None:
             size = len(payload)
-            # Its length is five bytes, of which the first is 0 unless it is compressed.
+            # Fast path: the payload is exactly one uncompressed message.
             if int.from_bytes(payload[:PREFIX_BYTES], "big") == size - PREFIX_BYTES:
                 self._hand_on(payload[PREFIX_BYTES:])
                 return
@@ -208,12 +210,12 @@ class Stream:
                 self._refuse(_UNIMPLEMENTED, "messages must not be compressed")
                 return
             if size > rpc.MAX_MESSAGE_BYTES:
-                text = f"a message of {size} bytes; at most {rpc.MAX_MESSAGE_BYTES} are taken"
+                text = f"message of {size} bytes exceeds the limit of {rpc.MAX_MESSAGE_BYTES}"
                 self._refuse(_RESOURCE_EXHAUSTED, text)
                 return
             end = PREFIX_BYTES + size
             if len(part) < end:
-                # What is here of it does not count, or it could not come whole.
+                # Advance credit, or a message larger than the window could never complete.
                 self.grant(len(part) - self._early)
                 self._early = len(part)
                 return

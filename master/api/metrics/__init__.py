@@ -1,0 +1,1 @@
+"""Metrics of the master, for Prometheus and the operator API."""

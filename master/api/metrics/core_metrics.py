@@ -12,19 +12,19 @@ from master.registry.registrar import Registrar
 from mesos_py.v1 import types_pb2 as pb
 
 _HELP: Final = {
-    "leading": "Whether this master leads",
-    "epoch": "The number of the leadership; 0 without",
-    "elections": "How often this process was elected",
-    "doubts": "How often it was not sure any more that it led",
+    "leading": "Whether this master is the leader",
+    "epoch": "Epoch of the current leader term; 0 if not the leader",
+    "elections": "Elections won by this process",
+    "doubts": "Times this master's leadership became unconfirmed",
 }
 
 
 class Led(Protocol):
-    """What is told of the leaderships of this process."""
+    """The election state that the metrics read."""
 
     elections: int
     doubts: int
-    # That of the present leadership.
+    # The current term's registrar.
     registrar: Registrar | None
 
     @property
@@ -35,18 +35,18 @@ class Led(Protocol):
 
 
 class Numbers:
-    """For GET_METRICS of a master that does not lead, and for Prometheus."""
+    """The metrics of a master process, whether or not it is the leader."""
 
     def __init__(self, led: Led) -> None:
         self._led = led
 
     def local(self) -> list[pb.Metric]:
-        """What is about this process."""
+        """Return the election metrics, which a standby reports for GET_METRICS."""
         found = {**self._gauges(), **self._counters()}
         return [pb.Metric(name=f"master/{name}", value=found[name]) for name in sorted(found)]
 
     def families(self) -> list[Metric]:
-        """All numbers, those of the leadership, if there is one, included."""
+        """Collect the Prometheus metrics, including those of the current term."""
         found: list[Metric] = [
             GaugeMetricFamily(PREFIX + name, _HELP[name], value=value)
             for name, value in self._gauges().items()
@@ -58,7 +58,10 @@ class Numbers:
         shell = self._led.shell
         if shell is not None:
             found.extend(families(shell.core.cluster, shell.failures))
-            held, help = shell.certainty.held, "What had to wait for certainty, since it leads"
+            held, help = (
+                shell.certainty.held,
+                "Actions delayed by an unconfirmed lease in this term",
+            )
             found.append(CounterMetricFamily(f"{PREFIX}held", help, value=held))
         registrar = self._led.registrar
         if registrar is not None:

@@ -1,4 +1,4 @@
-"""The master's numbers: for GET_METRICS, and for Prometheus."""
+"""Collect the master's metrics for GET_METRICS and Prometheus."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from mesos_py.model.task_states import is_terminal
 
 PREFIX: Final = "mesos_py_master_"
 _NOT_IN_NAMES: Final = re.compile(r"[^a-z0-9_]+")
-# Counters named GROUP/MEMBER are one family, the member a label of this name.
+# Counters named GROUP/MEMBER form one family; this maps GROUP to the label for MEMBER.
 _GROUPS: Final = {"task_states": "state", "dropped": "reason", "revocations": "stage"}
 
 
 def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
-    """What there is at this moment."""
+    """Return the current values of the cluster gauges."""
     tasks = [task for each in c.frameworks.values() for task in each.tasks.values()]
     return {
         "agents": len(c.agents),
@@ -48,9 +48,9 @@ def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
 
 
 def families(c: Cluster, step_failures: int) -> list[Metric]:
-    """All numbers.  None is that of a task: their number would have no bound."""
+    """Collect the cluster's metrics. Per-task series are omitted to bound cardinality."""
     found: list[Metric] = [
-        GaugeMetricFamily(PREFIX + name, "At this moment", value=value)
+        GaugeMetricFamily(PREFIX + name, "Current value", value=value)
         for name, value in gauges(c, step_failures).items()
     ]
     groups: dict[str, CounterMetricFamily] = {}
@@ -58,19 +58,21 @@ def families(c: Cluster, step_failures: int) -> list[Metric]:
         group, slash, member = name.partition("/")
         family = _NOT_IN_NAMES.sub("_", group.lower())
         if not slash:
-            found.append(CounterMetricFamily(PREFIX + family, "Since the start", value=value))
+            found.append(
+                CounterMetricFamily(PREFIX + family, "Total in this leader term", value=value)
+            )
             continue
         if family not in groups:
             label = _GROUPS.get(group, "name")
             groups[family] = CounterMetricFamily(
-                PREFIX + family, "Since the start", labels=(label,)
+                PREFIX + family, "Total in this leader term", labels=(label,)
             )
         groups[family].add_metric((member,), value)
     return [*found, *groups.values(), *share_families(c, PREFIX)]
 
 
 def registry_families(figures: Figures, waiting: int) -> list[Metric]:
-    """The registry's numbers, of this leadership; `waiting` is for writes not yet taken."""
+    """Collect the registry metrics of this term; `waiting` counts queued writes."""
     gauges = {"waiting": float(waiting), "last_write_seconds": figures.last_seconds}
     counters = {
         "writes": float(figures.batches),
@@ -80,11 +82,13 @@ def registry_families(figures: Figures, waiting: int) -> list[Metric]:
     }
     return [
         *(
-            GaugeMetricFamily(f"{PREFIX}registry_{name}", "At this moment", value=value)
+            GaugeMetricFamily(f"{PREFIX}registry_{name}", "Current value", value=value)
             for name, value in gauges.items()
         ),
         *(
-            CounterMetricFamily(f"{PREFIX}registry_{name}", "Since it leads", value=value)
+            CounterMetricFamily(
+                f"{PREFIX}registry_{name}", "Total in this leader term", value=value
+            )
             for name, value in counters.items()
         ),
     ]

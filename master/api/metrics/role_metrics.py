@@ -1,4 +1,4 @@
-"""The numbers of each role and each framework, for Prometheus."""
+"""Per-role and per-framework Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import OfferNumbers
 from mesos_py.resources.vector import MILLI
 
-# Frameworks of which numbers are shown one by one: of each there are about twenty.
+# Bounds cardinality: each framework adds about twenty series.
 MAX_FRAMEWORKS: Final = 1000
 _COUNTS: Final = ("sent", "accepted", "declined", "expired", "rescinded")
 
 
 def share_families(c: Cluster, prefix: str) -> list[Metric]:
-    """Of all roles, and of the frameworks that are there, the oldest `MAX_FRAMEWORKS`."""
+    """Collect share and offer metrics for all roles and the oldest MAX_FRAMEWORKS frameworks."""
     shown = set(list(c.frameworks)[:MAX_FRAMEWORKS])
     standings = c.allocator.standings(c.ledger)
     of_roles = [each for each in standings if not each.framework_id]
@@ -53,9 +53,9 @@ def _standing(
     amounts = {
         what: GaugeMetricFamily(f"{prefix}_{what}", help, labels=(*labels, "resource"))
         for what, help in (
-            ("held", "What is held, offers included"),
-            ("guarantee", "What is guaranteed"),
-            ("lacking", "What is lacking of the stated needs"),
+            ("held", "Allocated and offered resources"),
+            ("guarantee", "Guaranteed resources"),
+            ("lacking", "Unmet part of the declared needs"),
         )
     }
     for values, standing in found:
@@ -70,11 +70,9 @@ def _standing(
 def _offers(
     prefix: str, labels: tuple[str, ...], found: list[tuple[tuple[str, ...], OfferNumbers]]
 ) -> Iterator[Metric]:
-    offers = CounterMetricFamily(
-        f"{prefix}_offers", "What became of offers, by name", labels=(*labels, "what")
-    )
+    offers = CounterMetricFamily(f"{prefix}_offers", "Offers by outcome", labels=(*labels, "what"))
     seconds = CounterMetricFamily(
-        f"{prefix}_answer_seconds", "How long the answered offers were out", labels=labels
+        f"{prefix}_answer_seconds", "Total time taken to respond to offers", labels=labels
     )
     for values, numbers in sorted(found, key=lambda item: item[0]):
         for what in _COUNTS:

@@ -1,0 +1,1 @@
+"""The operator API, shared by the gRPC and HTTP transports."""

@@ -1,4 +1,4 @@
-"""What the master asks of the agents' own servers, over one channel per agent."""
+"""gRPC calls from the master to agents, over one channel per agent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from mesos_py.v1 import operator_pb2 as op
 
 USAGE_TIMEOUT_S: Final = 2.0
 MAX_USAGE_TIMEOUT_S: Final = 30.0
-# So many agents are asked at the same time, and so many containers fit into one answer.
+# Maximum concurrent agent requests, and maximum containers per response.
 MAX_PARALLEL: Final = 100
 MAX_CONTAINERS: Final = 20_000
 
@@ -28,8 +28,7 @@ Usage = op.Response.GetUsage
 
 
 class AgentChannels:
-    """One channel per address, for all who talk to agents; those of agents that are gone
-    are closed when there are many."""
+    """A shared cache of gRPC channels, keyed by agent address."""
 
     def __init__(self) -> None:
         self._channels: dict[Address, grpc.aio.Channel] = {}
@@ -42,7 +41,7 @@ class AgentChannels:
         return channel
 
     async def prune(self, agents: Iterable[Agent]) -> None:
-        """Close those that lead to none of `agents`."""
+        """Close the channels that do not belong to any of `agents`."""
         known = {address_of(agent) for agent in agents}
         for address in [each for each in self._channels if each not in known]:
             await self._channels.pop(address).close()
@@ -56,15 +55,15 @@ def address_of(agent: Agent) -> Address:
 
 
 class UsageRelay:
-    """Asks agents what their containers use."""
+    """A client that gathers container resource usage from agents."""
 
     def __init__(self, channels: AgentChannels) -> None:
         self._channels = channels
 
     async def usage(self, c: Cluster, call: op.Call.GetUsage) -> Usage:
-        """The answers of the agents that are asked for; those that are missing are named.
+        """Query the selected agents for usage, listing any that fail under `missing`.
 
-        Raises NotFound for an agent or a framework that is not known.
+        Raises NotFound for an unknown agent or framework.
         """
         timeout_s = _timeout_s(call)
         framework_id = call.framework_id.value

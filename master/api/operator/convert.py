@@ -1,4 +1,4 @@
-"""The master's records as operator messages."""
+"""Convert the core's records to operator API messages."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
 def absent_agent_message(
     c: Cluster, agent_id: str, state: str
 ) -> op.Response.GetAgents.Agent | None:
-    """An agent of which there is only its record; None if there is none, either."""
+    """Describe an agent known only from the registry, or return None if it has no record."""
     record = record_of(c, agent_id)
     if record is None:
         return None
@@ -139,7 +139,7 @@ def framework_message(c: Cluster, framework: Framework) -> op.Response.GetFramew
 def _by_role(
     holdings: Iterable[tuple[str, Resources]], together: Callable[[list[Resources]], Resources]
 ) -> Iterator[pb.Resource]:
-    """What is held of each role, by itself."""
+    """Combine holdings per role and yield them as resources tagged with that role."""
     bundles: dict[str, list[Resources]] = {}
     for role, each in holdings:
         bundles.setdefault(role, []).append(each)
@@ -156,7 +156,7 @@ def _amounts(bundles: list[Resources]) -> Resources:
 
 
 def sum_up(bundles: Iterable[Resources]) -> dict[str, int]:
-    """Scalars, in thousandths, of many bundles (whose ranges may be anything)."""
+    """Sum the scalars of the bundles, in thousandths, ignoring ranges and sets."""
     amounts: dict[str, int] = {}
     for bundle in bundles:
         for name, milli in bundle.scalars.items():
@@ -171,7 +171,7 @@ def executor_message(executor: Executor) -> op.Response.GetExecutors.Executor:
 
 
 def role_messages(c: Cluster, shares: Mapping[str, float]) -> list[pb.Role]:
-    """Every role with a framework, a policy, something held or reserved, and those above."""
+    """Describe each role with a framework, policy, allocation or reservation, and its parents."""
     members: dict[str, list[str]] = {role: [] for role in c.policies}
     for framework in c.frameworks.values():
         for role in framework.roles:
@@ -183,7 +183,7 @@ def role_messages(c: Cluster, shares: Mapping[str, float]) -> list[pb.Role]:
 
 
 def _reserved_for(c: Cluster) -> set[str]:
-    """The roles for which agents that are there have something reserved."""
+    """Return the roles that have reservations on reachable agents."""
     there = [each.total for each in c.agents.values() if each.unreachable is None]
     keys = {key for each in there if each.has_reserved for key in each.names()}
     return {role_of(key) for key in keys} - {"*"}

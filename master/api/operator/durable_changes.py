@@ -1,4 +1,4 @@
-"""Changes that are answered once the registry has them."""
+"""Delay operator responses until the change is durable in the registry."""
 
 from __future__ import annotations
 
@@ -11,26 +11,26 @@ from mesos_py.v1 import operator_pb2 as op
 
 
 class Changes:
-    """Whoever asked hears of it when no successor can have another opinion."""
+    """A helper that confirms a change only once it would survive a master failover."""
 
     def __init__(self, shell: Shell) -> None:
         self._shell = shell
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def done(self, change: Callable[[Callable[[], None]], None]) -> op.Response:
-        """DONE when what `change` begins is certain; it is given what to call then.
+        """Start `change` and return DONE when it invokes its completion callback.
 
-        Raises what `change` raises, and Unavailable when the leadership ends before.
+        Propagates errors from `change`. Raises Unavailable if leadership ends first.
         """
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         change(lambda: None if done.done() else done.set_result(None))
         self._shell.rearm()
         await asyncio.wait({done, self._ended}, return_when=asyncio.FIRST_COMPLETED)
         if not done.done():
-            raise Unavailable("the leadership has ended; whether it was done is not known")
+            raise Unavailable("the leadership has ended; the outcome is unknown")
         return op.Response(type=op.Response.DONE)
 
     def end(self) -> None:
-        """The leadership is over: nobody waits any longer.  Idempotent."""
+        """Fail all pending changes because leadership has ended. Idempotent."""
         if not self._ended.done():
             self._ended.set_result(None)

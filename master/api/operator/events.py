@@ -1,8 +1,8 @@
-"""What happens in the cluster, for those who subscribed to it: the operator API's events.
+"""Broadcast cluster events to subscribers of the operator API.
 
-While nobody is subscribed the core tells nothing, and nothing is kept here.  A subscriber joins
-before its snapshot is begun: so nothing falls between that and the events after it.  What
-happens while the snapshot is made waits behind it; some of that may be in it already.
+The core is observed only while there are subscribers. A subscriber joins before its snapshot is
+taken, so it misses nothing. Events that occur during the snapshot are sent after it and may already
+be reflected in it.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("master.events")
 
-# Above that the oldest has to go.
+# Beyond this, the oldest subscriber is disconnected.
 MAX_SUBSCRIBERS: Final = 1000
-# What may wait for a subscriber while its snapshot is made.
+# Maximum events buffered while a subscriber's snapshot is being built.
 MAX_EARLY: Final = 100_000
 
-# An event as it goes out to one kind of client.
+# Serializes an event for one media type.
 Encode: TypeAlias = Callable[[op.Event], bytes]
-# What is known of a framework: its event is sent when that has changed.
+# (FrameworkInfo, connected, recovered); a change triggers FRAMEWORK_UPDATED.
 _Known: TypeAlias = tuple[bytes, bool, bool]
 
 
 class Subscriber:
-    """One who is sent all events from its beginning on."""
+    """The outgoing queue of one event stream client."""
 
     def __init__(self, encode: Encode, cut: Callable[[], None]) -> None:
         self.encode = encode
         self.queue: Outbox[bytes] = Outbox(on_overflow=lambda _: cut())
-        # What happened before it had its snapshot; None once it has that.
+        # Events buffered until the snapshot is queued; None afterwards.
         self._early: list[bytes] | None = []
 
     def put(self, record: bytes) -> None:
@@ -49,12 +49,12 @@ class Subscriber:
         elif len(self._early) < MAX_EARLY:
             self._early.append(record)
         else:
-            self.queue.close("too much has happened while the state was written")
+            self.queue.close("too many events occurred while the snapshot was built")
 
     def begin(self, *first: bytes) -> None:
-        """The snapshot, and what is to follow it at once; then what has happened since."""
+        """Queue the initial records, followed by the events buffered so far."""
         early, self._early = self._early, None
-        # Of one record the length says nothing about how its reader reads.
+        # Count these as one byte: a large snapshot does not indicate a slow reader.
         for record in first:
             self.queue.put(record, 1)
         for record in early or ():
@@ -62,13 +62,13 @@ class Subscriber:
 
 
 class Events:
-    """The core's News, while there are subscribers.  Used from one event loop."""
+    """An `Observer` of the core that publishes operator events. Use from a single event loop."""
 
     def __init__(self, cluster: Callable[[], Cluster]) -> None:
         self._cluster = cluster
         self._subscribers: OrderedDict[Subscriber, None] = OrderedDict()
         self._ended = False
-        # In order, each made an event when the step is over.
+        # Event factories, evaluated in order after the current core step.
         self._pending: list[Callable[[], op.Event | None]] = []
         self._agents: set[str] = set()
         self._frameworks: dict[str, _Known] = {}
@@ -80,7 +80,7 @@ class Events:
     # ---- Subscribers -------------------------------------------------------------
 
     def join(self, subscriber: Subscriber) -> None:
-        """Send it what happens from now on."""
+        """Add a subscriber, evicting the oldest if there are too many."""
         if self._ended:
             subscriber.queue.close("the leadership has ended")
             return
@@ -92,7 +92,7 @@ class Events:
             oldest.queue.close(f"there are more than {MAX_SUBSCRIBERS} subscribers")
 
     def leave(self, subscriber: Subscriber) -> None:
-        """It is gone.  Idempotent."""
+        """Remove a subscriber. Idempotent."""
         self._subscribers.pop(subscriber, None)
         if not self._subscribers:
             self._cluster().news = None
@@ -101,7 +101,7 @@ class Events:
             self._pending.clear()
 
     def end(self) -> None:
-        """The leadership is over, and so are all streams.  Idempotent."""
+        """Close all streams because leadership has ended. Idempotent."""
         self._ended = True
         for subscriber in list(self._subscribers):
             subscriber.queue.close("the leadership has ended")
@@ -113,7 +113,7 @@ class Events:
         self._frameworks = {each.framework_id: _known(each) for each in c.frameworks.values()}
         c.news = self
 
-    # ---- What the core tells -----------------------------------------------------
+    # --- Observer callbacks ----------------------------------------------------------------------
 
     def task_added(self, task: Task) -> None:
         event = op.Event(type=op.Event.TASK_ADDED)
@@ -125,7 +125,7 @@ class Events:
         update = event.task_updated
         update.framework_id.value = task.framework_id
         update.status.CopyFrom(status)
-        # The framework's own affair, and it may be large.
+        # `data` is private to the framework and may be large.
         update.status.ClearField("data")
         update.state = status.state
         self._later(lambda: event)
@@ -184,7 +184,7 @@ class Events:
         event.framework_removed.framework_info.CopyFrom(framework.info)
         return event
 
-    # ---- Out ---------------------------------------------------------------------
+    # --- Sending ---------------------------------------------------------------------------------
 
     def _later(self, make: Callable[[], op.Event | None]) -> None:
         if not self._pending:
@@ -192,7 +192,7 @@ class Events:
         self._pending.append(make)
 
     def flush(self) -> None:
-        """Send what the core has told of.  Called by itself, when the step is over."""
+        """Publish the pending events. Scheduled automatically after each core step."""
         pending, self._pending = self._pending, []
         for make in pending:
             try:
@@ -200,7 +200,7 @@ class Events:
                 if event is not None:
                     self._send(event)
             except Exception:
-                # One that cannot be told must not keep the others from being.
+                # One failing event must not block the others.
                 log.exception("event failed")
 
     def _send(self, event: op.Event) -> None:

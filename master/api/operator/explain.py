@@ -1,4 +1,4 @@
-"""EXPLAIN: what the core says of a framework or a role, as messages."""
+"""Build EXPLAIN responses for frameworks and roles."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ def framework_answer(c: Cluster, framework: Framework, now: Now) -> op.Response.
 def _count_passed(
     entry: op.Response.Explain.Framework, c: Cluster, framework: Framework, now: Now
 ) -> None:
-    """How often the allocator passed it over, beside what was refused."""
+    """Append the allocator's skip counts to the entry's refusals."""
     several = len(framework.roles) > 1
     for passed in c.allocator.passed_over(framework.framework_id):
         role = f"role {passed.role!r}: " if several else ""
         entry.refusals.add(
             code=passed.code,
-            message=f"{role}passed over when this agent was given away",
+            message=f"{role}skipped when this agent was allocated",
             count=passed.count,
             last_time=now.wall_s - (now.monotonic_s - passed.last_s),
             agent_id=passed.agent_id,
@@ -56,7 +56,7 @@ def _count_passed(
 
 
 def role_answer(c: Cluster, role: str, now: Now) -> op.Response.Explain.Role:
-    """Raises NotFound for a role that nobody has and of which nothing is said."""
+    """Explain a role. Raises NotFound if it has no frameworks and no policy."""
     return op.Response.Explain.Role(
         name=role,
         findings=explain_shares.role_findings(c, role, now),

@@ -1,4 +1,4 @@
-"""Logs for clients that can reach only the master: relayed from the agents."""
+"""Proxy task logs from agents, for clients that can reach only the master."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class LogRelay:
-    """Reads from the agents' own servers."""
+    """A proxy for the agents' ReadLog and ReadOutput calls."""
 
     def __init__(self, channels: AgentChannels) -> None:
         self._channels = channels
@@ -29,10 +29,9 @@ class LogRelay:
     async def read(
         self, c: Cluster, task: Task, request: agent_pb2.ReadLogRequest
     ) -> AsyncIterator[agent_pb2.LogChunk]:
-        """The chunks of a file of the task's sandbox.
+        """Stream a file from the task's sandbox.
 
-        Raises NotFound for tasks that never reached an agent, with what became of
-        them, and Unavailable naming an agent that is away.
+        Raises NotFound if the task never started, and Unavailable if its agent is disconnected.
         """
         agent = c.agents.get(task.agent_id)
         if agent is None:

@@ -1,4 +1,4 @@
-"""Operators' words about agents and machines: answered once the registry has them."""
+"""Operator calls for draining and maintenance. Changes are confirmed once they are durable."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("master.operator")
 
 _NS: Final = 10**9
-# What a field of 64 bits does not hold: 292 years.
+# Overflows a signed 64-bit field: about 292 years.
 _TOO_LONG_NS: Final = 2**63
 
 
 class MaintenanceCalls:
-    """The part of OperatorService that takes agents and machines out of service and back."""
+    """The operator calls that take agents and machines out of service and return them to it."""
 
     def __init__(self, shell: Shell, changes: Changes) -> None:
         self._shell = shell
@@ -110,7 +110,7 @@ class MaintenanceCalls:
     ) -> op.Response:
         now = self._shell.now()
         answer = await self._changes.done(lambda done: say(lambda _: done(), now))
-        log.info("operator's word", what=what, whom=whom)
+        log.info("operator request applied", what=what, whom=whom)
         return answer
 
 

@@ -1,4 +1,4 @@
-"""What operators say of roles, and how roles stand."""
+"""Operator calls that read and update role weights, quota and policies."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ log = logs.get("master.operator")
 
 
 class RoleCalls:
-    """The part of OperatorService that is about roles."""
+    """The handlers of OperatorService for role calls."""
 
     def __init__(self, shell: Shell, changes: Changes) -> None:
         self._shell = shell

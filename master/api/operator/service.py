@@ -1,4 +1,4 @@
-"""OperatorService: what operators and the command line ask."""
+"""OperatorService, which handles calls from operators and the CLI."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 
 
 class Tenure(NamedTuple):
-    """Since when this process runs and leads, and which leadership that is."""
+    """The process start time, election time and epoch of the current leader term."""
 
     started_wall_s: float
     elected_wall_s: float
@@ -48,8 +48,11 @@ class Tenure(NamedTuple):
 
 
 class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
-    """Unary calls; each reads or changes the core in one step, or asks the agents; long
-    lists take several (snapshots.py)."""
+    """The operator API of one leader term.
+
+    Most calls read or update the core in a single step. Long lists are built in time slices (see
+    `snapshots`), and usage and log requests are forwarded to agents.
+    """
 
     def __init__(
         self,
@@ -73,17 +76,17 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
 
     @property
     def cluster(self) -> Cluster:
-        """What this leadership knows."""
+        """The cluster state of this term."""
         return self._shell.core.cluster
 
     async def certain(self) -> bool:
-        """Wait until it is certain that this master leads; False: it does not any more."""
+        """Wait until the leader lease is valid. Return False if leadership has ended."""
         return await self._shell.certainty.wait()
 
     async def answer(self, call: op.Call) -> op.Response:
-        """What the call is answered with, by whatever way it came.
+        """Execute a call from any transport and return its response.
 
-        Raises MesosPyError for what is refused; nothing has changed then.
+        Raises MesosPyError, without changing state, if the call is rejected.
         """
         handler = HANDLERS.get(call.type)
         try:
@@ -123,7 +126,7 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         except MesosPyError as error:
             await rpc.abort(context, error)
 
-    # ---- Reading -----------------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     def get_health(self, _: op.Call) -> op.Response:
         return health_response()
@@ -200,7 +203,7 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         log.debug("explained", frameworks=len(answer.frameworks), at=now.wall_s)
         return op.Response(type=op.Response.EXPLAIN, explain=answer)
 
-    # ---- Finding -----------------------------------------------------------
+    # --- Lookups ---------------------------------------------------------------------------------
 
     def _all_frameworks(self) -> list[Framework]:
         return [*self.cluster.frameworks.values(), *self.cluster.completed_frameworks.values()]
@@ -213,9 +216,9 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         return framework
 
     def find_task(self, framework_id: str, task_id: str) -> Task:
-        """A task by id, the live and newest first.
+        """Find a task by ID, preferring active tasks and then the most recent.
 
-        Raises NotFound, or Conflict where several frameworks have one with the id.
+        Raises NotFound, or Conflict if the ID matches tasks of several frameworks.
         """
         if not task_id:
             raise InvalidValue("task_id", task_id, "must not be empty")
@@ -233,11 +236,13 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         chosen = live or found
         if len(chosen) > 1:
             names = ", ".join(sorted(task.framework_id for task in chosen))
-            raise Conflict(f"task {task_id!r}: several frameworks have it, name one: {names}")
+            raise Conflict(
+                f"task {task_id!r} exists in several frameworks; specify one of: {names}"
+            )
         return chosen[0]
 
     def _find_waiting(self, framework_id: str, task_id: str) -> tuple[Framework, Task | None]:
-        """A launched task, or a framework that states a need of that name."""
+        """Find a launched task or, failing that, a framework with a need of that name."""
         try:
             task = self.find_task(framework_id, task_id)
         except NotFound:
@@ -248,7 +253,7 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
             raise
         return self._framework(task.framework_id), task
 
-    # ---- Changing ----------------------------------------------------------
+    # --- Mutations -------------------------------------------------------------------------------
 
     def teardown(self, call: op.Call) -> op.Response:
         self._shell.core.teardown(call.teardown.framework_id.value, self._shell.now())
@@ -259,7 +264,7 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         task = self.find_task(wanted.framework_id.value, wanted.task_id.value)
         if is_terminal(task.state):
             state = short_name(task.state)
-            raise Conflict(f"task {task.task_id!r} has ended already: {state}", state=state)
+            raise Conflict(f"task {task.task_id!r} has already ended: {state}", state=state)
         policy = wanted.kill_policy if wanted.HasField("kill_policy") else None
         if policy is not None and policy.grace_period.nanoseconds < 0:
             given = policy.grace_period.nanoseconds
@@ -311,26 +316,26 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         return op.Response(type=op.Response.DONE)
 
     def end(self) -> None:
-        """The leadership is over: nobody waits any longer.  Idempotent."""
+        """Fail pending calls and close event streams at the end of the term. Idempotent."""
         self._changes.end()
         self.verbosity.end()
         self.events.end()
 
 
 def health_response() -> op.Response:
-    """What GET_HEALTH answers."""
+    """Build the GET_HEALTH response."""
     health = op.Response.GetHealth(healthy=True)
     return op.Response(type=op.Response.GET_HEALTH, get_health=health)
 
 
 def flags_response(flags: Mapping[str, str]) -> op.Response:
-    """What GET_FLAGS answers."""
+    """Build the GET_FLAGS response."""
     found = [pb.Flag(name=name, value=value) for name, value in flags.items()]
     return op.Response(type=op.Response.GET_FLAGS, get_flags=op.Response.GetFlags(flags=found))
 
 
 def version_response() -> op.Response:
-    """What GET_VERSION answers."""
+    """Build the GET_VERSION response."""
     info = pb.VersionInfo(
         version=VERSION,
         protocol_version=rpc.PROTOCOL_VERSION,
@@ -390,7 +395,7 @@ HANDLERS: Final[dict[int, Handler]] = {
     op.Call.STOP_MAINTENANCE: lambda service, call: service.maintenance.stop(call),
 }
 
-# What a master does only while it is certain that it leads.
+# Calls that change state and therefore require a valid leader lease.
 CHANGES: Final = frozenset(
     {
         op.Call.UPDATE_WEIGHTS,

@@ -1,10 +1,8 @@
-"""The long lists that operators ask for, made a little at a time.
+"""Build large operator responses without blocking the event loop.
 
-A cluster of 50,000 agents has 100,000 tasks: seconds of work, in which nobody else was
-heard if they were taken in one step.  So what there is gets written down in one short
-step, and is turned into messages in slices, between which the master goes on.  Each entry
-is in the answer once, as it is when its turn comes; agents that went away meanwhile are
-left out.
+Converting 50,000 agents and 100,000 tasks takes seconds. References to the records are therefore
+captured in one short step and converted in time slices. Each entry appears once, in its state at
+conversion time. Agents removed in the meantime are omitted.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ Answer = Coroutine[Any, Any, op.Response]
 
 
 class Snapshots:
-    """Each method writes down what there is when it is called; the answer is awaited."""
+    """Builders that capture a list of records when called and return an awaitable response."""
 
     def __init__(self, cluster: Callable[[], Cluster], slice_s: float = SLICE_S) -> None:
         self._cluster = cluster
@@ -84,7 +82,7 @@ class Snapshots:
         return answer()
 
     def tasks(self, framework_id: str = "", task_id: str = "") -> Answer:
-        """Raises NotFound for a framework that nobody knows."""
+        """List tasks, optionally filtered. Raises NotFound for an unknown framework."""
         c = self._cluster()
         owners = [*c.frameworks.values(), *c.completed_frameworks.values()]
         if framework_id:
@@ -101,7 +99,7 @@ class Snapshots:
 
         async def answer() -> op.Response:
             found = op.Response.GetTasks()
-            # An entry at a time into the answer: as a list beside it all would be there twice.
+            # Append directly, because an intermediate list would double the memory use.
             await self._sliced(lambda each: found.tasks.append(convert.task_message(each)), live)
             await self._sliced(
                 lambda each: found.unreachable_tasks.append(convert.task_message(each)), away
@@ -120,7 +118,7 @@ class Snapshots:
             try:
                 tasks, executors, frameworks, agents = [await part for part in parts]
             finally:
-                # Who asked may be gone before the last one has begun.
+                # Close coroutines that never started, in case the request was cancelled.
                 for part in parts:
                     part.close()
             found = op.Response.GetState(

@@ -1,0 +1,1 @@
+"""The event loop runtime around the core: timers, links, fair queuing and the leader lease."""

@@ -1,9 +1,8 @@
-"""Batches that are never made: an event is serialized once, when it is queued.
+"""Serialize events so that concatenating them yields a valid batch.
 
-On the wire a repeated field is a tag, a length and the entry, over and over, so that
-entries one after the other are the batch.  Beside queueing messages and copying them
-into a message per batch this costs a third, a queue's bound counts what is really
-there, and nobody can change what is queued.
+Protobuf encodes a repeated field as a sequence of (tag, length, entry). Encoding each event that
+way when it is queued costs a third as much as building batch messages. It also makes queue sizes
+exact and queued events immutable.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-# Field 1, with a length: `events` in the Events of both services.
+# Length-delimited field 1: `events` in the Events message of both services.
 _TAG: Final = 1 << 3 | 2
 
 
@@ -29,7 +28,7 @@ _HEADS: Final = tuple(map(_head, range(1024)))
 
 
 def entry(event: Message) -> bytes:
-    """The event as one entry of `events`."""
+    """Serialize an event as one element of the repeated `events` field."""
     data = event.SerializeToString()
     size = len(data)
     return (_HEADS[size] if size < len(_HEADS) else _head(size)) + data

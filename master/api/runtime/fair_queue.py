@@ -1,9 +1,8 @@
-"""Fair turns: what arrives is dealt with a little at a time.
+"""Limit the time that each event loop iteration spends on incoming messages.
 
-A loop that first deals with all that has arrived, from hundreds of busy peers, comes
-round a few times per second: timers are late, and new streams, of which gRPC accepts one
-every other round, wait for minutes.  Here a round has a budget; what does not fit into it
-waits, in order, for the next ones, and its peer is read no further meanwhile.
+Without a limit, hundreds of busy peers slow the loop to a few iterations per second. Timers then
+fire late, and new streams wait for minutes because gRPC accepts one every other iteration. Work
+that exceeds the budget is queued in order, and its peer is not read meanwhile.
 """
 
 from __future__ import annotations
@@ -14,12 +13,11 @@ from collections.abc import Callable
 from typing import Any, Final
 
 BUDGET_S: Final = 0.02
-# After a stream has come, rounds are short for so long: others may be on their way, as
-# after a change of leader, and each waits for two rounds more than the one before it.
+# For HURRY_S after a new stream arrives, the budget drops to SHORT_S. Streams come in bursts, for
+# example after a failover, and each takes two iterations to accept.
 SHORT_S: Final = 0.003
 HURRY_S: Final = 1.0
-# What has waited for so long, that is for several rounds, shows that more arrives than is
-# dealt with.  A busy master that keeps up always has something waiting, for a round or two.
+# Queueing delay that indicates overload. A delay of one or two iterations is normal under load.
 LATE_S: Final = 0.06
 
 
@@ -27,23 +25,22 @@ _Waiting = tuple[Callable[[], object], float, asyncio.Future[Any] | None]
 
 
 class Turns:
-    """Of one event loop."""
+    """A work queue with a time budget per iteration of one event loop."""
 
     def __init__(self, budget_s: float = BUDGET_S, short_s: float = SHORT_S) -> None:
         self._budget_s = budget_s
         self._short_s = min(short_s, budget_s)
         self._hurry_until_s = float("-inf")
         self._loop = asyncio.get_running_loop()
-        # When this round's budget ends, in the loop's time; None: nothing done yet.
+        # Loop time at which this iteration's budget ends; None while idle.
         self._until_s: float | None = None
-        # Steps that are short, which come first, with half of each round for them.
+        # Short steps run first, and may use half of the budget if others are waiting.
         self._short: deque[Callable[[], object]] = deque()
-        # The other steps, each with since when it waits, and who waits for what it returns
-        # (None: nobody).
+        # Other steps: (step, enqueue time, optional future for the result).
         self._waiting: deque[_Waiting] = deque()
 
     def free(self) -> bool:
-        """Whether a step may be taken at once."""
+        """Return whether a step may run now without being queued."""
         if self.behind:
             return False
         if self._until_s is None:
@@ -53,21 +50,20 @@ class Turns:
 
     @property
     def behind(self) -> bool:
-        """Whether something waits for its turn."""
+        """Whether any step is queued."""
         return bool(self._waiting or self._short)
 
     @property
     def late(self) -> bool:
-        """Whether more arrives than is dealt with: something has waited for LATE_S."""
+        """Whether the master is overloaded: a step has been queued for longer than LATE_S."""
         return bool(self._waiting) and self._loop.time() - self._waiting[0][1] > LATE_S
 
     def spent(self) -> bool:
-        """Whether this round's budget is used up, for a step that can be parted."""
+        """Return whether this iteration's budget is spent, so that a long step can yield."""
         return self._until_s is not None and self._loop.time() >= self._until_s
 
     def queue(self, step: Callable[[], object], *, short: bool = False) -> None:
-        """Take the step in a later round, in order, but a short one before the others.  It
-        must not raise."""
+        """Queue a step for a later iteration; `short` steps run first. It must not raise."""
         if self._until_s is None:
             self._begin()
         if short:
@@ -76,11 +72,11 @@ class Turns:
             self._waiting.append((step, self._loop.time(), None))
 
     def hurry(self) -> None:
-        """A stream has come; see SHORT_S."""
+        """Shorten iterations for a while so that new streams are accepted quickly."""
         self._hurry_until_s = self._loop.time() + HURRY_S
 
     async def take(self, step: Callable[[], bool]) -> bool:
-        """Wait for a turn, take the step, return what it does."""
+        """Queue a step and await its result."""
         if self._until_s is None:
             self._begin()
         done: asyncio.Future[bool] = self._loop.create_future()
@@ -88,7 +84,7 @@ class Turns:
         return await done
 
     def _begin(self) -> float:
-        """Begin a round; when its budget ends."""
+        """Start an iteration's budget and return its deadline."""
         now_s = self._loop.time()
         hurried = now_s < self._hurry_until_s
         self._until_s = now_s + (self._short_s if hurried else self._budget_s)
@@ -111,8 +107,8 @@ class Turns:
             if done is None:
                 step()
             elif done.done():
-                # Its stream has ended meanwhile, and the core was told so: a REGISTER
-                # that came after that would never be taken back.
+                # The core has already seen this stream close. A REGISTER delivered now would never
+                # be cleaned up.
                 continue
             else:
                 done.set_result(step())

@@ -1,4 +1,4 @@
-"""Whether this master may act: it leads, and nobody else can have been elected yet."""
+"""The leader lease, which lets a master act only while no successor can have been elected."""
 
 from __future__ import annotations
 
@@ -8,18 +8,17 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-# Doubt is short and rare, so its end is looked for; see `wait`.
+# Polling interval while the lease is unconfirmed, which is rare and brief.
 LOOK_S: Final = 0.05
 
 
 class Certainty:
-    """Asked before each step of a leadership, and before each message that leaves.
+    """A guard that is checked before each core step and each outgoing message.
 
-    Not only the word of the election counts (`doubt`, `trust`), which a process that was
-    stopped hears too late, but also the moment until which it is good: `until_s` gives
-    it on the monotonic clock, which went on meanwhile.
+    Election notifications (`doubt`, `trust`) can reach a paused process too late. The lease
+    therefore also expires at `until_s` on the monotonic clock, which runs during a pause.
 
-    All methods are for the event loop's thread.
+    Use only from the event loop thread.
     """
 
     def __init__(
@@ -30,29 +29,29 @@ class Certainty:
         self._until_s = until_s
         self._monotonic_s = monotonic_s
         self._doubtful = False
-        # Set once the leadership has ended: it is never certain again.
+        # Set when the term ends; the lease never becomes valid again.
         self.over = asyncio.Event()
-        # How often something had to wait or was refused for want of certainty.
+        # Number of times that a caller found the lease invalid in `wait`.
         self.held = 0
 
     @property
     def doubtful(self) -> bool:
-        """Whether the election has told of doubt, and not yet of its end."""
+        """Whether the election currently reports leadership as unconfirmed."""
         return self._doubtful
 
     def certain(self) -> bool:
-        """Whether to act now."""
+        """Return whether this master may act as the leader now."""
         if self._doubtful or self.over.is_set():
             return False
         return self._monotonic_s() < self._until_s()
 
     async def wait(self) -> bool:
-        """Until it is certain (True), or the leadership is over (False)."""
+        """Wait until the lease is valid and return True, or return False if the term ends."""
         if self.certain():
             return True
         self.held += 1
         while not self.over.is_set():
-            # `until_s` moves on without a word, so it is looked at.
+            # Poll, because `until_s` advances without notification.
             try:
                 async with asyncio.timeout(LOOK_S):
                     await self.over.wait()
@@ -62,15 +61,15 @@ class Certainty:
         return False
 
     def doubt(self) -> None:
-        """The election says that it may be lost: nothing is done until `trust`."""
+        """Suspend the lease until `trust`, because leadership may have been lost."""
         self._doubtful = True
 
     def trust(self) -> None:
-        """The election is sure again."""
+        """Resume the lease after the election has confirmed leadership."""
         self._doubtful = False
 
     def end(self) -> None:
-        """The leadership is over.  Idempotent."""
+        """End the lease permanently. Idempotent."""
         self.over.set()
 
 

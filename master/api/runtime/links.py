@@ -1,4 +1,4 @@
-"""Streams as numbered links: the core's outbox over bounded queues."""
+"""Links: numbered peer streams with bounded queues for the core's outgoing events."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ log = logs.get("master.links")
 
 @dataclass(slots=True)
 class Link:
-    """One open stream: its number, its peer, and the entries of batches to send."""
+    """An open stream with its link number, peer address and outgoing queue."""
 
     number: int
     peer: str
     queue: Outbox[bytes]
 
     def put(self, event: Message) -> None:
-        """Queue an event as this stream sends it."""
+        """Encode an event for this stream and queue it."""
         framed = entry(event)
         self.queue.put(framed, len(framed))
 
@@ -39,7 +39,7 @@ MakeLink: TypeAlias = Callable[[int, str, Outbox[bytes]], L]
 
 
 class Links:
-    """The core's Outbox.  All calls from the event loop's thread."""
+    """The set of open links, implementing the core's Outbox. Use only from the loop thread."""
 
     def __init__(self, max_items: int, max_bytes: int) -> None:
         self._max_items = max_items
@@ -49,30 +49,29 @@ class Links:
         self.overflows = 0
         self._none = asyncio.Event()
         self._none.set()
-        # Why all streams were ended at once.
+        # The error with which `end` closed all streams.
         self.ended: MesosPyError | None = None
-        # What the core has written to the registry and nobody has taken yet, and who is
-        # told that there is something.
+        # Registry writes waiting for the registrar, and the callback that wakes it.
         self.writes: deque[tuple[int, Mapping[str, bytes | None]]] = deque()
         self.on_store: Callable[[], None] = lambda: None
-        # Who learns that an agent has obeyed a later leadership than ours.
+        # Called when an agent reports an epoch newer than this master's.
         self.on_newer_epoch: Callable[[int], None] = lambda epoch: None
 
     def __len__(self) -> int:
         return len(self._links)
 
     def open(self, peer: str, cut: Callable[[], object]) -> Link:
-        """A link for a new stream; `cut` is called when its peer reads too slowly."""
+        """Create a link for a new stream; `cut` is called if its queue overflows."""
         return self.open_as(Link, peer, cut)
 
     def open_as(self, make: MakeLink[L], peer: str, cut: Callable[[], object]) -> L:
-        """The same for a stream that sends events in a form of its own."""
+        """Like `open`, but create the link with `make` to use a different encoding."""
         number = next(self._numbers)
 
         def overflowed(reason: str) -> None:
             self.overflows += 1
-            log.warning("peer cut off", link=number, peer=peer, reason=reason)
-            # Not at once: the core may be in the middle of writing to it.
+            log.warning("disconnecting slow peer", link=number, peer=peer, reason=reason)
+            # Deferred, because the core may be in the middle of a step.
             asyncio.get_running_loop().call_soon(cut)
 
         queue: Outbox[bytes] = Outbox(self._max_items, self._max_bytes, overflowed)
@@ -81,7 +80,7 @@ class Links:
         return link
 
     def get(self, number: int) -> Link | None:
-        """The open stream of that number."""
+        """Return the open link with this number, if any."""
         return self._links.get(number)
 
     def forget(self, link: Link) -> None:
@@ -90,13 +89,13 @@ class Links:
             self._none.set()
 
     async def gone(self) -> None:
-        """Until there is no link."""
+        """Wait until all links have closed."""
         await self._none.wait()
 
     def end(self, error: MesosPyError, *, drain: bool) -> None:
-        """End all streams with `error`, with `drain` after what is queued has been sent.
+        """Close all streams with `error`, sending queued events first if `drain` is set.
 
-        The first error stays.
+        If called more than once, the first error is kept.
         """
         if self.ended is None:
             self.ended = error
@@ -127,8 +126,8 @@ class Links:
         self.on_store()
 
     def newer_epoch(self, epoch: int) -> None:
-        log.error("an agent knows a newer leadership", epoch=epoch)
-        # Not at once: the core is in the middle of a step.
+        log.error("agent reported a newer epoch", epoch=epoch)
+        # Deferred, because the core is in the middle of a step.
         asyncio.get_running_loop().call_soon(self.on_newer_epoch, epoch)
 
     def dropped(self, reason: str, **ids: object) -> None:

@@ -1,4 +1,4 @@
-"""The core in an event loop: hands inputs in with their moment, wakes it when due."""
+"""Run the I/O-free core on an event loop, supplying timestamps and timer wake-ups."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ P = ParamSpec("P")
 
 
 class Shell:
-    """Owns the core's timer.  All calls from the event loop's thread."""
+    """The driver of the core's timer and error handling. Use only from the event loop thread."""
 
     def __init__(
         self,
@@ -29,8 +29,7 @@ class Shell:
         certainty: Certainty | None = None,
         turns: Turns | None = None,
     ) -> None:
-        """Without `certainty` this master leads, and nobody can dispute it.  `turns`: of
-        all that arrives in this loop."""
+        """Create a shell. The default lease never expires; `turns` is shared by the whole loop."""
         self.core = core
         self.certainty = certainty if certainty is not None else Certainty()
         self._clock = clock
@@ -44,9 +43,9 @@ class Shell:
         return self._clock.now()
 
     def guarded(self, what: str, step: Callable[P, None], *args: P.args, **kw: P.kwargs) -> bool:
-        """Run one step of the core; an exception is logged and counted, and ends there.
+        """Run one core step. If it raises, log and count the failure and return False.
 
-        One bad record or message must not stop the master.  False if it failed.
+        One bad record or message must not stop the master.
         """
         try:
             step(*args, **kw)
@@ -57,11 +56,11 @@ class Shell:
         return True
 
     def rearm(self) -> None:
-        """To be called after each batch of inputs: the next deadline may be earlier."""
+        """Move the timer up to the core's next deadline. Call after each batch of inputs."""
         try:
             deadline_s = self.core.next_deadline_s()
         except Exception:
-            # An allocator's fault, and the core would never be woken again.
+            # Retry, or an allocator bug would leave the core without wake-ups.
             self.failures += 1
             log.exception("step failed", step="deadline")
             deadline_s = self.now().monotonic_s + RETRY_S
@@ -74,7 +73,7 @@ class Shell:
         self._timer = asyncio.get_running_loop().call_at(deadline_s, self._wake)
 
     def rearm_soon(self) -> None:
-        """The same, once for all that is handed in during this round of the loop."""
+        """Schedule a single `rearm` for all inputs of this loop iteration."""
         if not self._rearming:
             self._rearming = True
             asyncio.get_running_loop().call_soon(self._rearm_now)
@@ -93,7 +92,7 @@ class Shell:
     def _wake(self) -> None:
         self._timer = None
         if not self.certainty.certain():
-            # What is due stays due.  The core is told how late it is, and forgives.
+            # Due timers stay due. The core compensates for the delay on its next tick.
             if not self.certainty.over.is_set():
                 loop = asyncio.get_running_loop()
                 self._armed_s = loop.time() + LOOK_S

@@ -1,1 +1,1 @@
-"""The JSON pages that dashboards and clients of Apache Mesos poll: /state and its siblings."""
+"""The legacy (v0) JSON pages, such as /state, that Mesos dashboards and clients poll."""

@@ -1,7 +1,6 @@
-"""The objects that the older endpoints are made of, from the core's records.
+"""Convert the core's records to the JSON objects of the v0 endpoints.
 
-Names, nesting and the choice of what is always there are those of Apache Mesos 1.11 (reference,
-section 2.6; its own answers where that is silent).  Pure: nothing here waits or changes anything.
+Field names, nesting and defaults follow Apache Mesos 1.11. The conversions have no side effects.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ _SHOWN_OF_TASKS: Final = ("discovery", "container", "health_check")
 
 
 def seconds(moment: Now | None) -> float:
-    """Since the epoch; 0 for never."""
+    """Return a timestamp in Unix seconds, or 0 for None."""
     return 0.0 if moment is None else moment.wall_s
 
 
@@ -127,7 +126,7 @@ def agent(c: Cluster, given: Agent) -> Shape:
 
 
 def agent_in_full(c: Cluster, given: Agent, as_json: AsJson) -> Shape:
-    """With its amounts as messages: what only /slaves shows."""
+    """Describe an agent for /slaves, which adds the `*_full` resource lists."""
     ledger, agent_id = c.ledger, given.agent_id
 
     def full(bundle: Resources) -> list[Any]:
@@ -169,7 +168,7 @@ def _summary(given: Framework, used: list[Resources], offered: list[Resources]) 
 
 
 def framework(c: Cluster, given: Framework, as_json: AsJson) -> Shape:
-    """All of a framework but its lists (`tasks`, `executors` ...), which are long."""
+    """Describe a framework without its long lists, such as `tasks` and `executors`."""
     info, used, offered = given.info, _used(given), _offered(c, given)
     summary = _summary(given, used, offered)
     shape = summary | {
@@ -242,7 +241,7 @@ def role(given: pb.Role, standing: Standing) -> Shape:
 
 
 class Tallies:
-    """Tasks by state, of each framework and agent, and who is where: /state-summary."""
+    """Task counts by state, and framework-to-agent placement, for /state-summary."""
 
     def __init__(self) -> None:
         self._states: dict[str, Counter[str]] = {}
@@ -250,7 +249,7 @@ class Tallies:
         self._frameworks_on: dict[str, set[str]] = {}
 
     def add(self, given: Task) -> None:
-        """Of each task once, ended ones as well."""
+        """Count one active or completed task."""
         name = pb.TaskState.Name(given.state)
         for owner in (given.framework_id, given.agent_id):
             self._states.setdefault(owner, Counter())[name] += 1

@@ -1,8 +1,7 @@
-"""/metrics/snapshot: the master's numbers under the names that people's alerts have for them.
+"""/metrics/snapshot: the master's metrics under their Apache Mesos 1.11 names.
 
-The names of Apache Mesos 1.11 for what there is here; what is peculiar to its make (libprocess'
-queues, the replicated log, operations of resource providers) is not there.  Our own numbers are at
-/metrics, for Prometheus.
+Metrics for Mesos internals (libprocess queues, the replicated log, resource providers) are omitted.
+Native mesos-py metrics are served to Prometheus at /metrics.
 """
 
 from __future__ import annotations
@@ -19,13 +18,13 @@ from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 
 _KINDS: Final = ("cpus", "mem", "disk", "gpus")
-# How many tasks are in such a state now; of the others: how many came to it so far.
+# Active states are reported as gauges, terminal states as counters.
 _NOW: Final = ("STAGING", "STARTING", "RUNNING", "KILLING", "UNREACHABLE")
 _SO_FAR: Final = (
     *("FINISHED", "FAILED", "KILLED", "LOST", "ERROR"),
     *("DROPPED", "GONE", "GONE_BY_OPERATOR"),
 )
-# Names of Mesos, and the counters here that count the same.
+# Mesos metric name -> equivalent core counter.
 _COUNTED: Final = {
     "slave_registrations": "agents_registered",
     "slave_reregistrations": "agents_reregistered",
@@ -36,8 +35,7 @@ _COUNTED: Final = {
 
 
 def snapshot(c: Cluster | None, *, uptime_s: float, leading: bool) -> dict[str, float]:
-    """By name.  What depends on the cluster is 0 for a master that does not lead, and has
-    none."""
+    """Return all metrics by name. Cluster metrics are 0 on a standby master."""
     found: dict[str, float] = {"elected": float(leading), "uptime_secs": uptime_s}
     found |= _amounts(c)
     found |= _agents(c)
@@ -75,7 +73,7 @@ def _amounts(c: Cluster | None) -> dict[str, float]:
         found[f"{kind}_total"] = of / MILLI
         found[f"{kind}_used"] = used[kind] / MILLI
         found[f"{kind}_percent"] = used[kind] / of if of else 0.0
-        # Nothing is offered that may be taken back in the sense of Mesos.
+        # Revocable (oversubscribed) resources in the Mesos sense are not supported.
         for what in ("total", "used", "percent"):
             found[f"{kind}_revocable_{what}"] = 0.0
     return found

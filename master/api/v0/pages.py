@@ -1,7 +1,7 @@
-"""The older endpoints' pages, each made in slices between which the master goes on.
+"""Render the v0 JSON pages in time slices, without blocking the event loop.
 
-What there is gets written down in one short step, as for the operator API's lists
-(snapshots.py); entries that went away before their turn are left out.
+As in `master.api.operator.snapshots`, records are captured in one short step and converted later.
+Agents removed in the meantime are omitted.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from master.core.state.records import Agent, Framework, Task
 from mesos_py.http.json_models import pieces, text
 
 DEFAULT_LIMIT: Final = 100
-# Pieces of a page that are put into it at once.
+# JSON fragments joined per write.
 _TOGETHER: Final = 64
 
 T = TypeVar("T")
@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class About:
-    """What /state says of the master itself.  Moments in seconds since the epoch."""
+    """The master's own fields in /state. Timestamps are Unix seconds."""
 
     version: str
     id: str
@@ -43,12 +43,12 @@ class About:
 
     @property
     def pid(self) -> str:
-        """The name under which libprocess would know it."""
+        """The master's address as a libprocess PID."""
         return f"master@{self.ip}:{self.port}"
 
 
 class Wanted(NamedTuple):
-    """Which tasks /tasks is to answer with; empty ids: all.  `newest`: first."""
+    """The filter, order and pagination of a /tasks request. Empty IDs match everything."""
 
     limit: int = DEFAULT_LIMIT
     offset: int = 0
@@ -58,7 +58,7 @@ class Wanted(NamedTuple):
 
 
 class Pages:
-    """Each method gives the body of one page, of what there was when it was called."""
+    """A renderer with one method for each v0 page."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class Pages:
         return await _page({"hostname": about.hostname}, lists, pace)
 
     async def slaves(self, agent_id: str = "") -> bytes:
-        """All agents, or the one of that id."""
+        """Render /slaves for all agents, or only for `agent_id`."""
         c, pace = self._cluster(), Pace(self._slice_s)
         there = [each for each in _registered(c) if agent_id in ("", each.agent_id)]
         absent = [each for each in c.expected.values() if agent_id in ("", each.agent_id)]
@@ -128,7 +128,7 @@ class Pages:
         return await _page({}, {"slaves": agents, "recovered_slaves": recovered}, pace)
 
     async def frameworks(self, framework_id: str = "") -> bytes:
-        """All frameworks, or the one of that id."""
+        """Render /frameworks for all frameworks, or only for `framework_id`."""
         c, pace = self._cluster(), Pace(self._slice_s)
 
         def books(among: Iterable[Framework]) -> list[_Book]:
@@ -143,7 +143,7 @@ class Pages:
         return await _page({}, lists, pace)
 
     async def tasks(self, wanted: Wanted) -> bytes:
-        """Live, unreachable and ended tasks, in the order of their first statuses."""
+        """Render /tasks: active, unreachable and completed tasks, ordered by first status."""
         c, pace = self._cluster(), Pace(self._slice_s)
         found = [
             each
@@ -168,7 +168,7 @@ class Pages:
     # ---- Parts --------------------------------------------------------------------
 
     async def _framework(self, c: Cluster, book: _Book, pace: Pace) -> list[str]:
-        """In pieces."""
+        """Render a framework as a list of JSON fragments."""
         given = book.framework
         offers = [c.offers[each] for each in given.offers]
         head = json_models.framework(c, given, self._as_json)
@@ -198,7 +198,7 @@ class Pages:
 
 
 class _Book:
-    """The lists of one framework, as they are now."""
+    """A shallow snapshot of one framework's tasks and executors."""
 
     def __init__(self, framework: Framework) -> None:
         self.framework = framework
@@ -212,7 +212,7 @@ class _Book:
 
 
 def _registered(c: Cluster) -> list[Agent]:
-    """Those that Mesos would count among its agents: it forgets unreachable ones."""
+    """Return the agents that Mesos would list, which excludes unreachable ones."""
     return [each for each in c.agents.values() if each.unreachable is None]
 
 
@@ -223,7 +223,7 @@ def _present(
 
 
 def _recovered(given: Any) -> Shape:
-    """Of an agent that is known from before this master led, and has not come back."""
+    """Describe an agent from the registry that has not re-registered since the failover."""
     info = given.info
     return {
         "id": given.agent_id,
@@ -262,14 +262,14 @@ def _master(c: Cluster, about: About) -> Shape:
 
 
 def _first_s(task: Task) -> float:
-    """When its first status is from; before that, when it was launched."""
+    """Return the time of the task's first status, or its launch time if it has none."""
     if len(task.statuses):
         return task.statuses[0].timestamp
     return task.launched_wall_s or 0.0
 
 
 async def _page(head: Shape, lists: Mapping[str, Iterable[str | list[str]]], pace: Pace) -> bytes:
-    """In slices, too: of megabytes each copy takes as long as several slices."""
+    """Assemble a page in time slices; copying megabytes at once would stall the loop."""
     body = BytesIO()
     found = pieces(head, lists)
     for at in range(0, len(found), _TOGETHER):

@@ -1,7 +1,6 @@
-"""What /roles says that each role has, together with those below it.
+"""Resource usage of each role and its descendants, for /roles.
 
-Amounts are in thousandths; of ports and of the items of sets their number is counted, as
-Mesos counts them.
+Quantities are in thousandths. As in Mesos, ranges and sets count as their number of items.
 """
 
 from __future__ import annotations
@@ -18,8 +17,7 @@ from mesos_py.resources import Resources, ranges
 
 @dataclass(slots=True)
 class Standing:
-    """Of one role.  `held` has the offers in it; `unused` is what of the reserved is offered
-    at most."""
+    """One role's usage. `held` includes offers; `unused` is reserved but not allocated."""
 
     offered: Counter[str] = field(default_factory=Counter)
     held: Counter[str] = field(default_factory=Counter)
@@ -28,7 +26,7 @@ class Standing:
 
 
 class Standings:
-    """Of all roles, as they are now."""
+    """The current usage of all roles."""
 
     def __init__(self, c: Cluster) -> None:
         self._ledger = c.ledger
@@ -40,8 +38,7 @@ class Standings:
                 standing.offered.update(plain.scalars)
                 standing.offered.update(counted)
                 standing.held.update(counted)
-        # By the very role first, so that the tree is gone up once for each role: there may be
-        # tens of thousands of agents.
+        # Sum per role first, so that ancestors are visited once per role and not once per agent.
         held: dict[str, Counter[str]] = {}
         for agent in c.agents.values():
             for holder, bundle in c.ledger.allocations(agent.agent_id).items():
@@ -74,7 +71,7 @@ class Standings:
 
 
 def _counted(plain: Resources) -> Mapping[str, int]:
-    """Of what has no amount, how much it is."""
+    """Return the item counts of range and set resources, in thousandths."""
     return {
         **{name: 1000 * ranges.count(some) for name, some in plain.ranges.items()},
         **{name: 1000 * len(items) for name, items in plain.sets.items()},

@@ -1,0 +1,1 @@
+"""Agent lifecycle: registration, health checks, draining, maintenance and recovery."""

@@ -1,4 +1,4 @@
-"""Agents that leave for good by an operator's word."""
+"""Permanently remove agents at an operator's request."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def mark_gone(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
-    """The agent never comes back; its tasks have ended as far as frameworks are concerned.
+    """Mark an agent as gone and report its tasks as terminal; call `then` once durable.
 
-    One that is gone already stays so.  Raises NotFound.
+    Idempotent. Raises NotFound for an unknown agent.
     """
     if record_of(c, agent_id) is None:
         raise NotFound("agent", agent_id)
@@ -57,13 +57,13 @@ def _is_gone(c: Cluster, agent_id: str, now: Now) -> None:
 
 
 def send_away(c: Cluster, agent: Agent, why: str) -> None:
-    """Tell it to end its tasks and itself, if it can hear that."""
+    """Tell the agent, if it is connected, to kill its tasks and shut down."""
     order = agent_pb2.Event.Shutdown(message=f"agent {agent.agent_id} was {why}")
     c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN, shutdown=order))
 
 
 def drained(c: Cluster, agent_id: str, now: Now) -> None:
-    """Something on an agent that is being drained has ended: perhaps the last."""
+    """Complete a drain if nothing is left on the agent."""
     agent, record = c.agents.get(agent_id), record_of(c, agent_id)
     if agent is None or record is None or not is_empty(c, agent):
         return
@@ -84,6 +84,6 @@ def drained(c: Cluster, agent_id: str, now: Now) -> None:
         agent = c.agents.get(agent_id)
         if agent is not None and agent.drain is not None:
             agent.drain.state = pb.DRAINED
-            c.tell_agent(agent, now)  # the words that explain why it is not offered
+            c.tell_agent(agent, now)  # Refresh the reason shown by explain.
 
     change(c, agent_id, alter, stored, now)

@@ -1,8 +1,8 @@
-"""Agents out of service by an operator's word: deactivated, drained, taken back.
+"""Deactivate, drain and reactivate agents.
 
-A word counts once the registry has it; then the offers go back, and an agent that is to
-be drained is told, now and after each registration.  What is asked is checked against
-what was decided last, stored or not.
+A request takes effect once it is durable. Offers are then rescinded, and a draining agent is
+notified immediately and after each registration. Requests are validated against the latest registry
+state, including pending writes.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from mesos_py.v1 import types_pb2 as pb
 _CAPABLE = pb.AgentInfo.Capability.AGENT_DRAINING
 
 
-# ---- What operators ask ------------------------------------------------------------
+# --- Operator requests ---------------------------------------------------------------------------
 
 
 def deactivate(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
-    """Nothing is offered there any more; what runs goes on.  Raises NotFound."""
+    """Stop offering an agent's resources, leaving its tasks running. Raises NotFound."""
     known(c, agent_id)
 
     def alter(record: reg.Agent) -> None:
@@ -40,11 +40,11 @@ def deactivate(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now)
 def drain(
     c: Cluster, agent_id: str, config: pb.DrainConfig, then: Callable[[Now], None], now: Now
 ) -> None:
-    """Nothing is offered there, and all that runs ends; said again, the newest words count.
+    """Stop offering an agent's resources and kill its tasks.
 
-    An agent that is away is told when it is back.  Raises NotFound, InvalidValue, and
-    Conflict for an agent that does not know how to, or whose machine is in the maintenance
-    schedule.
+    A repeated request replaces the drain configuration. A disconnected agent is notified when it
+    re-registers. Raises NotFound, InvalidValue, or Conflict if the agent does not support draining
+    or its machine is in the maintenance schedule.
     """
     grace_ns = config.max_grace_period.nanoseconds
     if grace_ns < 0:
@@ -64,9 +64,9 @@ def drain(
 
 
 def reactivate(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
-    """An agent that was deactivated, or has been drained, is offered again.
+    """Resume offers for a deactivated or drained agent.
 
-    Raises NotFound, and Conflict unless it is that, and registered.
+    Raises NotFound, or Conflict if the agent is active, still draining or not registered.
     """
     record = known(c, agent_id)
     if not record.deactivated:
@@ -86,7 +86,7 @@ def reactivate(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now)
 
 
 def known(c: Cluster, agent_id: str) -> reg.Agent:
-    """The record of an agent that is admitted.  Raises NotFound naming any other one."""
+    """Return an admitted agent's record. Raises NotFound if it is unknown or gone."""
     record = record_of(c, agent_id)
     if record is None:
         raise NotFound("agent", agent_id)
@@ -121,7 +121,7 @@ def _decide(
     change(c, agent_id, keep, stored, now)
 
 
-# ---- What follows -------------------------------------------------------------------
+# --- Effects -------------------------------------------------------------------------------------
 
 
 def _apply(c: Cluster, agent: Agent, record: reg.Agent, why: str, now: Now) -> None:
@@ -149,19 +149,19 @@ def _tell_if_concerned(c: Cluster, agent: Agent) -> None:
 
 
 def recall(c: Cluster, agent: Agent) -> None:
-    """What operators have said of the agent, or of its machine, before it came."""
+    """Restore an agent's drain and maintenance state from the registry."""
     agent.unavailability = c.machines.unavailability_of(agent.info)
     record = record_of(c, agent.agent_id)
     if record is None:
         return
     if agent.agent_id in c.deciding:
-        agent.deactivated = True  # until it is certain what they say
+        agent.deactivated = True  # Until the pending change is durable.
     else:
         _take_over(agent, record)
 
 
 def registered(c: Cluster, agent: Agent, drains: bool, now: Now) -> None:
-    """It has been greeted.  `drains`: it was told to drain, and not yet that it is over."""
+    """Synchronize drain state after registration; `drains` is the state the agent reported."""
     agent.told_to_drain = drains
     if agent.agent_id not in c.deciding:
         _tell_if_concerned(c, agent)
@@ -169,9 +169,10 @@ def registered(c: Cluster, agent: Agent, drains: bool, now: Now) -> None:
 
 
 def is_empty(c: Cluster, agent: Agent) -> bool:
-    """Whether nothing of it is left: no task or executor, no end of a task and no outcome of
-    an operation that is not acknowledged, nothing that still ends.  Only an agent that is
-    here can say that."""
+    """Return whether the agent is connected and fully drained.
+
+    Unacknowledged terminal updates, operations and terminating processes all count as work.
+    """
     if agent.tasks or agent.executors or agent.operations:
         return False
     return agent.connected and not any(key[0] == agent.agent_id for key in c.lingering)

@@ -7,11 +7,11 @@ from mesos_py.v1 import registry_pb2 as reg
 
 
 class AgentGone(Refused):
-    """The agent was marked as gone: it must end its tasks, and never comes back."""
+    """The agent was marked as gone; it must kill its tasks and cannot re-register."""
 
     code = "agent-gone"
 
 
 def is_gone(record: reg.Agent | None) -> bool:
-    """Whether that is decided; what `Cluster.gone` has is stored as well."""
+    """Return whether the record is marked gone. Unlike `Cluster.gone`, it may not be durable."""
     return record is not None and record.HasField("gone_time")

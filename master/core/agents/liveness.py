@@ -1,8 +1,7 @@
-"""Agents: pings, loss of the link, unreachable, removal.
+"""Agent health checks, disconnection, unreachability and removal.
 
-How an agent is admitted is in admission.py, what it brings back in returning.py.  That
-an agent is taken for lost, or is removed, is stored before anybody is told of it; what
-is to follow then looks anew whether it still holds.
+Marking an agent unreachable or removing it is persisted before frameworks are notified. The
+callback that runs after the write rechecks that the decision still applies.
 """
 
 from __future__ import annotations
@@ -31,12 +30,15 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def ping(c: Cluster, agent_id: str, now: Now) -> None:
-    """Time to ping.  Counting unanswered pings, not seconds, forgives our own pauses."""
+    """Ping an agent, or queue it to be marked unreachable if it missed too many pings.
+
+    Counting pings instead of seconds keeps a pause of the master from penalizing agents.
+    """
     agent = c.agents[agent_id]
     if agent.pings_unanswered >= c.options.agent_max_missed_pings:
         if not agent.leaving:
             c.drop("agent-silent", agent=agent_id, pings=agent.pings_unanswered)
-            _offer_no_more(c, agent, "the agent does not answer", now)
+            _offer_no_more(c, agent, "the agent is unresponsive", now)
         lose(c, agent_id, f"{agent.pings_unanswered} pings went unanswered", now)
         if not agent.connected:
             return
@@ -48,7 +50,7 @@ def ping(c: Cluster, agent_id: str, now: Now) -> None:
 
 
 def pong(c: Cluster, agent: Agent, now: Now) -> None:
-    """It is there: if it was about to be taken for lost, that is over."""
+    """Handle a ping reply, cancelling any queued transition to unreachable."""
     agent.pings_unanswered = 0
     if agent.agent_id in c.removals:
         c.removals.discard(agent.agent_id)
@@ -67,10 +69,10 @@ def _offer_again(c: Cluster, agent: Agent, now: Now) -> None:
 
 
 def disconnected(c: Cluster, link: int, now: Now) -> None:
-    """A stream ended.  The agent's tasks go on; it has some time to come back."""
+    """Handle a closed agent stream: rescind offers and start the re-registration timeout."""
     agent_id = c.agent_of_link.pop(link, None)
     if agent_id is None:
-        return  # it never registered, or was displaced or cut off
+        return  # The link never registered, or was already replaced or closed.
     agent = c.agents[agent_id]
     agent.link = None
     agent.disconnected = now
@@ -82,7 +84,7 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
 
 
 def ask_anew(c: Cluster, agent: Agent, why: str, now: Now) -> None:
-    """What is known of it is wrong: it has to register again, with all that it has."""
+    """Disconnect an agent to make it re-register and report its full state."""
     link = agent.link
     if link is not None:
         disconnected(c, link, now)
@@ -90,26 +92,26 @@ def ask_anew(c: Cluster, agent: Agent, why: str, now: Now) -> None:
 
 
 def timed_out(c: Cluster, agent_id: str, now: Now) -> None:
-    lose(c, agent_id, f"away for {c.options.agent_timeout_s:g} s", now)
+    lose(c, agent_id, f"disconnected for {c.options.agent_timeout_s:g} s", now)
 
 
 # ---- Unreachable ------------------------------------------------------------------
 
 
 def lose(c: Cluster, agent_id: str, why: str, now: Now) -> None:
-    """The agent is to be taken for lost as soon as the limit on that allows.
+    """Queue an agent to be marked unreachable, subject to the removal rate limit.
 
-    Whoever hears of the agent before takes it off the list: `c.removals.discard`.
+    `c.removals.discard` cancels this if the agent responds first.
     """
     record = registry_record.record_of(c, agent_id)
     if record is None or record.HasField("unreachable_time") or is_gone(record):
-        return  # that, or its removal, is decided already
+        return  # Already marked unreachable or removed.
     c.removals.add(agent_id, why)
     take_removals(c, now)
 
 
 def take_removals(c: Cluster, now: Now) -> None:
-    """Go on with those that the limit allows now."""
+    """Mark as many queued agents unreachable as the rate limit allows."""
     while (taken := c.removals.take(now.monotonic_s)) is not None:
         _mark(c, *taken, now)
     next_s = c.removals.next_s()
@@ -122,7 +124,7 @@ def take_removals(c: Cluster, now: Now) -> None:
 def _mark(c: Cluster, agent_id: str, why: str, since: Now) -> None:
     record = registry_record.record_of(c, agent_id)
     if record is None or is_gone(record):
-        return  # that was decided while it waited for the limit
+        return  # Removed while waiting for the rate limit.
 
     def alter(record: reg.Agent) -> None:
         record.unreachable_time.nanoseconds = int(since.wall_s * 1e9)
@@ -131,13 +133,13 @@ def _mark(c: Cluster, agent_id: str, why: str, since: Now) -> None:
 
 
 def _marked(c: Cluster, agent_id: str, why: str, since: Now, now: Now) -> None:
-    """It is stored that the agent is unreachable: tell everybody, if it still is."""
+    """Apply a durable unreachable mark, unless the agent has returned in the meantime."""
     record = registry_record.record_of(c, agent_id)
     if record is None or not record.HasField("unreachable_time") or agent_id in c.gone:
         c.drop("unreachable-agent-came-back", agent=agent_id)
         return
     if is_gone(record):
-        return  # which was decided meanwhile, and says more
+        return  # Being marked gone takes precedence.
     expected = c.expected.pop(agent_id, None)
     if expected is not None:
         c.counters["agents_unreachable"] += 1
@@ -157,7 +159,7 @@ def _marked(c: Cluster, agent_id: str, why: str, since: Now, now: Now) -> None:
 
 
 def stay_unreachable(c: Cluster, agent: Agent, since: Now, now: Now) -> None:
-    """It was on its way back, and is away again before anybody was told."""
+    """Restore the unreachable mark of an agent whose re-registration was interrupted."""
     c.unreachable[agent.agent_id] = None
 
     def alter(record: reg.Agent) -> None:
@@ -167,7 +169,7 @@ def stay_unreachable(c: Cluster, agent: Agent, since: Now, now: Now) -> None:
 
 
 def put_away(c: Cluster, expected: Expected, since: Now) -> Agent:
-    """The record of an agent that is unreachable, and that this master has never seen."""
+    """Create the record of an unreachable agent that never registered with this master."""
     info = expected.info
     agent = c.agents[expected.agent_id] = Agent(
         expected.agent_id,
@@ -184,7 +186,7 @@ def put_away(c: Cluster, expected: Expected, since: Now) -> Agent:
 
 
 def unreachable(c: Cluster, agent: Agent, why: str, since: Now, now: Now) -> None:
-    """The agent counts as cut off: it, and the tasks on it, may come back."""
+    """Mark an agent and its tasks unreachable and notify frameworks. Both may return later."""
     operation_status.agent_lost(
         c, agent, pb.OPERATION_UNREACHABLE, f"agent unreachable: {why}", now
     )
@@ -204,7 +206,7 @@ def unreachable(c: Cluster, agent: Agent, why: str, since: Now, now: Now) -> Non
 
 
 def prune(c: Cluster, now: Now) -> None:
-    """Only so many unreachable agents are remembered: the longest absent is forgotten."""
+    """Forget the oldest unreachable agents beyond `max_remembered_agents`."""
     while len(c.unreachable) > c.options.max_remembered_agents:
         agent_id = next(iter(c.unreachable))
         c.drop("unreachable-agent-forgotten", agent=agent_id)
@@ -213,19 +215,19 @@ def prune(c: Cluster, now: Now) -> None:
 
 
 def forget(c: Cluster, agent_id: str) -> None:
-    """Take it out of the lists of agents."""
+    """Remove the agent from the in-memory indexes."""
     del c.agents[agent_id]
     c.unreachable.pop(agent_id, None)
     c.places.forget(agent_id)
 
 
-# ---- Ends -------------------------------------------------------------------------
+# --- Removal -------------------------------------------------------------------------------------
 
 
 def leave(c: Cluster, agent: Agent, why: str, now: Now) -> None:
-    """The agent ends for good by itself."""
+    """Remove an agent that has unregistered itself."""
     if is_gone(registry_record.record_of(c, agent.agent_id)):
-        return  # it is removed as soon as that is stored, and its record stays
+        return  # The pending gone mark removes the agent and keeps its record.
     _offer_no_more(c, agent, why, now)
     registry_record.remove(c, agent.agent_id, partial(_left, c, agent.agent_id, why), now)
 
@@ -244,8 +246,10 @@ def remove(
     state: TaskState.ValueType = TASK_LOST,
     reason: pb.TaskStatus.Reason.ValueType = pb.TaskStatus.REASON_AGENT_REMOVED,
 ) -> None:
-    """The agent is gone for good, and the registry says so (a successor does not expect
-    it): its tasks are lost (also for partition-aware frameworks), or what `state` says."""
+    """Remove an agent permanently, once the registry reflects the removal.
+
+    Its tasks move to `state`. The default, TASK_LOST, also applies to partition-aware frameworks.
+    """
     gone = pb.OPERATION_GONE_BY_OPERATOR if agent.agent_id in c.gone else None
     operation_status.agent_lost(c, agent, gone, f"agent removed: {why}", now)
     lost = _cut_off(c, agent, f"agent removed: {why}", now)
@@ -259,7 +263,7 @@ def remove(
 
 
 def _cut_off(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framework, Task]]:
-    """Take the agent out of the account; the tasks that had not ended."""
+    """Disconnect the agent, remove it from the ledger and return its non-terminal tasks."""
     agent_id = agent.agent_id
     if c.news is not None:
         c.news.agent_removed(agent_id)
@@ -323,7 +327,7 @@ def _report(
     )
     if state == TASK_UNREACHABLE:
         master_updates.put_absence(status, c.agents[task.agent_id])
-        # It may come back: this is not the end that the history shows.
+        # The task may return, so do not record an end time.
         master_updates.keep(c, task, status)
     else:
         master_updates.record(c, task, status, now)
@@ -336,7 +340,10 @@ def _report(
 def executor_exited(
     c: Cluster, agent: Agent, call: agent_pb2.Call.ExecutorExited, now: Now
 ) -> None:
-    """A custom executor's processes are gone; its tasks' updates come separately."""
+    """Release an exited executor's resources and notify its framework.
+
+    Status updates for its tasks arrive separately.
+    """
     framework_id, executor_id = call.framework_id.value, call.executor_id.value
     agent.executors.discard((framework_id, executor_id))
     c.emptier(agent.agent_id, now)

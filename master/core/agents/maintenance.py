@@ -1,8 +1,8 @@
-"""The schedule of planned absences: replaced as a whole, begun and ended by operators.
+"""The maintenance schedule, and operator requests to take machines down and up.
 
-Nothing happens by itself when a window begins: its times are told to frameworks, which
-may leave in time (see inverse_offers), and that is all.  What an operator says counts
-once the registry has it; it is checked against what was decided last (`planned`).
+A window does not start automatically; it is only announced to frameworks through inverse offers.
+Requests take effect once durable, and are validated against the latest schedule including pending
+writes.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
-_WHY = "sent away: its machine is down for maintenance"
+_WHY = "shut down: its machine is down for maintenance"
 
 
-# ---- What operators ask ------------------------------------------------------------
+# --- Operator requests ---------------------------------------------------------------------------
 
 
 def update_schedule(
     c: Cluster, schedule: mt.Schedule, then: Callable[[Now], None], now: Now
 ) -> None:
-    """Replace the schedule.  Raises InvalidValue, see `machines.scheduled`."""
+    """Replace the maintenance schedule. Raises InvalidValue if it is invalid."""
     record = machines.scheduled(c.planned, schedule)
 
     def stored(now: Now) -> None:
@@ -46,8 +46,10 @@ def update_schedule(
 
 
 def start(c: Cluster, named: Iterable[pb.MachineID], then: Callable[[Now], None], now: Now) -> None:
-    """These machines are taken away now: their agents are sent away, their tasks are lost,
-    and no agent registers there before `stop`.  Raises InvalidValue."""
+    """Take machines down: shut down their agents and report their tasks as lost.
+
+    No agent can register from them until `stop`. Raises InvalidValue.
+    """
     record = machines.started(c.planned, named)
     down = Machines(record)
     leaving = [each for each in _admitted(c) if down.is_down(each.info)]
@@ -64,7 +66,7 @@ def start(c: Cluster, named: Iterable[pb.MachineID], then: Callable[[Now], None]
 
 
 def stop(c: Cluster, named: Iterable[pb.MachineID], then: Callable[[Now], None], now: Now) -> None:
-    """These machines are back, and in no schedule any more.  Raises InvalidValue."""
+    """Return machines to service and remove them from the schedule. Raises InvalidValue."""
     record = machines.stopped(c.planned, named)
 
     def stored(now: Now) -> None:
@@ -76,7 +78,7 @@ def stop(c: Cluster, named: Iterable[pb.MachineID], then: Callable[[Now], None],
 
 
 def _admitted(c: Cluster) -> list[reg.Agent]:
-    """The records of all agents that may still come, or are here."""
+    """Return the registry records of all agents that are not marked gone."""
     found = (record_of(c, key.removeprefix(AGENT)) for key in c.registry.keys(AGENT))
     return [each for each in found if each is not None and not is_gone(each)]
 
@@ -93,7 +95,7 @@ def _write(
     c.registry.write(changes, then, now)
 
 
-# ---- What follows -------------------------------------------------------------------
+# --- Effects -------------------------------------------------------------------------------------
 
 
 def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
@@ -111,7 +113,7 @@ def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
 
 def _send_away(c: Cluster, agent_id: str, now: Now) -> None:
     if record_of(c, agent_id) is not None:
-        return  # it was admitted anew since: the machine has been taken back already
+        return  # The machine is already up again and the agent was readmitted.
     agent = c.agents.get(agent_id)
     if agent is not None:
         decommission.send_away(c, agent, _WHY)
@@ -120,12 +122,11 @@ def _send_away(c: Cluster, agent_id: str, now: Now) -> None:
         recovery.expect_no_more(c, agent_id)
 
 
-# ---- Reading ------------------------------------------------------------------------
+# --- Queries -------------------------------------------------------------------------------------
 
 
 def status(c: Cluster) -> mt.ClusterStatus:
-    """The machines that are to go, with what frameworks have said to that, and those
-    that are down."""
+    """List the down machines, and the draining ones with frameworks' inverse offer responses."""
     answer = mt.ClusterStatus()
     said: dict[int, list[mt.InverseOfferStatus]] = {}
     for agent_id, statuses in inverse_offers.statuses(c).items():

@@ -1,9 +1,8 @@
-"""The beginning of a leadership: what the last one has left, and who is to come back.
+"""Recover cluster state from the registry at the start of a leader term.
 
-The registry says which agents there are; what runs on them, and for whom, they say
-themselves when they register here.  Until then each is `expected`: nobody is told that
-it is lost before it has had its whole time, counted from when this master could listen.
-Nothing is offered before most of them are back, since shares are wrong until then.
+The registry lists the agents; they report their tasks and frameworks when they re-register. Until
+then an agent is "expected", and gets the full re-registration timeout from the start of the term.
+Offers are paused until most agents are back, because shares are wrong before that.
 """
 
 from __future__ import annotations
@@ -30,14 +29,14 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
-    """Take over what the registry holds: once, before any other input."""
+    """Load the registry records. Call once, before any other input."""
     good: dict[str, bytes] = {}
     found: dict[str, reg.Agent] = {}
     for key, value in records.items():
         try:
             agent = _read(key, value)
         except (DecodeError, MesosPyError) as error:
-            # The record stays where it is, until its agent registers again.
+            # Leave the record in storage; re-registration overwrites it.
             why = error.message if isinstance(error, MesosPyError) else "cannot be decoded"
             c.drop("registry-record-damaged", record=key, why=why)
             continue
@@ -52,12 +51,12 @@ def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
 
 
 def _read(key: str, value: bytes) -> reg.Agent | None:
-    """Raises what is wrong with a record; the agent, if it is of one."""
+    """Validate a registry record, and return it if it describes an agent."""
     if key.startswith(AGENT):
         agent = reg.Agent.FromString(value)
         agent_id = check_id("agent_info.id", key.removeprefix(AGENT))
         if agent.info.id.value != agent_id:
-            raise InvalidValue("agent_info.id", agent.info.id.value, f"filed under {agent_id}")
+            raise InvalidValue("agent_info.id", agent.info.id.value, f"is stored under {agent_id}")
         Resources.from_proto("agent_info.resources", agent.info.resources)
         return agent
     if key.startswith(WEIGHT):
@@ -72,7 +71,7 @@ def _read(key: str, value: bytes) -> reg.Agent | None:
 
 
 def _take_policies(c: Cluster) -> None:
-    """What operators have said of roles comes before what the flags say."""
+    """Restore the stored role policies, which take precedence over flags."""
     found: dict[str, RolePolicy] = {}
     for key in c.registry.keys(ROLE):
         role = key.removeprefix(ROLE)
@@ -111,14 +110,14 @@ def _take_agents(c: Cluster, found: Mapping[str, reg.Agent], now: Now) -> None:
 
 
 def expect(c: Cluster, agent_id: str, info: pb.AgentInfo, now: Now) -> None:
-    """An agent that is admitted is not here: it has its time to come."""
+    """Start the re-registration timeout for an admitted agent that is not connected."""
     c.expected[agent_id] = Expected(agent_id, info)
     c.places.put(agent_id, info)
     c.judge("expected", agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
 
 
 def expect_no_more(c: Cluster, agent_id: str) -> None:
-    """It cannot come back."""
+    """Stop waiting for an expected agent that cannot return."""
     del c.expected[agent_id]
     c.places.forget(agent_id)
     c.timers.cancel("expected", agent_id)
@@ -127,10 +126,10 @@ def expect_no_more(c: Cluster, agent_id: str) -> None:
 
 
 def missed(c: Cluster, agent_id: str, now: Now) -> None:
-    """An expected agent has had its time.
+    """Handle an expected agent's re-registration timeout.
 
-    Should more be missing than can be believed, the fault is likely to be another one (a
-    network that is cut, a registry of another cluster): then all have their time anew.
+    If more than `recovery_removal_percent` of the agents are missing, restart the timeout. The
+    likely cause is then a network partition or another cluster's registry.
     """
     recovery, options = c.recovery, c.options
     missing = len(recovery.missing)
@@ -142,12 +141,12 @@ def missed(c: Cluster, agent_id: str, now: Now) -> None:
         c.judge("expected", agent_id, now.monotonic_s + options.agent_timeout_s, now)
         return
     recovery.postponed = False
-    why = f"not back {options.agent_timeout_s:g} s after a change of leader"
+    why = f"did not re-register within {options.agent_timeout_s:g} s of a change of leader"
     liveness.lose(c, agent_id, why, now)
 
 
 def came_back(c: Cluster, agent_id: str, now: Now) -> None:
-    """An agent has registered."""
+    """Record that an agent registered, and resume offers if enough agents are back."""
     c.recovery.missing.discard(agent_id)
     if c.recovery.held and _enough(c):
         release(c, now)
@@ -170,22 +169,22 @@ def _enough(c: Cluster) -> bool:
 
 
 def release(c: Cluster, now: Now) -> None:
-    """Offers may be made from now on."""
+    """End the allocation pause that follows a failover."""
     c.recovery.held = False
     c.timers.cancel("holdoff", "")
     c.want_allocation(now)
 
 
 def findings(c: Cluster) -> list[str]:
-    """What a change of leader means at this moment, in sentences."""
+    """Describe how the ongoing recovery affects offers, for EXPLAIN."""
     recovery = c.recovery
     found: list[str] = []
     back = recovery.total - len(recovery.missing)
     if recovery.held:
-        found.append(f"offers are held back until agents are back: {back} of {recovery.total}")
+        found.append(f"offers are paused until agents re-register: {back} of {recovery.total}")
     if recovery.postponed:
         found.append(
-            f"{len(recovery.missing)} of {recovery.total} agents are not back since the change "
-            "of leader: more than may be taken for lost, so nobody is"
+            f"{len(recovery.missing)} of {recovery.total} agents have not re-registered since the "
+            "change of leader; that exceeds the removal limit, so none is marked unreachable"
         )
     return found

@@ -1,9 +1,8 @@
-"""Registration of agents: who is admitted, and when it is told.
+"""Validate and admit registering agents.
 
-The registry has the record of an agent before the agent hears REGISTERED, so that no
-successor can take it for a stranger.  An agent whose record is there as it is to be
-needs no write: a whole cluster may come back at once.  What waits for the registry is
-an `Admission`; meanwhile its link may end, or a later stream of the agent may come.
+An agent's record is durable before it receives REGISTERED, so every later leader knows it. An
+unchanged record needs no write, which lets a whole cluster re-register at once. While a write is
+pending, the registration is an `Admission`; its link may close or be superseded meanwhile.
 """
 
 from __future__ import annotations
@@ -42,14 +41,14 @@ from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
 MAX_INFO_BYTES: Final = MAX_RECORD_BYTES // 2
-# So many leaderships no cluster has had.  A registry that was emptied is passed what its
-# agents have seen, and a single one that is mistaken must not use the numbers up.
+# A master with a wiped registry adopts the epochs that agents report. This bound keeps one faulty
+# agent from exhausting the epoch range.
 MAX_EPOCHS_AHEAD: Final = 2**32
 
 
 @dataclass(frozen=True, slots=True)
 class _Checked:
-    """What a registration says, once nothing is wrong with it."""
+    """The validated contents of a REGISTER call."""
 
     amount: Resources
     report: reregistration.Report
@@ -57,25 +56,25 @@ class _Checked:
 
 
 def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> None:
-    """REGISTER on a new stream: answered with REGISTERED, or REFUSED and the end."""
+    """Handle REGISTER: reply with REGISTERED, or with REFUSED and close the stream."""
     given = c.agent_of_link.get(link) or c.admission_of_link.get(link)
     if given is not None:
         c.drop("agent-registered-twice", agent=given)
         return
     if call.epoch > c.epoch + MAX_EPOCHS_AHEAD:
-        reason = f"is no epoch of this cluster: this master's is {c.epoch}"
+        reason = f"is too far ahead of this master's epoch {c.epoch}"
         _refuse(c, link, call, InvalidValue("epoch", call.epoch, reason))
         return
     if call.epoch > c.epoch:
         c.drop("agent-knows-newer-epoch", agent=call.agent_info.id.value, epoch=call.epoch)
-        text = f"the agent has orders of epoch {call.epoch}, and this master's is {c.epoch}"
+        text = f"the agent has seen epoch {call.epoch}, and this master's is {c.epoch}"
         _refuse(c, link, call, Unavailable(text))
         c.outbox.newer_epoch(call.epoch)
         return
     turn = Turn(call.instance, call.attempt)
     if _is_overtaken(c, call.agent_info.id.value, turn):
         c.drop("registration-overtaken", agent=call.agent_info.id.value)
-        c.outbox.close(link, "a later stream of the agent has come before")
+        c.outbox.close(link, "superseded by a newer stream of the agent")
         return
     info = pb.AgentInfo()
     info.CopyFrom(call.agent_info)
@@ -96,7 +95,7 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
         _await(c, admission, record or reg.Agent(), replaced, now)
         return
     if record.info != info:
-        # Nothing rests on the newest resources or address being stored.
+        # Nothing depends on this update being durable, so do not wait for it.
         record.info.CopyFrom(info)
         c.registry.write({key: record}, registry_record.nothing_follows, now)
     _enter(c, admission, checked, now)
@@ -110,8 +109,11 @@ def _is_overtaken(c: Cluster, agent_id: str, turn: Turn) -> bool:
 
 
 def _refuse(c: Cluster, link: int, call: agent_pb2.Call.Register, error: MesosPyError) -> None:
-    """It may ask again if that can change.  What runs on an agent that others take for
-    gone has to end: that agent asks again when it is started anew, if at all."""
+    """Reject a registration and close the stream.
+
+    The agent may retry after a transient error. It must shut down if it was marked gone, or if it
+    still runs tasks on a machine that is down.
+    """
     message = shortened(error.message)
     c.drop("agent-refused", hostname=shortened(call.agent_info.hostname), why=message)
     refused = agent_pb2.Event.Refused(code=error.code, message=message)
@@ -127,7 +129,7 @@ def _refuse(c: Cluster, link: int, call: agent_pb2.Call.Register, error: MesosPy
 
 
 def _checked(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> _Checked:
-    """Everything that can be refused is refused before anything is changed."""
+    """Validate a registration without changing state. Raises MesosPyError."""
     agent_id = info.id.value
     if call.protocol_version > c.options.protocol_version:
         raise UnsupportedProtocol(
@@ -137,7 +139,7 @@ def _checked(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> _
     if not info.hostname:
         raise InvalidValue("agent_info.hostname", "", "must not be empty")
     if info.ByteSize() > MAX_INFO_BYTES:
-        # Later changes of its record must find room as well.
+        # Leave space for fields that are added to the record later.
         raise too_large("agent_info", info.ByteSize(), MAX_INFO_BYTES)
     if c.planned.is_down(info):
         raise MachineDown(f"machine {info.hostname} is down for maintenance")
@@ -159,7 +161,7 @@ def _check_id_is_its_own(c: Cluster, info: pb.AgentInfo) -> None:
     record = registry_record.record_of(c, agent_id)
     if record is not None and record.HasField("gone_time"):
         if not c.registry.settled(registry_record.key_of(agent_id)):
-            return  # it will be looked at again when that is certain
+            return  # Checked again once the mark is durable.
         since = datetime.datetime.fromtimestamp(record.gone_time.nanoseconds / 1e9, datetime.UTC)
         raise AgentGone(
             f"agent {agent_id} was marked gone on {since:%Y-%m-%d %H:%M:%S} UTC: "
@@ -168,16 +170,18 @@ def _check_id_is_its_own(c: Cluster, info: pb.AgentInfo) -> None:
     known: Agent | Expected | None = c.agents.get(agent_id) or c.expected.get(agent_id)
     if known is not None and agent_name(known.info.hostname) != agent_name(info.hostname):
         raise InvalidValue(
-            "agent_info.hostname", info.hostname, f"the agent was {known.info.hostname} before"
+            "agent_info.hostname",
+            info.hostname,
+            f"differs from the registered hostname {known.info.hostname}",
         )
 
 
 def _replaced(c: Cluster, info: pb.AgentInfo) -> list[str]:
-    """Where a new agent is, an old one that is away cannot come back."""
+    """Return the disconnected agents that a new agent at the same address replaces."""
     found: list[str] = []
     for agent_id in c.places.at(info):
         if is_gone(registry_record.record_of(c, agent_id)):
-            continue  # its record stays
+            continue  # Records of gone agents are kept.
         known = c.agents.get(agent_id)
         away = known is None or not known.connected
         if away and agent_id not in c.admissions:
@@ -194,7 +198,7 @@ def _await(
     agent_id = admission.agent_id
     c.admissions[agent_id] = admission
     c.admission_of_link[admission.link] = agent_id
-    # It is here: nobody takes it for lost as long as its link lasts.
+    # The agent must not be marked unreachable while its link is open.
     c.removals.discard(agent_id)
     c.unreachable.pop(agent_id, None)
     c.timers.cancel("unreachable", agent_id)
@@ -207,10 +211,10 @@ def _await(
 
 
 def _stored(c: Cluster, admission: Admission, replaced: list[str], now: Now) -> None:
-    """The registry has the record: the agent is told, if it is still there."""
+    """Complete a registration once its record is durable, if the agent is still connected."""
     for old in replaced:
         if registry_record.record_of(c, old) is not None:
-            continue  # it has come back all the same
+            continue  # The old agent re-registered after all.
         known = c.agents.get(old)
         if known is not None:
             liveness.remove(c, known, "another agent registered at its address", now)
@@ -223,7 +227,7 @@ def _stored(c: Cluster, admission: Admission, replaced: list[str], now: Now) -> 
     try:
         checked = _checked(c, admission.info, admission.register)
     except MesosPyError as error:
-        # Something has changed since its registration came.
+        # Cluster state changed during the write.
         _refuse(c, admission.link, admission.register, error)
         _withdraw(c, admission, now)
         return
@@ -236,7 +240,7 @@ def _end_admission(c: Cluster, admission: Admission) -> None:
 
 
 def _displace_admission(c: Cluster, agent_id: str) -> None:
-    """A later stream of the agent has come: it counts."""
+    """Cancel the agent's pending admission in favour of a newer stream."""
     waiting = c.admissions.get(agent_id)
     if waiting is not None:
         _end_admission(c, waiting)
@@ -244,19 +248,18 @@ def _displace_admission(c: Cluster, agent_id: str) -> None:
 
 
 def vanished(c: Cluster, link: int, now: Now) -> None:
-    """The link of an agent ended that was to be admitted."""
+    """Cancel a pending admission whose link has closed."""
     admission = c.admissions[c.admission_of_link[link]]
     _end_admission(c, admission)
     _withdraw(c, admission, now)
 
 
 def _withdraw(c: Cluster, admission: Admission, now: Now) -> None:
-    """The agent did not get as far as to be told: it is again what it was before, and
-    its record says so."""
+    """Roll back an incomplete admission, restoring the agent's previous state and record."""
     agent_id = admission.agent_id
     known, record = c.agents.get(agent_id), registry_record.record_of(c, agent_id)
     if record is None or record.HasField("gone_time"):
-        return  # it was marked as gone, or sent away, meanwhile
+        return  # Marked gone or removed in the meantime.
     if admission.made:
         registry_record.remove(c, agent_id, registry_record.nothing_follows, now)
     elif known is None:
@@ -268,11 +271,11 @@ def _withdraw(c: Cluster, admission: Admission, now: Now) -> None:
         c.judge("unreachable", agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
 
 
-# ---- In ------------------------------------------------------------------------------
+# --- Completing registration ---------------------------------------------------------------------
 
 
 def _enter(c: Cluster, admission: Admission, checked: _Checked, now: Now) -> None:
-    """The agent is admitted, for this master and all later ones: it is told so."""
+    """Add a durably admitted agent to the cluster and send it REGISTERED."""
     agent_id, info, call = admission.agent_id, admission.info, admission.register
     known, expected = c.agents.get(agent_id), c.expected.pop(agent_id, None)
     was_unreachable = known is not None and known.unreachable is not None
@@ -310,7 +313,7 @@ def _enter(c: Cluster, admission: Admission, checked: _Checked, now: Now) -> Non
 
 
 def _hosts_differ(old: pb.AgentInfo, new: pb.AgentInfo) -> bool:
-    """Whether a framework that refused the agent may think otherwise now."""
+    """Return whether attributes or domain changed, which invalidates decline filters."""
     return list(old.attributes) != list(new.attributes) or old.domain != new.domain
 
 
@@ -325,7 +328,7 @@ def _greet(c: Cluster, agent: Agent) -> None:
 
 
 def _displace(c: Cluster, agent: Agent, now: Now) -> None:
-    """An older stream of the same agent is ended; its offers are void."""
+    """Rescind the agent's offers and close its previous stream."""
     offering.drop_all(c, agent.offers, "the agent registered again", now, tell=True)
     if agent.link is not None:
         del c.agent_of_link[agent.link]

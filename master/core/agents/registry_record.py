@@ -1,8 +1,7 @@
-"""The record of an agent in the registry: read, changed, written.
+"""Read and update agent records in the registry.
 
-Several topics change the same record (its admission, its absence, draining), so each
-changes its own fields and keeps the others.  What was decided is read at once, also
-while it is on its way to the storage.
+Registration, liveness and draining share one record, so each changes only its own fields. Reads
+reflect writes that are not durable yet.
 """
 
 from __future__ import annotations
@@ -21,10 +20,7 @@ def key_of(agent_id: str) -> str:
 
 
 def record_of(c: Cluster, agent_id: str) -> reg.Agent | None:
-    """The record as it was last decided; None: the agent is not admitted.
-
-    It is a copy: to change it, see `change`.
-    """
+    """Return a copy of the agent's latest record, or None if it is not admitted."""
     return c.registry.read(key_of(agent_id), reg.Agent())
 
 
@@ -35,10 +31,9 @@ def change(
     then: Callable[[Now], None],
     now: Now,
 ) -> None:
-    """Have `alter` change fields of the record; once that is stored, `then` is called.
+    """Apply `alter` to the agent's record, creating it if needed; call `then` once durable.
 
-    An agent that has no record gets one.  As for `Registry.write`, `then` must look
-    anew: the agent may have been changed again, or be gone.
+    `then` must recheck state, because the agent may have changed or been removed by that time.
     """
     record = record_of(c, agent_id) or reg.Agent()
     alter(record)
@@ -46,24 +41,21 @@ def change(
 
 
 def remove(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
-    """Have the record removed; once that is stored, `then` is called.
+    """Delete the agent's record and call `then` once that is durable.
 
-    That of an agent that is gone for good stays: it is what keeps the agent away.
+    The record of a gone agent is kept, because it prevents re-registration.
     """
     changes = {} if is_gone(record_of(c, agent_id)) else {key_of(agent_id): None}
     c.registry.write(changes, then, now)
 
 
 def mark_reachable(record: reg.Agent) -> None:
-    """For `change`: the agent is back."""
+    """Clear the record's unreachable mark."""
     record.ClearField("unreachable_time")
 
 
 def remember_gone(c: Cluster, agent_id: str, since_wall_s: float, now: Now) -> None:
-    """The agent can never come back: its id is refused as long as its record is kept.
-
-    Only so many are kept: the record of the longest gone is removed.
-    """
+    """Add an agent to the gone list, evicting the oldest beyond `max_remembered_agents`."""
     c.gone[agent_id] = since_wall_s
     while len(c.gone) > c.options.max_remembered_agents:
         oldest = next(iter(c.gone))
@@ -73,4 +65,4 @@ def remember_gone(c: Cluster, agent_id: str, since_wall_s: float, now: Now) -> N
 
 
 def nothing_follows(now: Now) -> None:
-    """For a write that nobody waits for."""
+    """Do nothing; the callback for writes that need no follow-up."""

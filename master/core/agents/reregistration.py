@@ -1,7 +1,7 @@
-"""What an agent brings when it registers: tasks, executors, frameworks.
+"""Merge the tasks, executors and frameworks that a registering agent reports.
 
-The agent's own account is the truth about what runs.  Tasks that the master knows
-and the agent does not name stay charged until the agent has answered for them.
+The agent's report is authoritative. Tasks that the master knows but the agent omits stay charged
+until the agent has reconciled them.
 """
 
 from __future__ import annotations
@@ -43,20 +43,20 @@ Key: TypeAlias = tuple[str, str]
 
 @dataclass(slots=True)
 class Report:
-    """What a registration names, checked and by id: of each id the first record."""
+    """The validated state reported by an agent, keyed by ID. For duplicates the first wins."""
 
     tasks: dict[Key, tuple[pb.Task, Resources]] = field(default_factory=dict)
     executors: dict[Key, tuple[pb.ExecutorInfo, Resources]] = field(default_factory=dict)
     frameworks: dict[str, pb.FrameworkInfo] = field(default_factory=dict)
     operations: list[pb.Operation] = field(default_factory=list)
-    # By uuid, why.
+    # Operation UUID -> reason that the agent did not apply it.
     not_done: dict[bytes, str] = field(default_factory=dict)
 
 
 def read(call: agent_pb2.Call.Register, amount: Resources) -> Report:
-    """Volumes are named as in `amount`, which the agent has, whatever the tasks call them.
+    """Parse an agent's report, normalizing volumes to match its total resources `amount`.
 
-    Raises InvalidValue for ids, states and resources that cannot be.
+    Raises InvalidValue for invalid IDs, states or resources.
     """
     report = Report()
     for info in call.frameworks:
@@ -66,7 +66,7 @@ def read(call: agent_pb2.Call.Register, amount: Resources) -> Report:
         framework_id = check_id("tasks.framework_id", item.framework_id.value)
         task_id = check_id("tasks.task_id", item.task_id.value)
         if item.state not in REPORTED or item.status_update_state not in REPORTED:
-            raise InvalidValue("tasks.state", item.state, "is no state that an agent reports")
+            raise InvalidValue("tasks.state", item.state, "is not a state that an agent may report")
         resources = Resources.from_proto("tasks.resources", item.resources)
         resources = with_volumes_as(amount, resources)
         report.tasks.setdefault((framework_id, task_id), (item, resources))
@@ -85,14 +85,14 @@ def read(call: agent_pb2.Call.Register, amount: Resources) -> Report:
 def charges(
     c: Cluster, agent_id: str, report: Report, amount: Resources
 ) -> dict[Holder, Resources]:
-    """Who will hold what on the agent, which has `amount`.  Changes nothing."""
+    """Compute the agent's allocations after registration, without changing state."""
     charged: dict[Holder, Resources] = {}
     role_of: dict[Key, str] = {}
     for (framework_id, task_id), (item, resources) in report.tasks.items():
         known = _known_task(c, agent_id, framework_id, task_id)
         short = item.short
         if known is not None:
-            # What was known may be a volume that the agent has not made, in place of its own.
+            # The master's copy may name a volume that the agent never created.
             resources = with_volumes_as(amount, known.resources)
             role, short = known.role, known.short
         else:
@@ -122,14 +122,15 @@ def charges(
         if named or c.lingers(agent_id, framework_id, kind, name):
             continue
         if converted and not amount.contains(total([*charged.values(), resources])):
-            # It was to use what an operation made that never arrived, nor did its order.
+            # The task depends on an operation that never reached the agent, so its launch did not
+            # either.
             continue
         charged[holder] = resources
     return charged
 
 
 def _known_task(c: Cluster, agent_id: str, framework_id: str, task_id: str) -> Task | None:
-    """The task as the master knows it, if it knows it there."""
+    """Return the master's record of the task if it is on this agent."""
     framework = c.frameworks.get(framework_id)
     task = framework.find(task_id) if framework is not None else None
     return task if task is not None and task.agent_id == agent_id else None
@@ -144,25 +145,25 @@ def _first_role(c: Cluster, report: Report, framework_id: str) -> str:
 
 
 def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now) -> None:
-    """Join what the agent reports, and is charged for already, with what the master knows.
+    """Merge an agent's report, already charged in the ledger, into the cluster state.
 
-    `announce`: the frameworks were told that its tasks were lost, or this master
-    never knew them, so each is told of the tasks' true state.
+    `announce` sends frameworks the current state of each task. Set it if the tasks were reported
+    unreachable or were unknown to this master.
     """
     held = {(h.framework_id, h.kind, h.name): h for h in c.ledger.allocations(agent.agent_id)}
-    # What lingered and is not named any more is gone: put_agent has freed it.
+    # put_agent has already released lingering holders that are absent from the report.
     c.forget_lingering(agent.agent_id)
     _take_frameworks(c, agent, report, now)
     operations.take_back(c, agent, report.operations, report.not_done, now)
     named = {key[0] for key in (*report.tasks, *report.executors)}.union(report.frameworks)
-    # Not a difference of sets: that would go through all frameworks there are.
+    # A set difference would iterate over every framework in the cluster.
     ended = {framework_id for framework_id in named if framework_id not in c.frameworks}
     for holder in held.values():
         if holder.framework_id in ended:
             c.linger(agent.agent_id, holder)
     for framework_id, executor_id in report.executors:
         if framework_id in ended and (framework_id, "executor", executor_id) not in held:
-            # It holds nothing, and runs all the same.
+            # An executor without resources still keeps the agent from being drained.
             c.linger(agent.agent_id, Holder(framework_id, "*", "executor", executor_id))
     for framework_id in sorted(ended):
         order_shutdown(c, agent, framework_id)
@@ -185,14 +186,14 @@ def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now
 
 
 def _take_frameworks(c: Cluster, agent: Agent, report: Report, now: Now) -> None:
-    """Frameworks that only the agent knows wait for their scheduler to subscribe."""
+    """Recover unknown frameworks from the report, and update the agent's stale ones."""
     for framework_id, info in report.frameworks.items():
         if framework_id in c.completed_frameworks:
             continue
         known = c.frameworks.get(framework_id)
         if known is not None:
             if not known.recovered and known.info != info:
-                # It was away when its framework changed.
+                # The agent missed an update while it was disconnected.
                 update = agent_pb2.Event(type=agent_pb2.Event.UPDATE_FRAMEWORK)
                 update.update_framework.framework_info.CopyFrom(known.info)
                 c.to_agent(agent, update)
@@ -252,7 +253,7 @@ def _take_executors(
 
 
 def _end_copy(c: Cluster, agent: Agent, item: pb.Task, holder: Holder | None) -> None:
-    """The framework has replaced the task while this agent was away: the old copy goes."""
+    """Kill a stale copy of a task that the framework has relaunched on another agent."""
     if holder is None:
         return
     c.drop("stale-copy-killed", task=item.task_id.value, agent=agent.agent_id)
@@ -279,7 +280,7 @@ def _take_task(
     if task is None:
         task = c.recall(framework, agent.agent_id, task_id)
         if task is not None:
-            # What a task that is no more in the account is charged for is what its agent says.
+            # The task had left the ledger, so use the agent's values.
             task.role, task.resources = item.allocation_role or "*", resources
             task.short = item.short
     if task is None:
@@ -303,7 +304,7 @@ def _take_task(
             agent.agent_id,
             task.told_state,
             pb.TaskStatus.REASON_AGENT_REREGISTERED,
-            "the agent is back",
+            "the agent re-registered",
             now,
         )
         master_updates.send(c, framework, status)
@@ -314,15 +315,18 @@ def _take_task(
 
 
 def _never_arrived(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
-    """The agent names the end of an older task with this id, whose acknowledgement was
-    lost with the stream, and with it the order for this one that came after it."""
+    """Report a task as dropped because its launch never reached the agent.
+
+    One such case is an agent that still reports the end of an older task with the same ID: the
+    acknowledgement was lost with the stream, and so was the launch that followed it.
+    """
     task.state = master_updates.for_framework(framework, TASK_DROPPED)
     status = master_updates.master_status(
         task.task_id,
         task.agent_id,
         task.state,
         pb.TaskStatus.REASON_RECONCILIATION,
-        "its agent was never told to run it",
+        "the launch never reached the agent",
         now,
     )
     master_updates.record(c, task, status, now)
@@ -331,7 +335,7 @@ def _never_arrived(c: Cluster, framework: Framework, task: Task, now: Now) -> No
 
 
 def _agree(task: Task, state: pb.TaskState.ValueType) -> bool:
-    """Bring the task to the state that its agent says.  Whether it had been given up."""
+    """Adopt the agent's task state. Return whether the task was considered lost or ended."""
     given_up = task.state in (TASK_UNREACHABLE, TASK_LOST)
     if is_terminal(task.state) and not is_terminal(state):
         given_up = True
@@ -368,8 +372,10 @@ def _new_task(agent: Agent, item: pb.Task, resources: Resources, now: Now) -> Ta
 
 
 def _launched_s(item: pb.Task, now: Now) -> float:
-    """On the clock of this master, by the time that the agent says: else after a failover
-    nobody could tell whose end loses the least work."""
+    """Convert the reported launch time to this master's monotonic clock.
+
+    Victim policies need task ages to survive a failover.
+    """
     ran_s = now.wall_s - item.launched_time
     if not item.HasField("launched_time") or math.isnan(ran_s):
         return -math.inf
@@ -377,7 +383,7 @@ def _launched_s(item: pb.Task, now: Now) -> float:
 
 
 def _end_unreachable(c: Cluster, agent: Agent, now: Now) -> None:
-    """The agent came back without tasks that were taken for unreachable: they are gone."""
+    """Mark as gone the unreachable tasks that a returning agent did not report."""
     for framework, task in c.unreachable_tasks_on(agent.agent_id):
         task.state = master_updates.for_framework(framework, TASK_GONE)
         status = master_updates.master_status(
@@ -385,17 +391,17 @@ def _end_unreachable(c: Cluster, agent: Agent, now: Now) -> None:
             agent.agent_id,
             task.state,
             pb.TaskStatus.REASON_RECONCILIATION,
-            "its agent came back without it",
+            "the agent re-registered without the task",
             now,
         )
         master_updates.record(c, task, status, now)
         c.complete(framework, task, now)
-        if framework.partition_aware:  # the others were told that it is lost
+        if framework.partition_aware:  # Other frameworks already received TASK_LOST.
             master_updates.send(c, framework, status)
 
 
 def _ask_for_missing(c: Cluster, agent: Agent, report: Report, now: Now) -> None:
-    """Tasks that should be there and are not named: the agent answers for each."""
+    """Ask the agent to reconcile the tasks that the master expects but the report omits."""
     expected = agent_pb2.Event.Reconcile()
     for framework_id, task_id in sorted(agent.tasks - report.tasks.keys()):
         framework = c.frameworks[framework_id]

@@ -1,0 +1,1 @@
+"""Framework lifecycle: subscription, standbys, status updates and executor messages."""

@@ -1,4 +1,4 @@
-"""Messages between schedulers and executors, and the end of executors: best effort."""
+"""Best-effort relay of scheduler and executor messages, and executor shutdown."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now: Now) -> None:
-    """MESSAGE: lost, and said to be, when the agent is away."""
+    """Forward a MESSAGE call to an executor, or reject it if the agent is not connected."""
     agent = c.agents.get(call.agent_id.value)
     if agent is None or not agent.connected:
         why = "unknown" if agent is None else "not connected"
@@ -43,7 +43,7 @@ def from_executor(c: Cluster, agent: Agent, call: agent_pb2.Call.ExecutorMessage
 def shutdown_executor(
     c: Cluster, framework: Framework, call: sched.Call.Shutdown, now: Now
 ) -> None:
-    """SHUTDOWN: asks the agent to end one executor."""
+    """Handle SHUTDOWN by asking the agent to terminate one executor."""
     key = (call.agent_id.value, call.executor_id.value)
     agent = c.agents.get(call.agent_id.value)
     if agent is None or not agent.connected or key not in framework.executors:

@@ -1,7 +1,4 @@
-"""Frameworks: subscription, its end, and what a framework wants.
-
-Outcomes follow Mesos v1 (mesos-semantics, section 7.1 and 7.2).
-"""
+"""Framework subscription, updates, failover and removal, following Mesos v1 semantics."""
 
 from __future__ import annotations
 
@@ -43,12 +40,12 @@ Capability = pb.FrameworkInfo.Capability
 
 
 def subscribe(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
-    """SUBSCRIBE on a new stream: answered with SUBSCRIBED or STANDBY, or ERROR and the end."""
+    """Handle SUBSCRIBE: reply with SUBSCRIBED or STANDBY, or with ERROR and close the stream."""
     turn = _turn_of(call)
     late = any(turn.is_late(framework.turn) for framework in c.frameworks.values())
     if late or standbys.is_late(c, turn):
         c.drop("subscription-overtaken", link=link)
-        c.outbox.close(link, "a later stream of the framework has come before")
+        c.outbox.close(link, "superseded by a newer stream of the framework")
         return
     try:
         asked = _checked(c, call)
@@ -65,7 +62,7 @@ def subscribe(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
 
 
 def promote(c: Cluster, framework_id: str, now: Now) -> bool:
-    """The first standby that still can is active from now on; False if there is none."""
+    """Activate the first standby whose subscription is still valid; return False if none is."""
     promoted = False
     while not promoted and (standby := standbys.take_first(c, framework_id)) is not None:
         try:
@@ -93,7 +90,7 @@ def _turn_away(c: Cluster, link: int, error: MesosPyError) -> None:
 
 
 def _welcome(c: Cluster, framework: Framework, call: sched.Call, now: Now) -> None:
-    # Before it is told anything: what it is guaranteed is known with it.
+    # Update the allocator first, because SUBSCRIBED includes the framework's guarantee.
     c.tell_framework(framework, now)
     subscribed = sched.Event.Subscribed(
         framework_id=pb.FrameworkID(value=framework.framework_id),
@@ -109,14 +106,14 @@ def _welcome(c: Cluster, framework: Framework, call: sched.Call, now: Now) -> No
 
 
 def subscribe_again(c: Cluster, framework: Framework, now: Now) -> None:
-    """SUBSCRIBE on a stream that has subscribed, such as one sent twice: changes nothing."""
-    error = InvalidValue("type", "SUBSCRIBE", "this stream has subscribed already")
+    """Reject a repeated SUBSCRIBE on a stream that is already subscribed."""
+    error = InvalidValue("type", "SUBSCRIBE", "this stream is already subscribed")
     c.refuse_call(framework, sched.Call.SUBSCRIBE, error, now)
 
 
 @dataclass(frozen=True, slots=True)
 class _Asked:
-    """What a SUBSCRIBE asks for, checked."""
+    """The validated contents of a SUBSCRIBE call."""
 
     info: pb.FrameworkInfo
     roles: tuple[str, ...]
@@ -126,7 +123,7 @@ class _Asked:
 
 
 def _checked(c: Cluster, call: sched.Call) -> _Asked:
-    """Raises MesosPyError for a SUBSCRIBE that cannot be, and changes nothing."""
+    """Validate a SUBSCRIBE call without changing state. Raises MesosPyError."""
     if not call.HasField("subscribe"):
         raise InvalidValue("subscribe", "", "is missing")
     subscribe = call.subscribe
@@ -155,12 +152,12 @@ def _checked(c: Cluster, call: sched.Call) -> _Asked:
         if framework_id in c.frameworks:
             _fix(info, c.frameworks[framework_id].info)
     elif subscribe.standby:
-        raise InvalidValue("framework_info.id", "", "a standby names the framework it waits for")
+        raise InvalidValue("framework_info.id", "", "is required for a standby")
     return _Asked(info, roles, suppressed, allowed, min_free)
 
 
 def _admit(c: Cluster, link: int, call: sched.Call, asked: _Asked, now: Now) -> Framework:
-    """The instance on `link` is the active one from now on."""
+    """Make the scheduler on `link` the active instance, creating the framework if needed."""
     info = asked.info
     framework_id = info.id.value
     framework = c.frameworks.get(framework_id) if framework_id else None
@@ -193,7 +190,7 @@ def _admit(c: Cluster, link: int, call: sched.Call, asked: _Asked, now: Now) -> 
     c.timers.cancel("standby-hold", framework_id)
     c.counters["frameworks_subscribed"] += 1
     put_info(c, framework, info, asked.roles, asked.suppressed, now)
-    # What agents sent while it was away went to nobody.
+    # Status updates sent while the framework was disconnected were dropped.
     repeat = agent_pb2.Event.RepeatUpdates(framework_id=info.id)
     event = agent_pb2.Event(type=agent_pb2.Event.REPEAT_UPDATES, repeat_updates=repeat)
     _tell_agents(c, framework, event)
@@ -203,9 +200,9 @@ def _admit(c: Cluster, link: int, call: sched.Call, asked: _Asked, now: Now) -> 
 
 
 def _fix(info: pb.FrameworkInfo, first: pb.FrameworkInfo) -> None:
-    """What stays as it was at the first subscription (Mesos), whatever is said now.
+    """Keep `user` and `checkpoint` from the first subscription, as Mesos does.
 
-    Raises InvalidValue for another principal, since that is another person.
+    Raises InvalidValue if the principal differs.
     """
     if info.principal != first.principal:
         raise InvalidValue(
@@ -218,7 +215,7 @@ def _fix(info: pb.FrameworkInfo, first: pb.FrameworkInfo) -> None:
 
 
 def _displace(c: Cluster, framework: Framework, now: Now) -> None:
-    """The last one wins: an older stream of the same framework is told and ended."""
+    """Drop the framework's offers, and notify and disconnect its previous instance."""
     offering.drop_all(c, framework.offers, "the framework subscribed again", now, tell=False)
     if framework.link is None:
         return
@@ -230,8 +227,7 @@ def _displace(c: Cluster, framework: Framework, now: Now) -> None:
     del c.framework_of_link[framework.link]
     framework.link = None
     framework.requests = []
-    # As after a disconnect, what the old instance refused, or left unanswered, binds the
-    # new one to nothing.
+    # The new instance does not inherit decline filters or offer timeout penalties.
     offering.heard(c, framework, now)
     c.tell_framework(framework, now)
 
@@ -244,7 +240,7 @@ def put_info(
     suppressed: frozenset[str],
     now: Now,
 ) -> None:
-    """Take over a checked FrameworkInfo; agents that run its tasks are told."""
+    """Apply a validated FrameworkInfo and forward any change to the framework's agents."""
     changed = info != framework.info
     framework.info = info
     framework.partition_aware = any(c.type == Capability.PARTITION_AWARE for c in info.capabilities)
@@ -285,20 +281,20 @@ def _put_filters(
 
 
 def agents_of(framework: Framework) -> set[str]:
-    """Agents, none of them cut off, that have something of the framework."""
+    """Return the reachable agents that have tasks, executors or operations of the framework."""
     found = {task.agent_id for task in framework.tasks.values()}
     found.update(agent_id for agent_id, _ in framework.executors)
     found.update(operation.agent_id for operation in framework.operations.values())
     return found
 
 
-# ---- Wants -------------------------------------------------------------------
+# --- Updates, suppress and revive ----------------------------------------------------------------
 
 
 def update_framework(
     c: Cluster, framework: Framework, call: sched.Call.UpdateFramework, now: Now
 ) -> None:
-    """UPDATE_FRAMEWORK: all of it is taken over, or nothing and REFUSED says why."""
+    """Handle UPDATE_FRAMEWORK atomically, replying with REFUSED if it is invalid."""
     try:
         change_framework(c, framework, call, now)
     except MesosPyError as error:
@@ -308,7 +304,7 @@ def update_framework(
 def change_framework(
     c: Cluster, framework: Framework, call: sched.Call.UpdateFramework, now: Now
 ) -> None:
-    """Take all of it over.  Raises MesosPyError, and nothing has changed then."""
+    """Apply a framework update. Raises MesosPyError, without changing state, if it is invalid."""
     info = pb.FrameworkInfo()
     info.CopyFrom(call.framework_info)
     info.id.value = framework.framework_id
@@ -316,7 +312,7 @@ def change_framework(
     check_info(info)
     given = call.framework_info.id.value
     if given not in ("", framework.framework_id):
-        raise InvalidValue("framework_info.id", given, f"this is {framework.framework_id}")
+        raise InvalidValue("framework_info.id", given, f"must be {framework.framework_id}")
     for field in ("user", "principal", "checkpoint"):
         old, new = getattr(framework.info, field), getattr(info, field)
         if old != new:
@@ -330,7 +326,7 @@ def change_framework(
 
 
 def suppress(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> None:
-    """SUPPRESS.  No roles named: all.  One wrong role: nothing is done."""
+    """Suppress offers for the named roles, or all if none. One invalid role rejects the call."""
     try:
         roles = checked_suppressed(named, framework.roles) or frozenset(framework.roles)
     except MesosPyError as error:
@@ -341,7 +337,7 @@ def suppress(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -
 
 
 def revive(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> None:
-    """REVIVE: also forgets the framework's refusals.  Roles as in suppress."""
+    """Resume offers and clear decline filters for the named roles, or all if none."""
     try:
         roles = checked_suppressed(named, framework.roles) or frozenset(framework.roles)
     except MesosPyError as error:
@@ -353,18 +349,17 @@ def revive(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> 
     inverse_offers.revived(c, framework, now)
 
 
-# ---- Ends --------------------------------------------------------------------
+# --- Disconnection and removal -------------------------------------------------------------------
 
 
 def disconnected(c: Cluster, link: int, now: Now) -> None:
-    """A stream ended.  The next standby takes over; without one, the framework may come
-    back within its failover time-out."""
+    """Handle a closed scheduler stream: promote a standby or start the failover timeout."""
     if link in c.standby_of_link:
         standbys.left(c, link)
         return
     framework_id = c.framework_of_link.pop(link, None)
     if framework_id is None:
-        return  # it never subscribed, or was displaced or removed
+        return  # The link never subscribed, or was already replaced or removed.
     framework = c.frameworks[framework_id]
     framework.link = None
     framework.requests = []
@@ -376,20 +371,22 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
         return
     timeout = framework.info.failover_timeout
     if timeout <= 0:
-        remove(c, framework, "disconnected, with no failover time-out", now)
+        remove(c, framework, "disconnected, with no failover timeout", now)
     else:
         c.judge("failover", framework.framework_id, now.monotonic_s + timeout, now)
 
 
 def failover_s(c: Cluster, framework: Framework) -> float:
-    """How long its scheduler may be away.  One that has not subscribed to this master
-    yet has to find it first, for which it gets as much time as an agent."""
+    """Return how long the framework's scheduler may stay disconnected.
+
+    A recovered framework must first find the new leader, so it gets at least the agent timeout.
+    """
     timeout_s = framework.info.failover_timeout
     return max(timeout_s, c.options.agent_timeout_s) if framework.recovered else timeout_s
 
 
 def failover_expired(c: Cluster, framework_id: str, now: Now) -> None:
-    """Standbys that hold for the active instance do so no longer than it may be away."""
+    """Handle an expired failover timeout: promote a standby or remove the framework."""
     if promote(c, framework_id, now):
         return
     framework = c.frameworks[framework_id]
@@ -399,16 +396,16 @@ def failover_expired(c: Cluster, framework_id: str, now: Now) -> None:
 
 
 def order_shutdown(c: Cluster, agent: Agent, framework_id: str) -> None:
-    """What the framework has on the agent is to end, and its updates to be forgotten."""
+    """Tell the agent to kill the framework's tasks and discard its pending updates."""
     order = agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN_FRAMEWORK)
     order.shutdown_framework.framework_id.value = framework_id
     c.to_agent(agent, order)
 
 
 def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
-    """End a framework for good: its id can never subscribe to this master again.
+    """Remove a framework permanently; its ID cannot subscribe to this master again.
 
-    What its tasks hold stays held until their agents report them gone.
+    Its resources stay allocated until the agents report that its tasks have ended.
     """
     framework_id = framework.framework_id
     offering.drop_all(c, framework.offers, "the framework was removed", now, tell=False)
@@ -430,7 +427,7 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
             master_updates.record(c, task, status, now)
         c.complete(framework, task, now)
     for executor in framework.executors.values():
-        # Also one that was given nothing: while it runs, the agent is not empty.
+        # An executor without resources still keeps the agent from being drained.
         c.linger(executor.agent_id, executor.holder)
         c.agents[executor.agent_id].executors.discard((framework_id, executor.executor_id))
     framework.executors.clear()

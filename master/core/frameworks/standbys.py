@@ -1,12 +1,10 @@
-"""Standbys: instances of a framework that wait, in order, to take over.
+"""The queue of standby scheduler instances that wait to take over a framework.
 
-Here is the queue, and what those who wait are told.  Who waits and when the first is
-promoted is decided by the subscription (frameworks.py).
+`framework_lifecycle` decides when to queue and promote them.
 
-A framework id that has not subscribed to this master may be that of a framework which
-goes on elsewhere: its active instance lost a master and is on its way to this one.  So
-the first standby that comes waits `standby_hold_s` before it is promoted, unless an
-instance comes that was active.
+After a master failover, the active instance may reconnect later than its standbys. If a framework
+has not subscribed to this master yet, its first standby therefore waits `standby_hold_s` before it
+is promoted.
 """
 
 from __future__ import annotations
@@ -23,9 +21,9 @@ from mesos_py.v1 import types_pb2 as pb
 def must_wait(
     c: Cluster, framework: Framework | None, subscribe: sched.Call.Subscribe, turn: Turn
 ) -> bool:
-    """Whether a standby of this framework has to wait, rather than to be active at once."""
+    """Return whether a subscribing standby must be queued instead of becoming active."""
     if framework is not None and framework.connected:
-        # A process does not wait for itself: that stream of it has ended.
+        # The active instance is not queued behind its own stale stream.
         return not turn.instance or turn.instance != framework.turn.instance
     if framework is not None and not framework.recovered:
         return False
@@ -33,23 +31,23 @@ def must_wait(
 
 
 def join(c: Cluster, framework_id: str, link: int, call: sched.Call, turn: Turn, now: Now) -> None:
-    """Put an instance at the end of the queue; in its own place, if it waits already.
+    """Append a standby to the queue; a reconnecting instance keeps its position.
 
-    Raises Refused when too many wait.
+    Raises Refused if the queue is full.
     """
     queue = c.standbys.get(framework_id, [])
     own = _index_of(queue, turn)
     if own is None and len(queue) >= c.options.max_standbys:
         raise Refused(
-            f"framework {framework_id}: {len(queue)} standbys wait already, "
-            f"at most {c.options.max_standbys} may"
+            f"framework {framework_id}: {len(queue)} standbys are already waiting; the limit is "
+            f"{c.options.max_standbys}"
         )
-    # A copy: the call keeps the whole batch in memory that it came in.
+    # Copy the call, which would otherwise keep its whole batch in memory.
     kept = sched.Call()
     kept.CopyFrom(call)
     standby = Standby(link, kept, turn)
     if own is not None:
-        _let_go(c, queue[own], "a later stream of this process has come")
+        _let_go(c, queue[own], "superseded by a newer stream of this process")
         queue[own] = standby
     else:
         queue.append(standby)
@@ -66,7 +64,7 @@ def join(c: Cluster, framework_id: str, link: int, call: sched.Call, turn: Turn,
 
 
 def left(c: Cluster, link: int) -> None:
-    """The stream of a standby has ended; those behind it move up."""
+    """Remove a disconnected standby and notify those that move up."""
     framework_id = c.standby_of_link.pop(link)
     queue = c.standbys[framework_id]
     queue[:] = [standby for standby in queue if standby.link != link]
@@ -74,22 +72,22 @@ def left(c: Cluster, link: int) -> None:
 
 
 def supersede(c: Cluster, turn: Turn) -> None:
-    """The process comes with a later stream: what waits for it on an earlier one is void."""
+    """Drop the queue entries that this instance made on earlier streams."""
     for framework_id in list(c.standbys):
         queue = c.standbys[framework_id]
         own = _index_of(queue, turn)
         if own is not None:
-            _let_go(c, queue.pop(own), "a later stream of this process has come")
+            _let_go(c, queue.pop(own), "superseded by a newer stream of this process")
             tell(c, framework_id)
 
 
 def is_late(c: Cluster, turn: Turn) -> bool:
-    """Whether the process waits on a later stream already."""
+    """Return whether this instance is already queued on a newer stream."""
     return any(turn.is_late(each.turn) for queue in c.standbys.values() for each in queue)
 
 
 def take_first(c: Cluster, framework_id: str) -> Standby | None:
-    """Take out who is next.  The rest is to be told (`tell`) when somebody is active."""
+    """Pop the next standby. The caller must call `tell` after the promotion."""
     queue = c.standbys.get(framework_id)
     if not queue:
         return None
@@ -99,7 +97,7 @@ def take_first(c: Cluster, framework_id: str) -> Standby | None:
 
 
 def end_all(c: Cluster, framework_id: str, message: str) -> None:
-    """The framework has ended, and those who wait with it."""
+    """Send ERROR to all standbys of a removed framework and disconnect them."""
     for standby in c.standbys.get(framework_id, ()):
         event = sched.Event(type=sched.Event.ERROR, error=sched.Event.Error(message=message))
         c.outbox.to_framework(standby.link, event)
@@ -115,11 +113,11 @@ def heartbeat(c: Cluster, framework_id: str, now: Now) -> None:
 
 
 def refuse(c: Cluster, link: int, call: sched.Call) -> None:
-    """A call from an instance that waits: only the active one may make any."""
+    """Reject a call from a standby; only the active instance may make calls."""
     framework_id = c.standby_of_link[link]
     kind = call.type if call.type in sched.Call.Type.values() else sched.Call.UNKNOWN
     name = name_of(sched.Call.Type, call.type)
-    error: MesosPyError = Refused(f"{name}: this instance of framework {framework_id} stands by")
+    error: MesosPyError = Refused(f"{name}: this instance of framework {framework_id} is a standby")
     c.drop("standby-call", framework=framework_id, link=link, call=name)
     refused = sched.Event.Refused(
         call=kind, code=error.code, field="type", value=name, message=shortened(error.message)
@@ -128,7 +126,7 @@ def refuse(c: Cluster, link: int, call: sched.Call) -> None:
 
 
 def tell(c: Cluster, framework_id: str) -> None:
-    """Say STANDBY to those whose place has changed."""
+    """Send STANDBY to each instance whose queue position has changed."""
     for ahead, standby in enumerate(c.standbys.get(framework_id, ())):
         if standby.told_ahead == ahead:
             continue
@@ -145,7 +143,7 @@ def tell(c: Cluster, framework_id: str) -> None:
 
 
 def protocol_of(c: Cluster, call: sched.Call) -> int:
-    """The protocol that both sides speak."""
+    """Return the highest protocol version that both sides support."""
     return min(c.options.protocol_version, call.subscribe.protocol_version or 1)
 
 

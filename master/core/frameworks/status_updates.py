@@ -1,4 +1,4 @@
-"""Status updates on their way up, acknowledgements and kills on their way down."""
+"""Forward status updates to frameworks, and acknowledgements and kills to agents."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ _COUNTERS: Final = {state: f"task_states/{pb.TaskState.Name(state)}" for state i
 
 
 def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -> None:
-    """An agent reports.  It repeats the update until the framework has acknowledged."""
+    """Apply and forward a status update, which the agent retries until it is acknowledged."""
     framework_id = call.framework_id.value
-    # Each of these is read once: an access to a message costs several of a variable.
+    # Read each field once: protobuf access is several times slower than a local.
     status, latest = call.status, call.latest_state
     task_id, state, uuid = status.task_id.value, status.state, status.uuid
     c.counters["updates_received"] += 1
@@ -43,32 +43,31 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
     task = framework.find(task_id) if framework is not None else None
     here = task is not None and task.agent_id == agent.agent_id
     if not here and latest in TERMINAL:
-        # A task that nobody knows any more may still have occupied something.
+        # A forgotten task may still hold resources.
         c.settle(agent.agent_id, framework_id, "task", task_id, now)
     if framework is None or len(uuid) != UUID_BYTES:
         _take_unanswerable(c, agent, framework, task if here else None, call, now)
         return
     no_news = ""
     if agent.ended.get((framework_id, task_id)) == uuid:
-        # Its acknowledgement crossed it, or was lost on the way to the agent.
+        # The acknowledgement crossed this retry or never reached the agent.
         no_news = "update-acknowledged"
         if task is not None and here and task.update_uuid == uuid:
             c.complete(framework, task, now)
     elif task is not None and not here:
-        # The framework has started the task anew elsewhere, and would take the end
-        # of the old copy for that of the new one.
+        # The task was relaunched on another agent. The framework would attribute this update to the
+        # new copy.
         no_news = "update-other-agent"
     elif task is not None:
         apply(c, task, status, latest, now)
         if task.update_state in TERMINAL and state not in TERMINAL:
-            # The framework has been told of the end: nothing goes back from there.
+            # The framework has already seen a terminal state.
             no_news = "update-after-the-end"
     if no_news:
         c.drop(no_news, task=task_id, agent=agent.agent_id)
         _pass_on(c, agent, framework_id, task_id, uuid)
         return
-    # An update of a task that is forgotten here goes on as well: only the
-    # framework's acknowledgement ends the agent's repeating.
+    # Forward updates of unknown tasks too: only an acknowledgement stops the agent's retries.
     if not master_updates.send(c, framework, status):
         c.drop("update-framework-away", framework=framework_id, task=task_id)
         return
@@ -82,7 +81,7 @@ def apply(
     latest: TaskState.ValueType,
     now: Now,
 ) -> None:
-    """Take over what the agent says of the task; terminal states free its resources."""
+    """Apply a reported status to the task, releasing its resources if it is terminal."""
     state = status.state
     newest = state if state in TERMINAL else latest
     if newest != task.state:
@@ -98,14 +97,14 @@ def apply(
             )
     if newest in TERMINAL:
         task.kill_pending = False
-        # Whatever was believed before: the agent says that its processes are gone.
+        # The processes have exited, even if the state transition was rejected.
         c.release(task.agent_id, task.holder, now)
     if task.update_state is None or may_follow(task.update_state, state):
         master_updates.record(c, task, status, now)
         task.update_state = state
         task.update_uuid = status.uuid
     elif state in TERMINAL:
-        # Another end than the first does not count; that it was heard of does.
+        # Keep the first terminal state, but expect an acknowledgement for this update.
         task.update_uuid = status.uuid
 
 
@@ -117,18 +116,18 @@ def _take_unanswerable(
     call: agent_pb2.Call.Update,
     now: Now,
 ) -> None:
-    """An update that nobody can acknowledge.  `task`: if it is on this agent."""
+    """Handle an update that cannot be acknowledged: no UUID or an unknown framework."""
     task_id, uuid = call.status.task_id.value, call.status.uuid
     if framework is None:
         c.drop("update-unknown-framework", framework=call.framework_id.value, task=task_id)
         if uuid:
-            # The agent waits for an acknowledgement, and so has not heard of the end.
+            # The agent expects an acknowledgement, so it missed the framework's removal.
             order_shutdown(c, agent, call.framework_id.value)
         return
     c.drop("update-without-uuid", task=task_id, agent=agent.agent_id)
     if task is not None and call.latest_state in TERMINAL:
-        # The agent keeps no update of this end: it took the framework for gone, which
-        # has come back (under an id that was forgotten here).
+        # The agent will not retry: it considers the framework removed, but the framework has
+        # resubscribed with an ID that this master had forgotten.
         status = pb.TaskStatus()
         status.CopyFrom(call.status)
         status.ClearField("uuid")
@@ -138,7 +137,7 @@ def _take_unanswerable(
 
 
 def acknowledge(c: Cluster, framework: Framework, call: sched.Call.Acknowledge, now: Now) -> None:
-    """ACKNOWLEDGE: passed on to the agent; after a terminal update the task is history."""
+    """Forward ACKNOWLEDGE to the agent, completing the task if the update was terminal."""
     uuid, task_id = call.uuid, call.task_id.value
     if len(uuid) != UUID_BYTES:
         error = InvalidValue("uuid", uuid.hex(), "must be 16 bytes")
@@ -146,12 +145,12 @@ def acknowledge(c: Cluster, framework: Framework, call: sched.Call.Acknowledge, 
         return
     agent = c.agents.get(call.agent_id.value)
     if agent is None or not agent.connected:
-        # The agent will repeat the update, and be acknowledged then.
+        # The agent retries the update after it reconnects.
         c.drop("acknowledge-agent-away", agent=call.agent_id.value, task=task_id)
         return
     task = framework.tasks.get(task_id)
     if task is None:
-        # It may be one that is forgotten here, but not just any text.
+        # The task may be unknown here, but its ID must still be valid.
         try:
             check_id("task_id", task_id)
         except InvalidValue as error:
@@ -174,7 +173,7 @@ def _note_end(agent: Agent, framework_id: str, task_id: str, uuid: bytes) -> Non
 def _pass_on(c: Cluster, agent: Agent, framework_id: str, task_id: str, uuid: bytes) -> None:
     """Tell the agent that its update was acknowledged."""
     event = agent_pb2.Event(type=agent_pb2.Event.ACKNOWLEDGE)
-    # Filled in place, which costs a third of making the parts and copying them in.
+    # Filling in place costs a third of building and copying submessages.
     order = event.acknowledge
     order.framework_id.value = framework_id
     order.task_id.value = task_id
@@ -183,7 +182,7 @@ def _pass_on(c: Cluster, agent: Agent, framework_id: str, task_id: str, uuid: by
 
 
 def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> None:
-    """KILL: an unknown task is answered like a reconciliation of it."""
+    """Handle KILL. For an unknown task, reply as if it had been reconciled."""
     task_id = call.task_id.value
     task = framework.tasks.get(task_id)
     policy = call.kill_policy if call.HasField("kill_policy") else None
@@ -200,7 +199,9 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
         reconcile.answer(c, framework, task_id, agent_id, now)
         return
     if call.agent_id.value and call.agent_id.value != task.agent_id:
-        error = InvalidValue("agent_id", call.agent_id.value, f"task {task_id!r} is elsewhere")
+        error = InvalidValue(
+            "agent_id", call.agent_id.value, f"task {task_id!r} is on another agent"
+        )
         c.refuse_call(framework, sched.Call.KILL, error, now)
         return
     if is_terminal(task.state):
@@ -209,6 +210,6 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
 
 
 def _remember_kill(framework: Framework, task_id: str, policy: pb.KillPolicy | None) -> None:
-    """The task may come back with its agent: it is killed then."""
+    """Remember to kill a task if a re-registering agent reports it."""
     if len(framework.early_kills) < MAX_EARLY_KILLS:
         framework.early_kills[task_id] = copied(policy)

@@ -1,0 +1,1 @@
+"""Offers, inverse offers, offer operations and revocation."""

@@ -1,4 +1,4 @@
-"""ACCEPT: the whole call is checked first, then claims are made, then orders go out."""
+"""Handle ACCEPT: validate the whole call, claim its resources, then instruct the agent."""
 
 from __future__ import annotations
 
@@ -40,38 +40,38 @@ _INVALID: Final = {
 }
 Reason: TypeAlias = pb.TaskStatus.Reason.ValueType
 
-# Of one call, besides launches: each is an event of its own for the agent.
+# Maximum non-launch operations per call; each becomes a separate event for the agent.
 MAX_OPERATIONS: Final = 1000
-# Characters of what is kept with a task that was not launched.
+# Maximum length of the error message stored with a rejected task.
 _MAX_WHY: Final = 2_000
 
 
 @dataclass(slots=True)
 class Order:
-    """What the agent is sent together: tasks, in one RUN_TASKS, or an operation."""
+    """One message to the agent: either tasks to launch or a resource operation."""
 
-    # Whether they are one group, and not just some that follow each other.
+    # Whether the tasks form a task group.
     group: bool = False
-    # Instead of tasks: what is done to the agent's resources.
+    # Set instead of tasks for a resource operation.
     operation: pb.Offer.Operation | None = None
     infos: list[pb.TaskInfo] = field(default_factory=list)
     new_executors: list[str] = field(default_factory=list)
 
 
 class Acceptance:
-    """One valid ACCEPT while it is carried out: what is left, what will be claimed."""
+    """The plan for one ACCEPT call: its claims, agent commands, errors and unused resources."""
 
     def __init__(self, framework: Framework, agent: Agent, offers: list[Offer]) -> None:
         self.framework = framework
         self.agent = agent
         self.offers = offers
         self.role = offers[0].role
-        # Set: all of it is kept for tasks that run no longer than the shortest allows.
+        # For short-task offers, the smallest duration limit applies to all tasks.
         limits = [offer.max_task_s for offer in offers if offer.max_task_s is not None]
         self.max_task_s = min(limits, default=None)
         self.offered: Resources = total(offer.resources for offer in offers)
         self.left = self.offered
-        # What the agent will have, and how it comes to that.
+        # The agent's total after the planned conversions.
         self.total: Resources = agent.total
         self.conversions: list[Conversion] = []
         self.claims: list[tuple[Holder, Resources]] = []
@@ -79,31 +79,28 @@ class Acceptance:
         self.orders: list[Order] = []
         self.executors: dict[str, Executor] = {}
         self.errors: list[tuple[pb.TaskInfo, Reason, MesosPyError]] = []
-        # Of all groups of the call, refused ones too.
+        # Size of all task groups in the call, including rejected ones.
         self._group_bytes = 0
-        # Amounts that all its operations name, likewise.
+        # Resources named by all operations, including rejected ones.
         self._named = 0
-        # With what is planned; None: not asked for yet.
+        # Usage against per-agent limits, including this plan; computed lazily.
         self._waiting: operation_status.Waiting | None = None
         self._told: resource_operations.Told | None = None
         self._multi_role = framework.multi_role
 
     def take(self, c: Cluster, info: pb.TaskInfo, now: Now) -> None:
-        """Plan one task; raises what is wrong with it and then plans nothing."""
+        """Add a task to the plan, or raise MesosPyError if it is invalid."""
         last = self.orders[-1] if self.orders else None
         if last is None or last.group or last.operation is not None:
             self.orders.append(Order())
         self._take(c, info, self.orders[-1], now)
 
     def take_group(self, c: Cluster, group: pb.Offer.Operation.LaunchGroup, now: Now) -> None:
-        """Plan all tasks of a group; raises what is wrong with one of them, or with all, and
-        then plans none."""
+        """Add a task group atomically, or raise MesosPyError if any part is invalid."""
         self._group_bytes += group_checks.sent_bytes(group)
         if self._group_bytes > group_checks.MAX_BYTES:
-            text = f"the groups of the call are {self._group_bytes} bytes, with their executors"
-            raise TooLarge(
-                f"{text}, at most {group_checks.MAX_BYTES} are taken", field="task_group"
-            )
+            text = f"the call's task groups and executors are {self._group_bytes} bytes"
+            raise TooLarge(f"{text}; the limit is {group_checks.MAX_BYTES}", field="task_group")
         infos = group_checks.complete(group, self.framework)
         order = Order(group=True)
         before = (self.left, len(self.claims), len(self.tasks), len(self.executors))
@@ -116,12 +113,11 @@ class Acceptance:
         self.orders.append(order)
 
     def convert(self, operation: pb.Offer.Operation) -> None:
-        """Plan what it makes of what is left; raises what is wrong with it and then plans
-        nothing."""
+        """Add a reservation or volume operation, or raise MesosPyError if it is invalid."""
         self._named += resource_operations.require_few(operation)
         if self._named > resource_operations.MAX_NAMED:
-            text = f"the operations of the call name {self._named} amounts"
-            text = f"resources: {text}, at most {resource_operations.MAX_NAMED} are taken"
+            text = f"the call's operations name {self._named} resources"
+            text = f"resources: {text}; the limit is {resource_operations.MAX_NAMED}"
             raise TooLarge(text, field="resources")
         operation_status.allocate(operation, self.role)
         waiting = self._waiting
@@ -129,9 +125,9 @@ class Acceptance:
             self._waiting = waiting or operation_status.waiting(self.agent, self.framework)
             waiting = self._waiting.require_room(self.agent, operation)
         if self.max_task_s is not None:
-            # It would not come back to them.
+            # Reserved resources would never return to the short-task share.
             name = name_of(Operation.Type, operation.type)
-            raise InvalidValue("operations.type", name, "is not for what is kept for short tasks")
+            raise InvalidValue("operations.type", name, "is not allowed on offers for short tasks")
         conversion = resource_operations.asked_by_framework(
             self.framework, self.agent, self.role, operation, self.total, self.left
         )
@@ -143,7 +139,7 @@ class Acceptance:
         self.orders.append(Order(operation=operation))
 
     def _back_to(self, left: Resources, claims: int, tasks: int, executors: int) -> None:
-        """Forget what was planned since there were so many."""
+        """Roll the plan back to the given numbers of claims, tasks and executors."""
         self.left = left
         del self.claims[claims:]
         while len(self.tasks) > tasks:
@@ -162,7 +158,9 @@ class Acceptance:
         if task_id in self.tasks:
             raise InvalidValue("task_id", task_id, "is in this call twice")
         if c.lingers(agent_id, framework.framework_id, "task", task_id):
-            raise InvalidValue("task_id", task_id, "an older task with this id is still ending")
+            raise InvalidValue(
+                "task_id", task_id, "an older task with this id is still terminating"
+            )
         executor: Executor | None = None
         executor_id: str | None = None
         if info.HasField("executor"):
@@ -201,7 +199,7 @@ class Acceptance:
         order.infos.append(info)
 
     def _without(self, needed: Resources) -> Resources:
-        """What is left then."""
+        """Return the offered resources that remain after `needed`, or raise if they are short."""
         if not self.left.contains(needed):
             name, wanted, there = self.left.shortfalls(needed)[0]
             volume_checks.require_offered(name, self.left)
@@ -213,7 +211,7 @@ class Acceptance:
         return self.left - needed
 
     def _limit_time(self, info: pb.TaskInfo) -> None:
-        """Have the agent end the task in time, if it is on what is kept for short ones."""
+        """Cap the task's `max_completion_time` if it uses the short-task share."""
         if self.max_task_s is None:
             info.ClearField("short")
             return
@@ -224,7 +222,7 @@ class Acceptance:
         info.max_completion_time.nanoseconds = most_ns
 
     def _new_executor(self, c: Cluster, info: pb.TaskInfo, *, in_group: bool) -> Executor | None:
-        """The task's executor; None if it runs already, or is planned in this call."""
+        """Validate the task's executor, and return it unless it is already running or planned."""
         framework, agent_id = self.framework, self.agent.agent_id
         executor_id = info.executor.executor_id.value
         running = framework.executors.get((agent_id, executor_id))
@@ -239,15 +237,17 @@ class Acceptance:
             return None
         if c.lingers(agent_id, framework.framework_id, "executor", executor_id):
             raise InvalidValue(
-                "executor.executor_id", executor_id, "an older executor with this id still ends"
+                "executor.executor_id",
+                executor_id,
+                "an older executor with this id is still terminating",
             )
         if resources and self.max_task_s is not None:
-            # Nothing would ever end it: it would turn what is kept for short tasks into
-            # room of its own.  Its tasks may come, once it runs on other resources.
+            # Executors have no time limit, so one would occupy the short-task share indefinitely.
+            # Short tasks may use an executor that runs on other resources.
             raise InvalidValue(
                 "executor.resources",
                 str(resources),
-                f"an executor cannot be started on what is kept for tasks of at most "
+                "an executor cannot be started on offers for tasks of at most "
                 f"{self.max_task_s:g} s",
             )
         resources = volume_checks.uses_of_executor(info.executor, resources, self.total)
@@ -271,7 +271,7 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
     for offer in offers:
         offer_metrics.ended(c, offer, "accepted", now)
         offering.answered(c, offer, now)
-        offering.forget(c, offer, "accepted already")
+        offering.forget(c, offer, "already accepted")
     c.counters["offers_accepted"] += len(offers)
     launch(c, plan)
     if plan.conversions:
@@ -293,19 +293,19 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
 
 
 def _require_few(call: sched.Call.Accept) -> None:
-    """Raises InvalidValue for more operations than an agent is sent at once."""
+    """Raise InvalidValue if the call has more than MAX_OPERATIONS non-launch operations."""
     number = sum(operation.type not in LAUNCHES for operation in call.operations)
     if number > MAX_OPERATIONS:
-        reason = f"must be at most {MAX_OPERATIONS}, launches left out"
+        reason = f"must be at most {MAX_OPERATIONS}, excluding launches"
         raise InvalidValue("operations", number, reason)
 
 
 def usable_offers(c: Cluster, framework: Framework, call: sched.Call.Accept) -> list[Offer]:
-    """The offers of the call.
+    """Validate and return the call's offers.
 
-    Raises InvalidValue unless there is one, none is there twice, and all are
-    live, this framework's, of one role and one agent (in this order, as Mesos), and all
-    or none kept for short tasks.
+    Raises InvalidValue unless the list is non-empty and its offers are distinct, outstanding, owned
+    by the framework, and for one role and one agent (checked in that order, as in Mesos).
+    Short-task offers cannot be mixed with others.
     """
     if not call.offer_ids:
         raise InvalidValue("offer_ids", "[]", "must name at least one offer")
@@ -331,13 +331,13 @@ def _require_alike(offers: list[Offer]) -> None:
     first = offers[0]
     for offer in offers:
         if offer.role != first.role:
-            raise InvalidValue("offer_ids", offer.offer_id, "the offers are of several roles")
+            raise InvalidValue("offer_ids", offer.offer_id, "the offers belong to several roles")
     for offer in offers:
         if offer.agent_id != first.agent_id:
-            raise InvalidValue("offer_ids", offer.offer_id, "the offers are of several agents")
+            raise InvalidValue("offer_ids", offer.offer_id, "the offers belong to several agents")
     for offer in offers:
         if (offer.max_task_s is None) != (first.max_task_s is None):
-            reason = "some of the offers are kept for short tasks, others are not"
+            reason = "offers for short tasks cannot be combined with other offers"
             raise InvalidValue("offer_ids", offer.offer_id, reason)
 
 
@@ -352,7 +352,7 @@ def tasks_of(operation: pb.Offer.Operation) -> Iterable[pb.TaskInfo]:
 def refuse_all(
     c: Cluster, framework: Framework, call: sched.Call.Accept, error: MesosPyError, now: Now
 ) -> None:
-    """The call is void: its live offers come back, none of its tasks starts."""
+    """Reject the whole call: withdraw its offers and report its tasks as dropped."""
     for item in call.offer_ids:
         offer = c.offers.get(item.value)
         if offer is not None and offer.framework_id == framework.framework_id:
@@ -363,7 +363,7 @@ def refuse_all(
             operation_status.refuse(c, framework, operation, error)
         for info in tasks_of(operation):
             if info.task_id.value in framework.tasks:
-                # The call has come twice: what it launched the first time lives.
+                # A duplicate call must not report the original task as dropped.
                 c.drop("refused-task-lives", task=info.task_id.value)
                 continue
             status = master_updates.master_status(
@@ -378,9 +378,9 @@ def refuse_all(
 
 
 def apply(c: Cluster, plan: Acceptance, operation: pb.Offer.Operation, now: Now) -> None:
-    """Plan one operation; what is wrong with it concerns it alone."""
+    """Add one operation to the plan; an invalid one does not affect the others."""
     if operation.type in LAUNCHES and operation.HasField("id"):
-        error = InvalidValue("operations.id", operation.id.value, "is not for launches")
+        error = InvalidValue("operations.id", operation.id.value, "is not allowed for launches")
         plan.errors.extend((info, _INVALID[operation.type], error) for info in tasks_of(operation))
     elif operation.type == Operation.LAUNCH:
         for info in operation.launch.task_infos:
@@ -404,14 +404,14 @@ def _apply_group(
         plan.take_group(c, group, now)
     except MesosPyError as error:
         if not group.task_group.tasks:
-            # There is no task that could be told.
+            # An empty group has no task to report the error on.
             c.refuse_call(plan.framework, sched.Call.ACCEPT, error, now)
         reason = pb.TaskStatus.REASON_TASK_GROUP_INVALID
         plan.errors.extend((info, reason, error) for info in group.task_group.tasks)
 
 
 def launch(c: Cluster, plan: Acceptance) -> None:
-    """Everything is claimed: write it down and send the agent its orders."""
+    """Record the plan's tasks and send its commands, once its resources are claimed."""
     if plan.tasks:
         _note(c, plan)
     described = False
@@ -420,7 +420,7 @@ def launch(c: Cluster, plan: Acceptance) -> None:
             operation_status.order(
                 c, plan.agent, plan.framework, order.operation, describe=not described
             )
-            # Once for all of the call: it may be much larger than they are.
+            # Send the potentially large FrameworkInfo only once per call.
             described = described or order.operation.HasField("id")
         elif order.infos:
             c.to_agent(plan.agent, _run_tasks(plan.framework, order))
@@ -437,7 +437,7 @@ def _note(c: Cluster, plan: Acceptance) -> None:
             c.news.task_added(task)
     if framework.early_kills:
         for task_id in plan.tasks:
-            # It was meant for an older task with this id, which is no more.
+            # The pending kill was meant for an older task with the same ID.
             framework.early_kills.pop(task_id, None)
     agent.tasks.update((framework.framework_id, task_id) for task_id in plan.tasks)
     c.counters["tasks_launched"] += len(plan.tasks)
@@ -462,9 +462,9 @@ def fail(
     error: MesosPyError,
     now: Now,
 ) -> None:
-    """The task is not launched: TASK_ERROR, and a place in the history."""
+    """Report a rejected task as TASK_ERROR and add it to the task history."""
     framework = plan.framework
-    # It is kept, and names what a framework has sent.
+    # The message is stored and may quote arbitrarily long input.
     why = shortened(error.message, _MAX_WHY)
     c.counters["tasks_invalid"] += 1
     c.tally(framework, error.code, f"task {shown(info.task_id.value)}: {error.message}", now)
@@ -482,7 +482,7 @@ def fail(
             resources=EMPTY,
             state=TASK_ERROR,
         )
-        # Who watches is not told: of what was launched only, as in Mesos.
+        # As in Mesos, operator events cover only tasks that were launched.
         task.statuses.keep(status)
         task.ended_wall_s = status.timestamp
         c.complete(framework, task, now)

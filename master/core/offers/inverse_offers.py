@@ -1,8 +1,7 @@
-"""Inverse offers: whoever has something on a machine that is to go is asked to leave.
+"""Inverse offers, which ask frameworks to vacate machines scheduled for maintenance.
 
-Looked after at the end of each allocation, like offers, where something may have changed
-(`Inverse.agents`).  An inverse offer belongs to one stream of its framework: another
-stream starts without any and without filters, as it does with offers.
+They are sent after each allocation cycle, for agents that have changed. Like offers, inverse offers
+and their filters belong to one scheduler stream and do not survive a reconnect.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
 Status = mt.InverseOfferStatus
-# A framework that wants to be asked again at once is asked once in this time.
+# Minimum delay before an inverse offer is repeated.
 LEAST_PAUSE_S: Final = 1.0
 
 
 def look_after(c: Cluster, now: Now) -> None:
-    """Ask those that have something on such a machine and have not been asked."""
+    """Send inverse offers for changed agents, unless one is outstanding or filtered."""
     book = c.inverse
     _sweep(c)
     looked_at, book.agents = sorted(book.agents), set()
@@ -53,7 +52,7 @@ def look_after(c: Cluster, now: Now) -> None:
 
 
 def _sweep(c: Cluster) -> None:
-    """What is of a stream that has ended is void; nobody is told, since nobody is there."""
+    """Drop the inverse offers of closed streams and the responses of removed frameworks."""
     book = c.inverse
     for offer in list(book.offers.values()):
         framework = c.frameworks.get(offer.framework_id)
@@ -66,7 +65,7 @@ def _sweep(c: Cluster) -> None:
 
 
 def _held(c: Cluster, agent: Agent) -> dict[str, Resources]:
-    """What each framework has there."""
+    """Sum each framework's allocations on the agent."""
     held: dict[str, Resources] = {}
     for holder, amount in c.ledger.allocations(agent.agent_id).items():
         held[holder.framework_id] = held.get(holder.framework_id, EMPTY) + amount
@@ -92,7 +91,7 @@ def _make(c: Cluster, link: int, key: tuple[str, str], held: Resources, now: Now
 
 
 def message(c: Cluster, offer: InverseOffer) -> pb.InverseOffer:
-    """The inverse offer as the framework sees it."""
+    """Build the protobuf message for an inverse offer."""
     return pb.InverseOffer(
         id=pb.OfferID(value=offer.offer_id),
         framework_id=pb.FrameworkID(value=offer.framework_id),
@@ -102,13 +101,13 @@ def message(c: Cluster, offer: InverseOffer) -> pb.InverseOffer:
     )
 
 
-# ---- Answers -------------------------------------------------------------------------
+# --- Responses -----------------------------------------------------------------------------------
 
 
 def accept(
     c: Cluster, framework: Framework, call: sched.Call.AcceptInverseOffers, now: Now
 ) -> None:
-    """ACCEPT_INVERSE_OFFERS: it will have left in time."""
+    """Handle ACCEPT_INVERSE_OFFERS: the framework expects to vacate the agent in time."""
     filters = call.filters if call.HasField("filters") else None
     _answer(c, framework, call.inverse_offer_ids, Status.ACCEPT, filters, now)
 
@@ -116,7 +115,7 @@ def accept(
 def decline(
     c: Cluster, framework: Framework, call: sched.Call.DeclineInverseOffers, now: Now
 ) -> None:
-    """DECLINE_INVERSE_OFFERS: it will not."""
+    """Handle DECLINE_INVERSE_OFFERS: the framework does not expect to vacate in time."""
     filters = call.filters if call.HasField("filters") else None
     _answer(c, framework, call.inverse_offer_ids, Status.DECLINE, filters, now)
 
@@ -159,7 +158,7 @@ def _filter(c: Cluster, offer: InverseOffer, seconds: float, now: Now) -> None:
 
 
 def ask_again(c: Cluster, name: str, now: Now) -> None:
-    """A filter is over."""
+    """Expire an inverse offer filter so that the framework is asked again."""
     agent_id, _, framework_id = name.partition("/")
     c.inverse.filters.pop((agent_id, framework_id), None)
     c.inverse.agents.add(agent_id)
@@ -167,13 +166,13 @@ def ask_again(c: Cluster, name: str, now: Now) -> None:
 
 
 def revived(c: Cluster, framework: Framework, now: Now) -> None:
-    """The framework wants to be asked anything again."""
+    """Clear the framework's inverse offer filters after REVIVE."""
     for key in [key for key in c.inverse.filters if key[1] == framework.framework_id]:
         c.timers.cancel("inverse-again", f"{key[0]}/{key[1]}")
         ask_again(c, f"{key[0]}/{key[1]}", now)
 
 
-# ---- Ends ------------------------------------------------------------------------------
+# --- Expiry and removal --------------------------------------------------------------------------
 
 
 def _forget(c: Cluster, offer: InverseOffer) -> None:
@@ -198,21 +197,20 @@ def _rescind(c: Cluster, offer: InverseOffer) -> None:
 
 
 def expire(c: Cluster, offer_id: str, now: Now) -> None:
-    """It was not answered in time; the framework is asked again, but not at once."""
+    """Rescind an unanswered inverse offer and apply the default filter."""
     offer = c.inverse.offers[offer_id]
     _rescind(c, offer)
     _filter(c, offer, c.options.refuse_s, now)
 
 
 def rescind_of(c: Cluster, agent_id: str) -> None:
-    """The agent is away."""
+    """Rescind all inverse offers for an agent."""
     for offer in list(c.inverse.by_agent.get(agent_id, {}).values()):
         _rescind(c, offer)
 
 
 def forget_agent(c: Cluster, agent_id: str) -> None:
-    """Its machine's absence is another one now, or none; or the agent is no more: nothing
-    holds that was asked and said."""
+    """Reset an agent's inverse offer state after its removal or a schedule change."""
     rescind_of(c, agent_id)
     book = c.inverse
     for framework_id in book.asked.pop(agent_id, ()):
@@ -224,7 +222,7 @@ def forget_agent(c: Cluster, agent_id: str) -> None:
 
 
 def statuses(c: Cluster) -> dict[str, list[mt.InverseOfferStatus]]:
-    """By agent: what the frameworks there have answered."""
+    """Return the frameworks' inverse offer responses, by agent ID."""
     found: dict[str, list[mt.InverseOfferStatus]] = {}
     for (agent_id, framework_id), status in sorted(c.inverse.statuses.items(), key=lambda i: i[0]):
         if framework_id in c.frameworks:

@@ -1,4 +1,4 @@
-"""Offers: made from grants, and all the ways in which one ends without being accepted."""
+"""Create offers from allocator grants, and decline, rescind or expire them."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from mesos_py.resources.reservation_keys import put_older_form
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-# How long an offer waits whose answer may have come and is not read yet.
+# Extension for an expired offer whose response may be in the input backlog.
 POSTPONED_S: Final = 0.25
 # How often an extended offer is checked for new demand.
 RECHECK_S: Final = 2.0
 
 
 def make_offers(c: Cluster, grants: Iterable[alloc.Grant], now: Now) -> int:
-    """Turn grants into offers; all of one framework go out as one event.
+    """Turn grants into offers, send one event per framework and return the offer count.
 
-    A grant that no longer holds is dropped, counted, and its agent looked at again.
+    Stale grants are dropped and counted, and their agents are allocated again.
     """
     batches: dict[str, list[pb.Offer]] = {}
     made = 0
@@ -69,8 +69,7 @@ def make_offers(c: Cluster, grants: Iterable[alloc.Grant], now: Now) -> int:
 
 
 def _book(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
-    """Move what is granted from what is free into an offer.  Raises what the ledger does,
-    and nothing has changed then."""
+    """Record a grant as an offer. Propagates ledger errors without changing state."""
     offer = Offer(
         c.ids.offer_id(),
         grant.framework_id,
@@ -97,7 +96,7 @@ def _book(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
 
 
 def _is_time(max_task_s: float | None) -> bool:
-    """Whether tasks can be told to end by then: it fits the wire (292 years)."""
+    """Return whether a duration limit is unset, or positive and fits 64-bit nanoseconds."""
     return max_task_s is None or 0 < max_task_s < 2**63 / 1e9
 
 
@@ -111,7 +110,7 @@ def _set_timeout(c: Cluster, framework: Framework, offer: Offer, now: Now) -> No
 
 
 def offer_message(c: Cluster, framework: Framework, offer: Offer) -> pb.Offer:
-    """The offer as the framework sees it."""
+    """Build the protobuf message for an offer, adapted to the framework's capabilities."""
     agent = c.agents[offer.agent_id]
     executor_ids = [
         pb.ExecutorID(value=executor_id)
@@ -144,24 +143,24 @@ def offer_message(c: Cluster, framework: Framework, offer: Offer) -> pb.Offer:
 
 
 def forget(c: Cluster, offer: Offer, why: str) -> None:
-    """Drop the master's record of an offer whose resources went elsewhere."""
+    """Drop the record of an offer that has already left the ledger."""
     del c.offers[offer.offer_id]
     c.timers.cancel("offer", offer.offer_id)
-    # Neither goes before its offers have.
+    # Frameworks and agents are removed only after their offers.
     c.frameworks[offer.framework_id].offers.discard(offer.offer_id)
     c.agents[offer.agent_id].offers.discard(offer.offer_id)
     c.remember_offer(offer.offer_id, why)
 
 
 def withdraw(c: Cluster, offer: Offer, why: str, now: Now) -> None:
-    """End an offer: what it held is free again.  Says nothing to the framework."""
+    """Remove an offer and free its resources, without notifying the framework."""
     c.ledger.withdraw(offer.agent_id, offer.offer_id)
     forget(c, offer, why)
     c.freed(offer.agent_id, now)
 
 
 def rescind(c: Cluster, offer: Offer, why: str, now: Now) -> None:
-    """End an offer and tell its framework."""
+    """Withdraw an offer and send RESCIND to its framework."""
     offer_metrics.ended(c, offer, "rescinded", now)
     withdraw(c, offer, why, now)
     c.counters["offers_rescinded"] += 1
@@ -177,8 +176,10 @@ def rescind(c: Cluster, offer: Offer, why: str, now: Now) -> None:
 
 
 def postpone(c: Cluster, offer_id: str, now: Now) -> bool:
-    """The offer's time is up, and its answer may be among what was not handed in yet: give
-    it a moment more.  False if it had as much as the longest offer beside its time."""
+    """Briefly extend an expired offer while the master has an input backlog.
+
+    Returns False once the extensions add up to the maximum offer timeout.
+    """
     offer = c.offers[offer_id]
     if now.monotonic_s >= offer.made_s + offer.timeout_s + c.options.offer_timeout_s:
         return False
@@ -206,7 +207,7 @@ def expire(c: Cluster, offer_id: str, now: Now) -> None:
         seconds = max(c.options.refuse_s, 2 * offer.timeout_s)
         note_refusal(c, offer, offer.resources, seconds, now)
         return
-    # It blocks nothing, but others come first now.
+    # A zero-length filter blocks nothing but lowers the framework's rank.
     note_refusal(c, offer, offer.resources, 0.0, now)
     c.timers.set("silent", framework.framework_id, until_s)
     if not was_silent:
@@ -239,20 +240,19 @@ def _awaits_offers(framework: Framework, since_s: float) -> bool:
 
 
 def heard(c: Cluster, framework: Framework, now: Now) -> None:
-    """The framework has answered, or says what it wants: if it is offered nothing since it
-    was silent, that is over."""
+    """Resume offers to a framework that was paused for leaving offers unanswered."""
     if framework.patience is not None and framework.patience.heard():
         c.timers.cancel("silent", framework.framework_id)
         c.tell_framework(framework, now)
 
 
 def try_again(c: Cluster, framework_id: str, now: Now) -> None:
-    """It has been left alone for long enough."""
+    """Resume offers when an unresponsive framework's pause expires."""
     heard(c, c.frameworks[framework_id], now)
 
 
 def answered(c: Cluster, offer: Offer, now: Now) -> None:
-    """The framework has accepted or declined it."""
+    """Feed the response time of an offer into the framework's adaptive timeout."""
     patience = c.frameworks[offer.framework_id].patience
     if patience is not None:
         took_s = now.monotonic_s - offer.made_s
@@ -260,7 +260,7 @@ def answered(c: Cluster, offer: Offer, now: Now) -> None:
 
 
 def refuse_seconds(c: Cluster, filters: pb.Filters | None) -> float:
-    """How long a refusal holds.  Mesos: 5 s if not given or no number, at most a year."""
+    """Return a filter's duration. As in Mesos, it defaults to 5 s and is capped at a year."""
     if filters is None or not filters.HasField("refuse_seconds"):
         return c.options.refuse_s
     seconds = filters.refuse_seconds
@@ -270,8 +270,7 @@ def refuse_seconds(c: Cluster, filters: pb.Filters | None) -> float:
 
 
 def note_refusal(c: Cluster, offer: Offer, resources: Resources, seconds: float, now: Now) -> None:
-    """The framework does not want these resources of that agent for `seconds`, or just
-    did not take them (0)."""
+    """Report declined resources to the allocator, filtering them for `seconds` (may be 0)."""
     c.allocator.tell(
         alloc.Refusal(
             offer.framework_id,
@@ -285,12 +284,12 @@ def note_refusal(c: Cluster, offer: Offer, resources: Resources, seconds: float,
 
 
 def decline(c: Cluster, framework: Framework, call: sched.Call.Decline, now: Now) -> None:
-    """DECLINE: ends offers with a filter.  Offers that are gone are ignored, as in Mesos."""
+    """Handle DECLINE. As in Mesos, offers that no longer exist are ignored."""
     seconds = refuse_seconds(c, call.filters if call.HasField("filters") else None)
     if call.HasField("filters") and call.filters.HasField("refuse_seconds"):
         given = call.filters.refuse_seconds
         if not given >= 0:
-            error = InvalidValue("filters.refuse_seconds", given, f"not usable, took {seconds:g}")
+            error = InvalidValue("filters.refuse_seconds", given, f"is invalid; using {seconds:g}")
             c.refuse_call(framework, sched.Call.DECLINE, error, now)
     for item in call.offer_ids:
         offer = c.offers.get(item.value)
@@ -314,7 +313,7 @@ def decline(c: Cluster, framework: Framework, call: sched.Call.Decline, now: Now
 
 
 def drop_all(c: Cluster, offer_ids: Iterable[str], why: str, now: Now, tell: bool) -> None:
-    """End many offers; `tell`: send RESCIND for each."""
+    """Withdraw several offers, sending RESCIND for each if `tell` is set."""
     end = rescind if tell else withdraw
     for offer_id in sorted(offer_ids):
         end(c, c.offers[offer_id], why, now)

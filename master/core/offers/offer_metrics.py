@@ -1,4 +1,4 @@
-"""How each framework, in each of its roles, deals with its offers: for metrics and explanations."""
+"""Count offer outcomes per framework and role, for metrics and EXPLAIN."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Offer, OfferNumbers
 from mesos_py.base.clock import Now
 
-# Of roles; more are forgotten again when nobody has them any more.
+# Beyond this, the statistics of roles without frameworks are dropped.
 MAX_ROLES = 1000
 End: TypeAlias = Literal["accepted", "declined", "expired", "rescinded"]
 
@@ -19,7 +19,7 @@ def sent(c: Cluster, framework: Framework, offer: Offer) -> None:
 
 
 def ended(c: Cluster, offer: Offer, how: End, now: Now) -> None:
-    """The offer is over.  With an answer of the framework its time counts as well."""
+    """Count an offer's outcome and, if it was accepted or declined, its response time."""
     framework = c.frameworks[offer.framework_id]
     for numbers in _both(c, framework, offer.role):
         setattr(numbers, how, getattr(numbers, how) + 1)

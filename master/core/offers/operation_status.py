@@ -1,8 +1,8 @@
-"""What becomes of operations that frameworks gave ids (Mesos v1, sections 4.2 and 7.3).
+"""Status updates for offer operations that have a framework-assigned ID, as in Mesos v1.
 
-The agent has the operation in its checkpoint before it tells the outcome, and tells it
-until the framework has acknowledged it; as long as that lasts the master remembers it,
-too, and a new master learns it from the agent.  An operation without an id is silent.
+The agent checkpoints an operation and retries its status until the framework acknowledges it. The
+master tracks the operation until then, and relearns it from the agent after a failover. Operations
+without an ID get no status updates.
 """
 
 from __future__ import annotations
@@ -19,29 +19,28 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-# All of them are in each registration of their agent.
+# Bounded because every registration includes the agent's unacknowledged operations.
 MAX_WAITING_BYTES: Final = 1024 * 1024
-# Of one framework, on one agent.
+# Per framework and agent.
 MAX_WAITING: Final = 1000
-# It may even be done: then the offers show it.
-_NOT_KNOWN: Final = "its agent does not know it: it was not told, or its record was damaged"
+# The operation may still have been applied; later offers show whether it was.
+_NOT_KNOWN: Final = "unknown to the agent: it never arrived, or its record was damaged"
 State: TypeAlias = pb.OperationState.ValueType
 
 # ---- To the agent --------------------------------------------------------------------
 
 
 class Waiting(NamedTuple):
-    """Operations of an agent that nobody has acknowledged yet: bytes of all of them, and how
-    many one framework has."""
+    """The total size of an agent's unacknowledged operations, and one framework's count."""
 
     size_bytes: int
     number: int
 
     def require_room(self, agent: Agent, operation: pb.Offer.Operation) -> Waiting:
-        """With one more.  Raises InvalidValue for an id that cannot be given to an operation,
-        and TooLarge where there are enough.
+        """Return the totals with one more operation.
 
-        As in Mesos, an id may look like anything, and be that of another operation as well.
+        Raises InvalidValue for an empty or overlong ID, and TooLarge if a limit is exceeded. As in
+        Mesos, IDs may contain any characters and need not be unique.
         """
         operation_id = operation.id.value
         if not operation_id:
@@ -58,7 +57,7 @@ class Waiting(NamedTuple):
 
 
 def resources_of(operation: pb.Offer.Operation) -> Iterator[pb.Resource]:
-    """What is named in an operation that changes what an agent has."""
+    """Yield the resources named by a reservation or volume operation."""
     yield from operation.reserve.resources
     yield from operation.unreserve.resources
     yield from operation.create.volumes
@@ -71,8 +70,7 @@ def resources_of(operation: pb.Offer.Operation) -> Iterator[pb.Resource]:
 
 
 def allocate(operation: pb.Offer.Operation, role: str) -> None:
-    """Say of the resources of a framework's operation for which role it had them, where the
-    framework has not: agents, operators and later masters read it there, as in Mesos."""
+    """Fill in missing allocation roles, which agents, operators and later masters rely on."""
     for resource in resources_of(operation):
         if not resource.allocation_info.role:
             resource.allocation_info.role = role
@@ -92,9 +90,9 @@ def order(
     *,
     describe: bool = True,
 ) -> None:
-    """Have the agent carry out what is true for this master already.
+    """Send the agent an operation that the master has already applied.
 
-    `describe`: it has to hear who the framework is, should it tell it the outcome.
+    `describe` includes the FrameworkInfo, which the agent needs to report the status.
     """
     message = pb.Operation(info=info, uuid=pb.UUID(value=c.ids.uuid()))
     message.agent_id.value = agent.agent_id
@@ -149,10 +147,10 @@ def _acknowledge(c: Cluster, agent: Agent, uuid: bytes) -> None:
 
 
 def updated(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdateOperation, now: Now) -> bool:
-    """UPDATE_OPERATION: what became of one, perhaps not for the first time.
+    """Handle a possibly repeated UPDATE_OPERATION from an agent.
 
-    False: the agent could not do what this master takes for done.  Its account of the
-    agent is wrong, and the agent has to tell it anew.
+    Returns False if the operation failed. The master's record of the agent's resources is then
+    wrong, and the agent must re-register.
     """
     message = call.operation
     uuid, framework_id = message.uuid.value, message.framework_id.value
@@ -165,13 +163,12 @@ def updated(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdateOperation, now:
         return False
     framework = c.frameworks.get(framework_id)
     if framework is None or not message.info.HasField("id"):
-        # Nobody will ever acknowledge it.
+        # No framework will acknowledge this status.
         c.drop("operation-of-nobody", framework=framework_id, agent=agent.agent_id)
         _acknowledge(c, agent, uuid)
         return True
     if uuid not in agent.operations:
-        # It has crossed its acknowledgement: what is not acknowledged is known since it was
-        # ordered, or since the agent has registered.
+        # All unacknowledged operations are tracked, so this retry crossed its acknowledgement.
         c.drop("operation-acknowledged-already", framework=framework_id, agent=agent.agent_id)
         _acknowledge(c, agent, uuid)
         return True
@@ -198,8 +195,10 @@ def take_back(
     not_done: Mapping[bytes, str],
     now: Now,
 ) -> None:
-    """The agent has registered, and names its operations.  Each is told anew by itself; of
-    the others those that were under way could not be done, or did not arrive."""
+    """Adopt the operations that a registering agent reports, and drop the others.
+
+    The agent resends each status itself. Unreported pending operations failed or never arrived.
+    """
     there = {each.uuid.value: each for each in named}
     for uuid, operation in list(agent.operations.items()):
         if uuid in there:
@@ -218,7 +217,7 @@ def take_back(
 
 
 def agent_lost(c: Cluster, agent: Agent, state: State | None, why: str, now: Now) -> None:
-    """It is cut off, perhaps for ever: what is known of its operations is forgotten."""
+    """Forget a lost agent's operations, reporting `state` to their frameworks if given."""
     for operation in list(agent.operations.values()):
         if state is None:
             _forget(c, operation, now)
@@ -241,8 +240,7 @@ def _end(c: Cluster, operation: Operation, state: State, why: str, now: Now) -> 
 def fail(
     c: Cluster, framework: Framework, operation: pb.Offer.Operation, error: MesosPyError, now: Now
 ) -> None:
-    """An operation of an ACCEPT is not carried out: said in the way of Mesos if it has an
-    id, and in our own always."""
+    """Reject an operation with REFUSED, and also with OPERATION_ERROR if it has an ID."""
     c.refuse_call(framework, sched.Call.ACCEPT, error, now)
     refuse(c, framework, operation, error)
 
@@ -250,15 +248,14 @@ def fail(
 def refuse(
     c: Cluster, framework: Framework, operation: pb.Offer.Operation, error: MesosPyError
 ) -> None:
-    """The same in the way of Mesos alone.  An operation that is under way under the id, since
-    the call has come twice, is not meant."""
+    """Send OPERATION_ERROR, unless the ID is in use by an operation of a duplicate call."""
     operation_id = operation.id.value
     if operation.HasField("id") and _by_id(framework, operation_id) is None:
         _tell(c, framework, _status(operation_id, pb.OPERATION_ERROR, shortened(error.message)))
 
 
 def _by_id(framework: Framework, operation_id: str) -> Operation | None:
-    """The newest with that id."""
+    """Return the framework's most recent operation with this ID."""
     same_id = framework.operations_by_id.get(operation_id)
     return next(reversed(same_id.values())) if same_id else None
 
@@ -278,8 +275,10 @@ def _tell(c: Cluster, framework: Framework, status: pb.OperationStatus) -> None:
 def acknowledge(
     c: Cluster, framework: Framework, call: sched.Call.AcknowledgeOperationStatus, now: Now
 ) -> None:
-    """ACKNOWLEDGE_OPERATION_STATUS.  While its agent is away it is lost, as in Mesos: the
-    outcome comes again when the agent has."""
+    """Handle ACKNOWLEDGE_OPERATION_STATUS.
+
+    As in Mesos, it is dropped while the agent is disconnected; the agent resends the status.
+    """
     if len(call.uuid) != UUID_BYTES:
         error = InvalidValue("uuid", call.uuid.hex(), "must be 16 bytes")
         c.refuse_call(framework, sched.Call.ACKNOWLEDGE_OPERATION_STATUS, error, now)
@@ -300,13 +299,13 @@ def acknowledge(
 
 
 def forget_framework(c: Cluster, framework: Framework, now: Now) -> None:
-    """It is gone for good.  What it has reserved stays."""
+    """Forget a removed framework's operations. Its reservations remain."""
     for operation in list(framework.operations.values()):
         _forget(c, operation, now)
 
 
 def reconcile(c: Cluster, framework: Framework, call: sched.Call.ReconcileOperations) -> None:
-    """RECONCILE_OPERATIONS: one answer for each operation; none named asks for all there are."""
+    """Send the status of each listed operation, or of all operations if none is listed."""
     if not call.operations:
         for operation in framework.operations.values():
             _tell(c, framework, _known(operation))
@@ -316,7 +315,7 @@ def reconcile(c: Cluster, framework: Framework, call: sched.Call.ReconcileOperat
         if known is not None:
             _tell(c, framework, _known(known))
             continue
-        why = "reconciliation: the master does not know it"
+        why = "reconciliation: unknown to the master"
         status = _status(asked.operation_id.value, _state(c, asked.agent_id.value), why)
         if asked.HasField("agent_id"):
             status.agent_id.value = asked.agent_id.value
@@ -326,7 +325,7 @@ def reconcile(c: Cluster, framework: Framework, call: sched.Call.ReconcileOperat
 
 
 def _known(operation: Operation) -> pb.OperationStatus:
-    """Its last status, which is not to be acknowledged in this form."""
+    """Return the latest status without its UUID, so that it needs no acknowledgement."""
     status = pb.OperationStatus()
     status.CopyFrom(operation.message.latest_status)
     status.ClearField("uuid")

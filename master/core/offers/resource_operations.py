@@ -1,10 +1,8 @@
-"""Operations on what agents have: RESERVE and UNRESERVE, CREATE and DESTROY, GROW_VOLUME and
-SHRINK_VOLUME.  Which of them may be, and what follows from one.
+"""Validate and apply reservation and persistent volume operations.
 
-The rules are those of Mesos (src/master/validation.cpp, operation::validate).  What an
-operation changes is changed here at once; the agent is told in the same step, before
-anything that rests on it.  The agent's word counts: when it registers it says what is
-reserved, and that is taken over.
+The rules follow Mesos (src/master/validation.cpp, operation::validate). The master applies an
+operation immediately and sends it to the agent ahead of anything that depends on it. The
+reservations that an agent reports at registration override the master's record.
 """
 
 from __future__ import annotations
@@ -25,10 +23,10 @@ from mesos_py.resources.ranges import intersection
 from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
-# All of it is in each registration of its agent, and each change there is made by name.
+# Per-agent limits, because every registration lists all of the agent's reservations.
 MAX_BYTES: Final = 256 * 1024
 MAX_NAMES: Final = 1000
-# Of all operations of a call: to read one takes a while, in which the master does nothing else.
+# Maximum resources per call; parsing them blocks the master.
 MAX_NAMED: Final = 10 * MAX_NAMES
 _FIELDS: Final = {
     Operation.RESERVE: "reserve",
@@ -40,25 +38,24 @@ _HAS_VOLUMES: Final = pb.AgentInfo.Capability.RESIZE_VOLUME
 
 
 def require_few(operation: pb.Offer.Operation) -> int:
-    """How many amounts the operation names.  Raises TooLarge, before one of them is read, for
-    more than an agent may have."""
+    """Count the operation's resources without parsing them. Raises TooLarge above the limit."""
     named = sum(1 for _ in operation_status.resources_of(operation))
     named = max(named, len(operation.reserve.source))
     if named > MAX_NAMES:
-        text = f"an operation that names {named} amounts, at most {MAX_NAMES} are taken"
+        text = f"the operation names {named} resources; the limit is {MAX_NAMES}"
         raise TooLarge(f"resources: {text}", field="resources")
     return named
 
 
 def require_capable(agent: Agent, operation: pb.Offer.Operation) -> None:
-    """Raises Refused if the agent is of a version that would not know what it is told."""
+    """Raise Refused if the agent's version does not support the operation."""
     if _CAPABLE not in agent.capabilities:
         what = "dynamic reservations"
     elif operation.type in volume_checks.KINDS and _HAS_VOLUMES not in agent.capabilities:
         what = "persistent volumes"
     else:
         return
-    text = f"agent {agent.agent_id} (version {agent.version}) has no {what}"
+    text = f"agent {agent.agent_id} (version {agent.version}) does not support {what}"
     raise Refused(f"{text}: it is older than this master")
 
 
@@ -70,8 +67,10 @@ def asked_by_framework(
     there: Resources,
     left: Resources,
 ) -> Conversion:
-    """What the operation does, on offers of `role` of which so much is `left`, when the agent
-    has what is `there`.  Raises MesosPyError if it may not be."""
+    """Validate a framework's operation and return its resource conversion.
+
+    `there` is the agent's total and `left` the unused part of the offers. Raises MesosPyError.
+    """
     _require_kind(operation)
     require_capable(agent, operation)
     _require_role_of_offer(operation, role)
@@ -98,7 +97,7 @@ def _require_own(conversion: Conversion, role: str, own: str) -> None:
     for key in conversion.converted.names():
         where = f"reserve.resources.{reservation_keys.plain_name(key)}"
         if reservation_keys.role_of(key) != role:
-            reason = f"the offers are of role {role}"
+            reason = f"the offers are for role {role}"
             raise InvalidValue(f"{where}.role", reservation_keys.role_of(key), reason)
         last = reservation_keys.stack_of(key)[-1]
         if own and last.principal != own:
@@ -119,12 +118,11 @@ def _require_role_of_offer(operation: pb.Offer.Operation, role: str) -> None:
         given = resource.allocation_info.role
         if given not in ("", role):
             where = f"resources.{resource.name}.allocation_info.role"
-            raise InvalidValue(where, given, f"the offers are of {role}")
+            raise InvalidValue(where, given, f"the offers are for {role}")
 
 
 class Told(NamedTuple):
-    """What an agent has to say of what is reserved on it while it runs: amounts that differ
-    in anything but their size, and bytes."""
+    """The number and serialized size of an agent's distinct dynamic reservations."""
 
     names: int
     size_bytes: int
@@ -136,10 +134,10 @@ def told(resources: Resources) -> Told:
 
 
 def require_bounds(known: Told, change: Conversion, before: Resources, then: Resources) -> Told:
-    """What an agent has to say when the change has made `then` of `before`, of which it had to
-    say `known`.  Raises TooLarge where that is more than it may, and more than it was.
+    """Return the size of the agent's reservations after `change`.
 
-    Looks at nothing but what changes: a call may bring many changes.
+    Raises TooLarge if it grows beyond a limit. Only the changed resources are examined, because one
+    call may contain many operations.
     """
     names = {*change.consumed.names(), *change.converted.names()}
     old, new = told(before.select(names)), told(then.select(names))
@@ -147,20 +145,19 @@ def require_bounds(known: Told, change: Conversion, before: Resources, then: Res
         known.names - old.names + new.names, known.size_bytes - old.size_bytes + new.size_bytes
     )
     if after.names > max(known.names, MAX_NAMES):
-        text = f"the agent would have {after.names} amounts that are reserved in different ways"
-        raise TooLarge(f"resources: {text}, at most {MAX_NAMES} are kept", field="resources")
+        text = f"the agent would have {after.names} distinct reservations"
+        raise TooLarge(f"resources: {text}; the limit is {MAX_NAMES}", field="resources")
     if after.size_bytes > max(known.size_bytes, MAX_BYTES):
-        text = f"what is reserved there would be {after.size_bytes} bytes"
-        raise TooLarge(f"resources: {text}, at most {MAX_BYTES} are kept", field="resources")
+        text = f"the agent's reservations would be {after.size_bytes} bytes"
+        raise TooLarge(f"resources: {text}; the limit is {MAX_BYTES}", field="resources")
     return after
 
 
 def carry_out(c: Cluster, agent_id: str, operation: pb.Offer.Operation, now: Now) -> None:
-    """The same for an operator: of what is free, and of what is on offer, which is rescinded
-    as far as it takes.  As in Mesos it is done when this returns, but for the agent.
+    """Apply an operator's operation to unallocated resources, rescinding offers as needed.
 
-    Raises NotFound, InvalidValue, TooLarge, Refused if the agent is too old, and Conflict where
-    there is not as much that nobody uses; nothing has changed then.
+    As in Mesos, this does not wait for the agent. Raises NotFound, InvalidValue, TooLarge, Refused
+    (agent too old) or Conflict (resources in use), without changing state.
     """
     agent = c.agents.get(agent_id)
     if agent is None or agent.unreachable is not None:
@@ -188,7 +185,7 @@ def _require_unused(
     wanted = conversion.consumed
     if not unused.contains(wanted):
         name, asked, there = unused.shortfalls(wanted)[0]
-        text = f"{reservation_keys.in_words(name)}: {asked} wanted, {there} there that nobody uses"
+        text = f"{reservation_keys.in_words(name)}: {asked} wanted, {there} available"
         raise Conflict(text, agent=agent.agent_id, field=name, value=asked)
 
 
@@ -197,7 +194,7 @@ def _make_room(c: Cluster, agent: Agent, wanted: Resources, now: Now) -> None:
     for offer in sorted(map(c.offers.__getitem__, agent.offers), key=_newest):
         lacking = {name for name, _, _ in ledger.free(agent_id).shortfalls(wanted)}
         if lacking.intersection(offer.resources.names()):
-            offering.rescind(c, offer, "an operator changes how the agent is reserved", now)
+            offering.rescind(c, offer, "an operator is changing the agent's reservations", now)
             offering.note_refusal(c, offer, offer.resources, c.options.refuse_s, now)
 
 
@@ -206,15 +203,16 @@ def _newest(offer: Offer) -> tuple[float, str]:
 
 
 def changed(c: Cluster, agent: Agent, now: Now) -> None:
-    """The ledger has another total of the agent now: everybody else is told of it."""
+    """Propagate the agent's new total from the ledger to its record and the allocator."""
     agent.total = c.ledger.total(agent.agent_id)
     c.tell_agent(agent, now)
 
 
 def without_fresh(left: Resources, offered: Resources) -> Resources:
-    """Of what a call left, what its framework has not made itself, since it was offered so:
-    that alone is refused, and what it has just reserved is offered again at once.  A volume
-    is another one when it has another size."""
+    """Return the unused resources that were in the original offers.
+
+    Only these are filtered, so new reservations and new or resized volumes are offered at once.
+    """
     scalars = {n: _not_fresh(n, m, offered.scalars.get(n, 0)) for n, m in left.scalars.items()}
     spans = {n: intersection(s, offered.ranges.get(n, ())) for n, s in left.ranges.items()}
     sets = {n: s & offered.sets.get(n, frozenset()) for n, s in left.sets.items()}

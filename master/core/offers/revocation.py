@@ -1,18 +1,15 @@
-"""Taking back: the allocator plans, the framework is asked, and then made to.
+"""Execute the revocations that the allocator plans.
 
-1. The framework gets an inverse offer with a `revocation`: what, until when, which tasks
-   were chosen, and why.  It may end these or others on that agent; whatever it gives up
-   there in that role counts.  Accepting says that it will; declining saves nothing.
-2. At the deadline chosen tasks that still run are killed, as many as it still takes.
-   Their updates say REASON_CONTAINER_PREEMPTED if it is this that ended them.
-3. The allocator is told that it is over: all is free, or nothing more will be.
+1. The framework gets an inverse offer with the resources, deadline, chosen tasks and reason.
+   Anything it releases on that agent in that role counts. Declining has no effect.
+2. At the deadline, as many of the chosen tasks as necessary are killed, with
+   REASON_CONTAINER_PREEMPTED.
+3. The allocator is notified once the resources are free or nothing more can be freed.
 
-The deadline is the same for a framework that is away or does not answer.  What has no
-tasks is taken out of the framework's offers, at once.  All of this is forgotten with the
-leadership: a successor's allocator plans anew.
+The deadline also applies to disconnected frameworks. A revocation without tasks rescinds offers
+immediately. Revocations are not persisted; a new leader plans again.
 
-These are not the inverse offers of maintenance (inverse_offers.py): they know nothing of
-each other but the calls by which both are answered.
+These inverse offers share only the response calls with those of maintenance.
 """
 
 from __future__ import annotations
@@ -32,14 +29,13 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-# A framework's own grace for a task is no way to keep what it is asked for.
+# Cap on a revoked task's kill grace period, so that frameworks cannot stall revocation.
 MOST_GRACE_S: Final = 30.0
 _TASKS_NAMED: Final = 5
 
 
 def look_after(c: Cluster, now: Now) -> None:
-    """After an allocation: begin what the allocator wants back now, and end what it does
-    not want any more."""
+    """Start and cancel revocations as the allocator requests after a cycle."""
     for plan in c.allocator.revocations(c.ledger, now.monotonic_s):
         c.counters["revocations/planned"] += 1
         _begin(c, plan, now)
@@ -49,7 +45,7 @@ def look_after(c: Cluster, now: Now) -> None:
 
 
 def _call_off(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
-    """It is not needed, after all: nothing is killed for it that is not being killed."""
+    """Cancel a revocation, unless its deadline has already passed."""
     account = c.revoking.accounts.get(Place(plan.agent_id, plan.framework_id, plan.role))
     for taking in list(account.takings) if account is not None else ():
         if taking.plan == plan and not taking.over and account is not None:
@@ -76,11 +72,11 @@ def _begin(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
         agent = c.agents[plan.agent_id]
         there = [c.offers[offer_id] for offer_id in agent.offers & framework.offers]
         ids = [offer.offer_id for offer in there if offer.role == plan.role]
-        offering.drop_all(c, ids, f"taken back: {plan.reason}", now, tell=True)
+        offering.drop_all(c, ids, f"revoked: {plan.reason}", now, tell=True)
     _look(c, place, now)
 
 
-# ---- Asking ----------------------------------------------------------------------------
+# --- Inverse offers ------------------------------------------------------------------------------
 
 
 def _ask(c: Cluster, framework: Framework, takings: Iterable[Taking]) -> None:
@@ -97,8 +93,10 @@ def _ask(c: Cluster, framework: Framework, takings: Iterable[Taking]) -> None:
 
 
 def message(framework: Framework, taking: Taking) -> pb.InverseOffer:
-    """The question as the framework sees it.  One that may have several roles hears in
-    which of them: what it gives up in another one does not count."""
+    """Build the inverse offer for a revocation.
+
+    Multi-role frameworks also get the role, since releases in other roles do not count.
+    """
     plan = taking.plan
     asked = pb.InverseOffer(
         id=pb.OfferID(value=taking.offer_id),
@@ -118,7 +116,7 @@ def message(framework: Framework, taking: Taking) -> pb.InverseOffer:
 
 
 def ask_again(c: Cluster, framework: Framework) -> None:
-    """It has a new stream, on which it was asked nothing: the deadlines stay."""
+    """Resend unanswered revocations on a framework's new stream, keeping their deadlines."""
     takings = [
         each
         for each in c.revoking.of_framework(framework.framework_id)
@@ -129,13 +127,13 @@ def ask_again(c: Cluster, framework: Framework) -> None:
 
 
 def forget_answers(c: Cluster, framework: Framework) -> None:
-    """Another instance of the framework begins, and knows nothing of what was promised."""
+    """Clear the recorded responses, so that a new scheduler instance is asked again."""
     for taking in c.revoking.of_framework(framework.framework_id):
         taking.answer = ""
 
 
 def answered(c: Cluster, framework: Framework, offer_id: str, accepted: bool) -> bool:
-    """The answer to an inverse offer; False if it is none of these."""
+    """Record a response to an inverse offer. Return False if it is not for a revocation."""
     taking = c.revoking.by_offer.get(offer_id)
     if taking is None or taking.plan.framework_id != framework.framework_id:
         return False
@@ -147,7 +145,7 @@ def answered(c: Cluster, framework: Framework, offer_id: str, accepted: bool) ->
 
 
 def _void(c: Cluster, taking: Taking) -> None:
-    """There is nothing more to answer."""
+    """Rescind the revocation's inverse offer if it is still outstanding."""
     offer_id, taking.offer_id = taking.offer_id, ""
     c.revoking.by_offer.pop(offer_id, None)
     framework = c.frameworks.get(taking.plan.framework_id)
@@ -158,11 +156,11 @@ def _void(c: Cluster, taking: Taking) -> None:
     c.to_framework(framework, event)
 
 
-# ---- Taking ----------------------------------------------------------------------------
+# --- Enforcement ---------------------------------------------------------------------------------
 
 
 def due(c: Cluster, name: str, now: Now) -> None:
-    """A deadline has passed: what was not given up is taken."""
+    """Enforce a revocation whose deadline has passed."""
     taking = c.revoking.by_name[name]
     taking.over = True
     _void(c, taking)
@@ -170,7 +168,7 @@ def due(c: Cluster, name: str, now: Now) -> None:
 
 
 def settle(c: Cluster, now: Now) -> None:
-    """Before an allocation: look where something has become free."""
+    """Advance revocations on agents that have changed. Called before each cycle."""
     touched, c.revoking.touched = c.revoking.touched, set()
     for agent_id in sorted(touched):
         for place in list(c.revoking.agents.get(agent_id, ())):
@@ -178,13 +176,13 @@ def settle(c: Cluster, now: Now) -> None:
 
 
 def _look(c: Cluster, place: Place, now: Now) -> None:
-    """See what is free of what is wanted there, and kill what is missing and overdue."""
+    """Finish an account's satisfied revocations and kill tasks for its overdue ones."""
     account = c.revoking.accounts.get(place)
     if account is None:
         return
     freed = account.freed(c.ledger.held_on(*place))
     ending = _ending(c, place)
-    # What is, and what soon will be, there for the takings that come next.
+    # Resources that are, or soon will be, free for the remaining revocations.
     pool = {name: freed.get(name, 0) + ending.get(name, 0) for name in {*freed, *ending}}
     for taking in list(account.takings):
         wanted = taking.wanted
@@ -199,7 +197,7 @@ def _look(c: Cluster, place: Place, now: Now) -> None:
 
 
 def _enforce(c: Cluster, taking: Taking, pool: dict[str, int]) -> bool:
-    """Kill tasks of the plan until enough comes.  Whether there is anything to wait for."""
+    """Kill planned victims until enough will be free. Return whether any release is pending."""
     plan = taking.plan
     framework = c.frameworks.get(plan.framework_id)
     coming = framework is None or bool(_ending(c, taking.place))
@@ -234,7 +232,7 @@ def _is_ending(task: Task) -> bool:
 
 
 def _grace_s(task: Task) -> float:
-    """How long the task, or who killed it, wants to be waited for; 0: nothing was said."""
+    """Return the grace period of the pending kill or of the task's policy; 0 if unset."""
     policy = task.pending_kill
     if policy is None or not policy.HasField("grace_period"):
         policy = task.extras.kill_policy if task.extras is not None else pb.KillPolicy()
@@ -242,7 +240,7 @@ def _grace_s(task: Task) -> float:
 
 
 def _ending(c: Cluster, place: Place) -> dict[str, int]:
-    """What the framework's tasks hold there that are on their way to their end."""
+    """Sum the resources of the account's tasks and executors that are terminating."""
     found: dict[str, int] = {}
     framework = c.frameworks.get(place.framework_id)
     for holder, resources in c.ledger.allocations(place.agent_id).items():
@@ -278,18 +276,18 @@ def _tell(c: Cluster, plan: alloc.Revocation, freed: bool, now: Now) -> None:
 
 
 def agent_lost(c: Cluster, agent_id: str, now: Now) -> None:
-    """Nothing becomes free there any more.  Called before its account is closed."""
+    """End all revocations on a lost agent. Call before removing it from the ledger."""
     for place in list(c.revoking.agents.get(agent_id, ())):
         account = c.revoking.accounts[place]
         for taking in list(account.takings):
             _finish(c, account, taking, {}, False, now)
 
 
-# ---- Saying so ---------------------------------------------------------------------------
+# --- Explanations --------------------------------------------------------------------------------
 
 
 def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
-    """What the framework is asked to give up, in sentences."""
+    """Describe the framework's ongoing revocations, for EXPLAIN."""
     found = []
     for taking in c.revoking.of_framework(framework.framework_id):
         plan = taking.plan
@@ -300,11 +298,11 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         if len(plan.task_ids) > _TASKS_NAMED:
             tasks += f" and {len(plan.task_ids) - _TASKS_NAMED} more"
         if taking.over:
-            text = f"{what} on {where} are taken back from it: {plan.reason}"
+            text = f"{what} on {where} are being revoked: {plan.reason}"
         else:
             left_s = max(0.0, taking.deadline_s - now.monotonic_s)
             said = f" (it has {taking.answer})" if taking.answer else ""
-            text = f"it is asked{said} to give up {what} on {where}, else tasks {tasks} are"
+            text = f"it is asked{said} to release {what} on {where}, or tasks {tasks} will be"
             text += f" killed in {left_s:.1f} s: {plan.reason}"
         found.append(text)
     return found

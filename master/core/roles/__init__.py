@@ -1,0 +1,1 @@
+"""Role policies, quota, and frameworks' needs and guarantees."""

@@ -1,7 +1,7 @@
-"""What frameworks are guaranteed: said at the subscription, and when it has changed.
+"""Notify frameworks of their guaranteed resources at subscription and on change.
 
-It may change with each allocation, and it takes a look at all frameworks to find out; so
-that is done about once a second, and not at all while nothing is allocated.
+Computing guarantees visits every framework, so updates are sent at most once a second and only
+after an allocation cycle.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
 PAUSE_S: Final = 1.0
-# In a pause so many new subscriptions are looked up at once.  After a change of the
-# master there may be thousands; the others are told at the end of the pause.
+# Maximum lookups for new subscriptions per interval. Thousands may subscribe after a failover; the
+# rest get their guarantee with the next update.
 AT_ONCE: Final = 20
 
 
 def of_new(c: Cluster, framework: Framework) -> Iterable[pb.Resource]:
-    """What SUBSCRIBED says; the allocator knows the framework already."""
+    """Return the guarantee for SUBSCRIBED. The allocator must already know the framework."""
     book = c.guarantees
     if book.looked_up < AT_ONCE:
         book.looked_up += 1
@@ -32,7 +32,7 @@ def of_new(c: Cluster, framework: Framework) -> Iterable[pb.Resource]:
 
 
 def look_after(c: Cluster, now: Now) -> None:
-    """After an allocation."""
+    """Send or schedule guarantee updates after an allocation cycle."""
     next_s = c.guarantees.pushed_s + PAUSE_S
     if next_s <= now.monotonic_s:
         push(c, "", now)
@@ -41,7 +41,7 @@ def look_after(c: Cluster, now: Now) -> None:
 
 
 def push(c: Cluster, _: str, now: Now) -> None:
-    """Tell everybody whose guarantee is another one than he was told last."""
+    """Send GUARANTEE to each connected framework whose guarantee has changed."""
     c.timers.cancel("guarantees", "")
     c.guarantees.pushed_s = now.monotonic_s
     c.guarantees.looked_up = 0
@@ -58,7 +58,7 @@ def push(c: Cluster, _: str, now: Now) -> None:
 
 
 def _asked(c: Cluster) -> Mapping[str, Mapping[str, int]]:
-    """What the allocator says; nothing, if it fails: no subscription fails for it."""
+    """Query the allocator, returning no guarantees on error so that subscriptions succeed."""
     try:
         return c.allocator.guarantees(c.ledger)
     except Exception as error:

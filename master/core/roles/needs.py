@@ -1,14 +1,11 @@
-"""What frameworks say that they wait for, and need to hold (REQUEST).
+"""Handle REQUEST, with which frameworks declare their needs.
 
-What only waits explains, and nothing else.  Needs are cut to what operators allow
-(RolePolicy.need_limit), told to the allocator, and answered by NEEDS after the next
-allocation, which is when it is known whether the framework is admitted; and again when
-that changes.
+Requests marked `waiting` are used only by EXPLAIN. The others are needs: they are capped by
+`RolePolicy.need_limit` and passed to the allocator. A NEEDS event follows the next allocation
+cycle, when admission is known, and every later change.
 
-Needs are state.  A framework that is away keeps those that it stated: they protect what
-it holds, and the allocator takes nothing from others for it meanwhile, since it is not
-active.  Its driver states them again on its next stream; another instance of the
-framework begins without any.
+A disconnected framework keeps its needs. They protect its resources but trigger no revocation. Its
+driver declares them again on reconnecting; a new scheduler instance starts with none.
 """
 
 from __future__ import annotations
@@ -29,20 +26,20 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
 MAX_NEEDS: Final = 1000
-# All of them together: they are kept, and said again in answers and explanations.
+# Maximum size of a call, which is stored and echoed in events and explanations.
 MAX_BYTES: Final = 1024 * 1024
-# Of what was cut so many are said one by one.
+# Maximum number of reduced needs that are reported individually.
 _TOLD: Final = 20
 
 
 def request(c: Cluster, framework: Framework, call: sched.Call.Request, now: Now) -> None:
-    """REQUEST: replaces all that was stated, or nothing of it is taken over (REFUSED)."""
+    """Replace all of the framework's requests, or reply with REFUSED and change nothing."""
     try:
         _check(framework, call)
     except MesosPyError as error:
         c.refuse_call(framework, sched.Call.REQUEST, error, now)
         return
-    # Copies: a part of a message keeps the whole batch in memory that it came in.
+    # Copy, because a submessage keeps its whole batch in memory.
     given = list(sched.Call.Request(requests=call.requests).requests)
     framework.requests = given
     stated = [item for item in given if not item.waiting]
@@ -67,7 +64,7 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
         if item.waiting:
             continue
         if not resources:
-            raise InvalidValue("requests.resources", "", "a need must be of something")
+            raise InvalidValue("requests.resources", "", "must not be empty")
         if item.HasField("count") and item.count < 1:
             raise InvalidValue("requests.count", item.count, "must be at least 1")
         if item.agent_id.value:
@@ -77,14 +74,14 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
             raise InvalidValue("requests.role", role, "is not a role of the framework")
 
 
-# ---- What operators allow --------------------------------------------------------------
+# --- Need limits ---------------------------------------------------------------------------------
 
 
 def settle(c: Cluster, framework: Framework) -> bool:
-    """Cut the stated needs anew; says whether what is left is another.
+    """Apply role need limits to the declared needs; return whether the result changed.
 
-    Limits hold for all needs of a framework together that fall under them, in the order
-    in which they are stated: first counts are cut, then needs are left out.
+    Needs consume a limit in declaration order. One that exceeds it has its count reduced, or is
+    dropped if no bundle fits.
     """
     book = framework.needs
     before = book.rows
@@ -95,7 +92,7 @@ def settle(c: Cluster, framework: Framework) -> bool:
         what = f"need {item.name!r}" if item.name else "a need"
         role = item.role or next(iter(framework.roles), "")
         if role not in framework.roles:
-            book.cuts.append(f"{what}: the framework has not the role {role!r} any more")
+            book.cuts.append(f"{what}: the framework no longer has the role {role!r}")
             continue
         resources = Resources.from_proto("requests.resources", item.resources)
         asked = item.count if item.HasField("count") else 1
@@ -103,7 +100,7 @@ def settle(c: Cluster, framework: Framework) -> bool:
         spent = used.setdefault(limiting, {})
         count, short = _allowed(resources, asked, limit, spent)
         if count < asked:
-            left = f"cut from {asked} to {count}" if count else "left out"
+            left = f"reduced from {asked} to {count}" if count else "dropped"
             most = f"{milli_text(limit[short])} {short}"
             book.cuts.append(f"{what}: {left}, role {limiting!r} allows needs of {most} at most")
         if not count:
@@ -122,7 +119,7 @@ def settle(c: Cluster, framework: Framework) -> bool:
 
 
 def _limit(c: Cluster, role: str) -> tuple[str, Mapping[str, int]]:
-    """The nearest role that has a limit, and that; the role itself if there is none."""
+    """Return the nearest role with a need limit and that limit, or (role, {}) if none."""
     for name in ancestors(role):
         limit = c.policy(name).need_limit
         if limit:
@@ -133,7 +130,7 @@ def _limit(c: Cluster, role: str) -> tuple[str, Mapping[str, int]]:
 def _allowed(
     resources: Resources, asked: int, limit: Mapping[str, int], spent: Mapping[str, int]
 ) -> tuple[int, str]:
-    """How many of them the limit has room for, and what it has too little of."""
+    """Return how many bundles fit within the limit, and the name of the limiting resource."""
     count, short = asked, ""
     for name, milli in resources.scalars.items():
         if name in limit and milli:
@@ -144,7 +141,7 @@ def _allowed(
 
 
 def policy_changed(c: Cluster, now: Now) -> None:
-    """Operators allow something else."""
+    """Reapply need limits to all frameworks after a role policy change."""
     for framework in c.frameworks.values():
         if framework.needs.stated and settle(c, framework):
             c.needs.unanswered.add(framework.framework_id)
@@ -152,21 +149,21 @@ def policy_changed(c: Cluster, now: Now) -> None:
 
 
 def roles_changed(c: Cluster, framework: Framework) -> None:
-    """The framework has other roles; the allocator is told of all that by the caller."""
+    """Reapply need limits after the framework's roles change. The caller updates the allocator."""
     if framework.needs.stated and settle(c, framework):
         c.needs.unanswered.add(framework.framework_id)
 
 
 def forget(framework: Framework) -> None:
-    """Another instance of the framework begins; the caller tells the allocator."""
+    """Clear the framework's needs. The caller updates the allocator."""
     framework.needs = Needs()
 
 
-# ---- Answers ---------------------------------------------------------------------------
+# --- Responses -----------------------------------------------------------------------------------
 
 
 def answer(c: Cluster) -> None:
-    """After an allocation: tell those who wait for an answer, or to whom another one is due."""
+    """Send NEEDS to frameworks whose needs or admission changed. Called after each cycle."""
     book = c.needs
     waiting = c.allocator.waiting()
     if not book.unanswered and not waiting and not book.waiting:
@@ -181,7 +178,7 @@ def answer(c: Cluster) -> None:
         why = waiting.get(framework_id)
         said = framework.needs.cuts[:_TOLD]
         if len(framework.needs.cuts) > _TOLD:
-            said.append(f"{len(framework.needs.cuts) - _TOLD} more needs were cut")
+            said.append(f"{len(framework.needs.cuts) - _TOLD} more needs were reduced")
         if why is not None:
             said.append(f"not admitted: {why}")
         event = sched.Event(type=sched.Event.NEEDS)
@@ -192,5 +189,5 @@ def answer(c: Cluster) -> None:
 
 
 def findings(c: Cluster, framework: Framework) -> list[str]:
-    """What was cut, in sentences."""
-    return [f"cut by an operator's limit: {cut}" for cut in framework.needs.cuts[:_TOLD]]
+    """Describe the needs that limits have reduced, for EXPLAIN."""
+    return [f"need limit applied: {cut}" for cut in framework.needs.cuts[:_TOLD]]

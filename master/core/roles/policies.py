@@ -1,8 +1,7 @@
-"""What operators say of roles: merged, checked, stored, and then in effect.
+"""Merge, validate, persist and apply role policy changes.
 
-Several changes at once are carried out together or not at all.  What is decided is
-stored before anything follows from it; until then the next change builds on it
-(`decided_policies`), and offers are still made by what was stored before (`policies`).
+The changes of one call are atomic and take effect once durable. Until then, further changes build
+on `Cluster.decided_policies` while allocation still uses `Cluster.policies`.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ from mesos_py.resources.names import likely_meant
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
-# The fields of a RolePolicy on the wire, and their names here.
+# Protobuf field name -> RolePolicy attribute.
 FIELDS: Final = {
     "weight": "weight",
     "priority": "priority",
@@ -52,9 +51,9 @@ _WIRE: Final = {ours: wire for wire, ours in FIELDS.items()}
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What is to be said of one role from now on, under `fields` (empty: under all).
+    """An update to the listed `fields` of a role's policy, or to all if none is listed.
 
-    `where` is what errors call it.
+    `where` is the field path used in error messages.
     """
 
     role: str
@@ -64,7 +63,7 @@ class Change:
 
 
 def weight_changes(weights: Mapping[str, float]) -> list[Change]:
-    """As changes that say nothing but weights."""
+    """Convert role weights to changes that update only the weight."""
     return [
         Change(role, pb.RolePolicy(weight=weight), ("weight",), f"weight_infos[{role}]")
         for role, weight in weights.items()
@@ -78,12 +77,11 @@ def update(
     then: Callable[[Now], None],
     now: Now,
 ) -> None:
-    """Carry out all changes, or none of them; `then` follows once they are in effect.
+    """Apply policy changes atomically, and call `then` once they are in effect.
 
-    `force`: take guarantees that the agents of now cannot keep together.  Raises
-    InvalidValue for what cannot be said, Conflict (InsufficientResources, where agents
-    that come would do) for what cannot hold together, and TooLarge; nothing has changed
-    then.
+    `force` accepts guarantees beyond the cluster's capacity and resource names that look
+    misspelled. Raises InvalidValue, Conflict (inconsistent policies), InsufficientResources or
+    TooLarge, without changing state.
     """
     decided = dict(c.decided_policies)
     records: dict[str, Message | None] = {}
@@ -116,14 +114,14 @@ def update(
 
 
 def _merged(c: Cluster, change: Change, where: str) -> RolePolicy:
-    """All that is said of the role with the change.  Raises InvalidValue."""
+    """Return the role's policy with the change applied. Raises InvalidValue."""
     for name in change.fields:
         if name not in FIELDS:
             known = ", ".join(FIELDS)
-            raise InvalidValue(f"changes[{change.role}].fields", name, f"is none of {known}")
+            raise InvalidValue(f"changes[{change.role}].fields", name, f"must be one of {known}")
     given = policy_from_proto(where, change.policy)
     if not change.policy.HasField("weight"):
-        # Nothing is said of it any more: what the flags of this master say holds.
+        # An unset weight reverts to the value from the flags.
         given = replace(given, weight=c.unspoken_policy(change.role).weight)
     old = c.decided_policies.get(change.role, DEFAULT_POLICY)
     kept = {FIELDS[name] for name in FIELDS if change.fields and name not in change.fields}
@@ -138,7 +136,7 @@ def _merged(c: Cluster, change: Change, where: str) -> RolePolicy:
 
 
 def _wire_field(field: str) -> str:
-    """What RolePolicy.check calls `roles[web].limit.cpus` is `limits.cpus` on the wire."""
+    """Map an error's field path to the protobuf name: `roles[web].limit.cpus` to `limits.cpus`."""
     if field.startswith("weights["):
         return "weight"
     ours, dot, name = field.rpartition("].")[2].partition(".")
@@ -146,12 +144,12 @@ def _wire_field(field: str) -> str:
 
 
 def _records(c: Cluster, change: Change, merged: RolePolicy) -> dict[str, Message | None]:
-    """How the registry is to hold it: what is as if nothing had been said has no record."""
+    """Build the registry writes for a change. Default values delete their record."""
     made: dict[str, Message | None] = {}
     fields = change.fields or tuple(FIELDS)
     if "weight" in fields:
         said = change.policy.HasField("weight")
-        # What the flags say comes back with the next master, unless it is told otherwise.
+        # Store a default weight too if it overrides a flag, or the flag would win after a restart.
         default = merged.weight == c.unspoken_policy(change.role).weight == DEFAULT_POLICY.weight
         weight = reg.Weight(weight=merged.weight) if said and not default else None
         made[WEIGHT + change.role] = weight
@@ -161,7 +159,7 @@ def _records(c: Cluster, change: Change, merged: RolePolicy) -> dict[str, Messag
 
 
 def role_record(policy: RolePolicy) -> reg.Role | None:
-    """All but the weight, which has a record of its own; None if that says nothing."""
+    """Encode a policy without its separately stored weight; return None if it is the default."""
     rest = replace(policy, weight=DEFAULT_POLICY.weight)
     if rest.is_default:
         return None
@@ -171,13 +169,13 @@ def role_record(policy: RolePolicy) -> reg.Role | None:
 
 
 def read_role(role: str, record: reg.Role) -> RolePolicy:
-    """What a record says of the role.  Raises InvalidValue for what cannot be."""
+    """Decode a role's registry record. Raises InvalidValue."""
     policy = replace(policy_from_proto("policy", record.policy), weight=DEFAULT_POLICY.weight)
     policy.check(role)
     return policy
 
 
-# ---- What can hold -------------------------------------------------------------------
+# --- Validation ----------------------------------------------------------------------------------
 
 
 def _reject_misspelled(
@@ -202,8 +200,10 @@ def _reject_misspelled(
 def _require_feasible(
     c: Cluster, decided: Mapping[str, RolePolicy], names: Mapping[str, str], force: bool
 ) -> None:
-    """Raises for what cannot hold and could before, or has become worse by the changes:
-    what agents that went have made impossible must not stand in the way of others."""
+    """Raise if the changes introduce or worsen a policy violation.
+
+    Existing violations, such as those caused by lost agents, do not block other changes.
+    """
     total, hosts = {}, {}
     if any(policy.guarantee for policy in decided.values()):
         total = _cluster_total(c)
@@ -234,7 +234,7 @@ def _error(problem: Problem, names: Mapping[str, str]) -> Conflict:
 
 
 def _cluster_total(c: Cluster) -> dict[str, int]:
-    """What the agents have that are here, and those that are to come back."""
+    """Sum the resources of registered agents and of agents expected to re-register."""
     amounts = dict(c.ledger.cluster_total())
     for expected in c.expected.values():
         there = Resources.from_proto("agent_info.resources", expected.info.resources)
@@ -254,7 +254,7 @@ def _hosts(c: Cluster) -> dict[str, list[str]]:
 
 
 def unknown_agents(c: Cluster, policy: RolePolicy) -> list[str]:
-    """Agents that the policy names and of which nothing is known here (yet)."""
+    """Return the policy's dedicated agent names that match no known agent."""
     if not policy.agents:
         return []
     hosts = _hosts(c)
@@ -266,8 +266,7 @@ def unknown_agents(c: Cluster, policy: RolePolicy) -> list[str]:
 
 
 def take_effect(c: Cluster, changed: Mapping[str, RolePolicy], now: Now) -> None:
-    """From now on offers are made by this.  Offers that are out and should not be are
-    rescinded, and no others; what runs is not touched."""
+    """Activate new policies and rescind the offers that violate them. Tasks keep running."""
     before = {role: c.policy(role) for role in changed}
     for role, policy in changed.items():
         if policy.is_default:
@@ -311,7 +310,7 @@ def _rescind_reserved(c: Cluster, before: Mapping[str, RolePolicy], now: Now) ->
 def _rescind_above_limit(
     c: Cluster, role: str, before: RolePolicy, policy: RolePolicy, offers: Sequence[Offer], now: Now
 ) -> None:
-    """The newest offers to the role and those below it, until its new limit is kept."""
+    """Rescind the newest offers in the role's subtree until it is within its lowered limit."""
     lowered = [
         name for name, most in policy.limit.items() if most < before.limit.get(name, math.inf)
     ]
@@ -330,8 +329,10 @@ def _rescind_above_limit(
 
 
 def _rescind_outranked(c: Cluster, before: Mapping[str, RolePolicy], now: Now) -> None:
-    """Offers to roles that stood before one that wants something, and stand behind it by
-    the new weights, until they do not (a departure from Mesos, which rescinds all)."""
+    """Rescind offers of roles that the new weights rank behind a role that wants offers.
+
+    Mesos rescinds all offers instead.
+    """
     changed = {role for role, old in before.items() if old.weight != c.policy(role).weight}
     if not changed:
         return
@@ -369,7 +370,7 @@ def _rescind_until_behind(c: Cluster, pairs: list[tuple[str, str]], now: Now) ->
         shares = c.allocator.shares(c.ledger)
         pairs = [(a, b) for a, b in pairs if offers.get(a) and shares[a] > shares[b]]
         for loser, winner in pairs:
-            why = f"{winner} comes before {loser} by its weight now"
+            why = f"{winner} now outranks {loser} by weight"
             for offer in reversed(offers[loser][-count:]):
                 if offer.offer_id in c.offers:
                     offering.rescind(c, offer, why, now)

@@ -1,4 +1,4 @@
-"""Quota as Mesos has it, on top of what is said of roles (policies.py)."""
+"""The Mesos quota API, implemented on top of role policies."""
 
 from __future__ import annotations
 
@@ -18,11 +18,10 @@ _FIELDS = ("guarantees", "limits")
 
 
 def changes(c: Cluster, configs: Iterable[qt.QuotaConfig], *, force: bool) -> list[Change]:
-    """What the configurations say of their roles; of a role that comes twice, the last.
+    """Convert quota configs to policy changes. If a role is repeated, the last one wins.
 
-    Raises InvalidValue for a role below another one, for which Mesos has no quota (a policy
-    can be given to it), and InsufficientResources for a limit below what runs already,
-    unless `force`.
+    Raises InvalidValue for a nested role, which Mesos quota does not support. Unless `force` is
+    set, raises InsufficientResources for a limit below current consumption.
     """
     made = []
     corrections = {} if force else _corrections(c)
@@ -30,7 +29,7 @@ def changes(c: Cluster, configs: Iterable[qt.QuotaConfig], *, force: bool) -> li
         where = f"quota_configs[{config.role}]"
         if "/" in config.role:
             raise InvalidValue(
-                f"{where}.role", config.role, "is nested, and has no quota of its own"
+                f"{where}.role", config.role, "is nested; quota can be set only on top-level roles"
             )
         policy = pb.RolePolicy()
         for name, amount in config.guarantees.items():
@@ -44,14 +43,16 @@ def changes(c: Cluster, configs: Iterable[qt.QuotaConfig], *, force: bool) -> li
 
 
 def first(c: Cluster, asked: qt.QuotaRequest) -> list[Change]:
-    """The same in the older form: what is guaranteed is the limit as well, of a role that has
-    no quota yet.  Raises InvalidValue, also for what is no number."""
+    """Convert a legacy SET_QUOTA request, whose guarantee is also the limit.
+
+    Raises InvalidValue if the role already has a quota or a resource is not a scalar.
+    """
     if _has_quota(c, asked.role):
-        raise InvalidValue("quota_request.role", asked.role, "has a quota already")
+        raise InvalidValue("quota_request.role", asked.role, "already has a quota")
     config = qt.QuotaConfig(role=asked.role)
     for each in asked.guarantee:
         if each.type != pb.Value.SCALAR or each.name in config.limits:
-            reason = "must be a number, and be there only once"
+            reason = "must be a scalar and appear only once"
             raise InvalidValue("quota_request.guarantee", each.name, reason)
         config.guarantees[each.name].CopyFrom(each.scalar)
         config.limits[each.name].CopyFrom(each.scalar)
@@ -61,7 +62,7 @@ def first(c: Cluster, asked: qt.QuotaRequest) -> list[Change]:
 
 
 def none(c: Cluster, role: str) -> list[Change]:
-    """That the role has no quota any more.  Raises InvalidValue for one that has none."""
+    """Return the change that removes a role's quota. Raises InvalidValue if it has none."""
     if not _has_quota(c, role):
         raise InvalidValue("role", role, "has no quota")
     return [Change(role, pb.RolePolicy(), _FIELDS, f"remove_quota[{role}]")]
@@ -73,7 +74,7 @@ def _has_quota(c: Cluster, role: str) -> bool:
 
 
 def status(c: Cluster) -> qt.QuotaStatus:
-    """The quota of all roles that have one."""
+    """List the quota of every role that has one."""
     found = qt.QuotaStatus()
     for role in sorted(c.policies):
         policy = c.policies[role]
@@ -94,8 +95,10 @@ def status(c: Cluster) -> qt.QuotaStatus:
 
 
 def consumed(c: Cluster, role: str) -> dict[str, int]:
-    """What the role and those below it use, in thousandths: without offers, which can be
-    taken back, and with what is reserved for them, used or not."""
+    """Return the consumption of a role's subtree, in thousandths.
+
+    It includes unused reservations and excludes offers.
+    """
     return _consumed(c, role, _corrections(c))
 
 

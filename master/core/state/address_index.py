@@ -1,4 +1,4 @@
-"""Which agents are, or were last, at an address."""
+"""Look up agents by their last known network address."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ Place: TypeAlias = tuple[str, int, str]  # ip, port, host name
 
 
 class Places:
-    """An index, so that a new agent need not be compared with all others."""
+    """An index of agents by address, which avoids a scan for each new agent."""
 
     def __init__(self) -> None:
         self._place_of: dict[str, Place] = {}
         self._at: dict[Place, dict[str, None]] = {}
 
     def put(self, agent_id: str, info: pb.AgentInfo) -> None:
-        """The agent is there now, and nowhere else."""
+        """Record the agent's address, replacing any previous one."""
         place = _place(info)
         if self._place_of.get(agent_id) == place:
             return
@@ -34,7 +34,7 @@ class Places:
                 del self._at[place]
 
     def at(self, info: pb.AgentInfo) -> list[str]:
-        """The agents there; none at an address without a port, which nobody has alone."""
+        """Return the agents at this address; none if it has no port and so is not unique."""
         return list(self._at.get(_place(info), ())) if info.port else []
 
 

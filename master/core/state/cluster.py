@@ -1,4 +1,4 @@
-"""The state of one master, and the few steps that every topic shares."""
+"""The master's in-memory state, and the helpers that all handlers share."""
 
 from __future__ import annotations
 
@@ -45,20 +45,20 @@ MAX_TALLIES = 100
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What the operator may choose; the defaults follow Mesos unless noted.
+    """Settings of the core. Defaults follow Mesos unless noted.
 
-    `offer_timeout_s`: Mesos never expires offers, which lets one silent framework
-    starve the others.  It is the most; each framework begins with
-    `first_offer_timeout_s` (patience.py).  `revocation_grace_s`: what a framework has to
-    choose what it gives up.  `agent_timeout_s`: from the loss of the link, or from the
-    beginning of this leadership, until the agent counts as unreachable (Mesos: five
-    missed pings of 15 s).  `standby_hold_s`: how long the standbys of a framework that
-    has not subscribed to this master wait for the instance that was active before.
+    Attributes:
+        offer_timeout_s: Maximum lifetime of an offer. Mesos has none by default, which lets one
+            unresponsive framework starve the others.
+        first_offer_timeout_s: Initial value of each framework's adaptive offer timeout.
+        agent_timeout_s: Time from a disconnect, or from the start of the term, until an agent is
+            marked unreachable (Mesos: five missed pings of 15 s).
+        standby_hold_s: How long standbys wait for the active instance after a master failover.
     """
 
     offer_timeout_s: float = 30.0
     first_offer_timeout_s: float = 2.0
-    # From the question what a framework gives up to the end of what was chosen for it.
+    # Time between a revocation's inverse offer and the killing of its victims.
     revocation_grace_s: float = 5.0
     refuse_s: float = 5.0
     max_refuse_s: float = 365 * 86400.0
@@ -73,32 +73,31 @@ class Options:
     max_unreachable_tasks: int = 1000
     max_task_bytes: int = 4 * 1024 * 1024
     allocation_window_s: float = 0.01
-    # Allocation may take this share of the time; then cycles move apart.
+    # Maximum fraction of time spent on allocation.
     allocation_load: float = 0.4
     protocol_version: int = 1
-    # Whether there is a registry that outlives this master.
+    # Whether the registry survives a restart.
     durable: bool = False
-    # At most so many agents in this time are taken for lost (0: no limit).
+    # Maximum agents marked unreachable per `removal_per_s`; 0 means no limit.
     removal_limit: int = 0
     removal_per_s: float = 0.0
-    # If more than so many in a hundred agents are missing after a change of leader, none
-    # of them is taken for lost.
+    # If a larger percentage of agents is missing after a failover, none is marked unreachable.
     recovery_removal_percent: float = 100.0
-    # After a change of leader nothing is offered until this share of the agents is
-    # back, or so much time has passed.
+    # After a failover, offers are paused until this fraction of the agents has re-registered or the
+    # timeout expires.
     allocation_recovery_factor: float = 0.8
     allocation_recovery_timeout_s: float = 10.0
-    # Of the agents that are unreachable, and of those that are gone for good, so many.
+    # Maximum unreachable agents remembered, and separately, maximum gone agents.
     max_remembered_agents: int = 10_000
 
 
 @dataclass(slots=True)
 class AllocationClock:
-    """When the next allocation cycle is due (see master.py), and how long they took."""
+    """Scheduling state and timing statistics of allocation cycles."""
 
     wanted_since_s: float | None = None
     not_before_s: float = 0.0
-    # Since when a cycle that is due waits.
+    # When a due cycle was first postponed by an input backlog.
     postponed_s: float | None = None
     seconds: float = 0.0
     longest_s: float = 0.0
@@ -109,7 +108,7 @@ class AllocationClock:
 
 
 class Cluster(Said):
-    """All that the master knows.  Changed by the functions of this package only."""
+    """All in-memory state of one leader term. Only `master.core` may modify it."""
 
     def __init__(
         self,
@@ -123,58 +122,57 @@ class Cluster(Said):
         super().__init__()
         self.options, self.info, self.ids = options, info, ids
         self.outbox, self.allocator = outbox, allocator
-        # Which leadership this is: each has a higher number than those before it.
+        # Increases with every leader term.
         self.epoch = epoch
         self.registry = Registry(outbox, durable=options.durable)
         self.timers = Timers()
         self.agents: dict[str, Agent] = {}
-        # Admitted and not taken for lost, but not back yet: see recovery.
+        # Admitted agents that have not re-registered yet.
         self.expected: dict[str, Expected] = {}
         self.recovery = Recovery()
         # Registrations that wait for the registry, by agent.
         self.admissions: dict[str, Admission] = {}
         self.admission_of_link: dict[int, str] = {}
-        # Agents of which frameworks were told that they are unreachable, the longest
-        # first, and those that can never come back, with the moment of that.
+        # Unreachable agents, oldest first, and gone agents with the time they were marked.
         self.unreachable: dict[str, None] = {}
         self.gone: dict[str, float] = {}
-        # Who is at an address, of `agents` and `expected`.
+        # Covers both `agents` and `expected`.
         self.places = Places()
         self.removals = Limiter(options.removal_limit, options.removal_per_s)
         self.frameworks: dict[str, Framework] = {}
         self.ledger = TenantLedger(self.frameworks)
-        # (framework id, task id) by agent: thousands come back at once, and find their own.
+        # Agent ID -> unreachable (framework ID, task ID); keeps mass re-registration fast.
         self.unreachable_on: dict[str, set[tuple[str, str]]] = {}
         self.completed_frameworks: OrderedDict[str, Framework] = OrderedDict()
         self.offers: dict[str, Offer] = {}
-        # Why an offer is no more, for those who still try to use it.
+        # Why recent offers ended, for error messages on late use.
         self.ended_offers: OrderedDict[str, str] = OrderedDict()
         self.agent_of_link: dict[int, str] = {}
         self.framework_of_link: dict[int, str] = {}
-        # Instances that wait to take over, in order, and whose links those are.
+        # Standby queues by framework ID, and the framework ID of each standby link.
         self.standbys: dict[str, list[Standby]] = {}
         self.standby_of_link: dict[int, str] = {}
-        # What frameworks that were removed still occupy, until their processes are gone.
+        # Tasks and executors that are no longer tracked but hold resources until they exit.
         self.lingering: dict[tuple[str, str, str, str], Holder] = {}
         self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
-        # Planned absences: as the registry has them, and as they were decided last.
+        # The durable maintenance schedule, and the latest one including pending writes.
         self.machines = self.planned = Machines()
         self.inverse = Inverse()
         self.needs, self.guarantees = NeedsBook(), Guarantees()
         self.revoking = Revoking()
-        # How many words of operators about an agent are on their way to the registry.
+        # Pending registry writes for operator requests, by agent ID.
         self.deciding: Counter[str] = Counter()
         self.counters: Counter[str] = Counter()
-        # By role, those of frameworks that are no more included.
+        # By role, including offers to removed frameworks.
         self.offer_numbers: dict[str, OfferNumbers] = {}
         self.allocation = AllocationClock()
-        # None: nobody watches.
+        # None while the event stream has no subscribers.
         self.news: News | None = None
 
     # ---- New ids ---------------------------------------------------------
 
     def new_framework_id(self) -> str:
-        """One that nobody has: a framework may bring any id, also one of this form."""
+        """Generate an unused ID; frameworks may choose their own IDs in the same format."""
         made = self.ids.framework_id()
         while made in self.frameworks or made in self.completed_frameworks:
             made = self.ids.framework_id()
@@ -189,12 +187,12 @@ class Cluster(Said):
     # ---- Output ----------------------------------------------------------
 
     def drop(self, reason: str, **ids: object) -> None:
-        """Something is ignored or refused: count it and have it logged."""
+        """Count and log an ignored or rejected input."""
         self.counters[f"dropped/{reason}"] += 1
         self.outbox.dropped(reason, **ids)
 
     def to_framework(self, framework: Framework, event: scheduler_pb2.Event) -> bool:
-        """Send to the framework if it is connected; says whether it is."""
+        """Send an event to the framework. Return False if it is not connected."""
         if framework.link is None:
             return False
         self.outbox.to_framework(framework.link, event)
@@ -213,9 +211,9 @@ class Cluster(Said):
         error: MesosPyError,
         now: Now,
     ) -> None:
-        """Tell the framework that its call was not carried out, and why."""
+        """Reject a framework's call with a REFUSED event."""
         name = scheduler_pb2.Call.Type.Name(call)
-        # What the peer sent is part of these texts, and it may have sent much.
+        # Truncate, because errors quote input of arbitrary length.
         message = shortened(error.message)
         self.drop(f"call-{name.lower()}", framework=framework.framework_id, why=message)
         self.tally(framework, error.code, f"{name}: {message}", now)
@@ -236,7 +234,7 @@ class Cluster(Said):
     def tally(
         self, framework: Framework, code: str, message: str, now: Now, agent_id: str = ""
     ) -> None:
-        """Count a refusal that concerns the framework, for explanations."""
+        """Record a refusal in the framework's statistics for EXPLAIN."""
         key = (code, agent_id)
         entry = framework.refusals.get(key)
         if entry is None:
@@ -247,10 +245,10 @@ class Cluster(Said):
         entry.count += 1
         entry.last_wall_s = now.wall_s
 
-    # ---- Judgements ------------------------------------------------------
+    # --- Liveness timers -------------------------------------------------------------------------
 
     def judge(self, kind: str, name: str, at_s: float, now: Now) -> None:
-        """Set a deadline at which an agent or a framework is judged for its silence."""
+        """Set a liveness deadline for a peer, and start the pulse that detects master stalls."""
         self.timers.set(kind, name, at_s)
         if not self.timers.has("pulse", ""):
             self.timers.set("pulse", "", now.monotonic_s + PULSE_S)
@@ -262,7 +260,7 @@ class Cluster(Said):
     # ---- Allocation ------------------------------------------------------
 
     def want_allocation(self, now: Now) -> None:
-        """Something may be offered now: a cycle is due when the window has passed."""
+        """Request an allocation cycle at the end of the batching window."""
         if self.allocation.wanted_since_s is None:
             self.allocation.wanted_since_s = now.monotonic_s
 
@@ -273,7 +271,7 @@ class Cluster(Said):
         self.want_allocation(now)
 
     def tell_agent(self, agent: Agent, now: Now, attributes_changed: bool = False) -> None:
-        """Tell the allocator how the agent stands."""
+        """Publish the agent's current state to the allocator and the observer."""
         why = agent.why_inactive
         reachable = agent.connected and not agent.leaving
         row = AgentRow(agent.agent_id, agent.host, agent.total, not why, why, reachable)
@@ -287,7 +285,7 @@ class Cluster(Said):
         self.want_allocation(now)
 
     def tell_framework(self, framework: Framework, now: Now) -> None:
-        """Tell the allocator how the framework stands."""
+        """Publish the framework's current state to the allocator and the observer."""
         gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES
         row = FrameworkRow(
             framework_id=framework.framework_id,
@@ -310,15 +308,15 @@ class Cluster(Said):
             self.news.framework_changed(framework)
         self.want_allocation(now)
 
-    # ---- Things that end -------------------------------------------------
+    # --- Releasing resources and records ---------------------------------------------------------
 
     def release(self, agent_id: str, holder: Holder, now: Now) -> None:
-        """The holder's processes are gone: what it had is free again."""
+        """Free the resources of a task or executor that has exited."""
         if self.ledger.release(agent_id, holder):
             self.freed(agent_id, now)
 
     def linger(self, agent_id: str, holder: Holder) -> None:
-        """The holder's framework is gone, its processes are not yet."""
+        """Keep an untracked task or executor charged until its agent reports that it exited."""
         key = agent_id, holder.framework_id, holder.kind, holder.name
         self.lingering[key] = holder
         self._lingering_on.setdefault(agent_id, set()).add(key)
@@ -332,7 +330,7 @@ class Cluster(Said):
         return (agent_id, framework_id, kind, name) in self.lingering
 
     def settle(self, agent_id: str, framework_id: str, kind: str, name: str, now: Now) -> bool:
-        """Release what lingered under that name; says whether anything did."""
+        """Release a lingering task or executor. Return False if there is none."""
         holder = self.lingering.pop((agent_id, framework_id, kind, name), None)
         if holder is not None:
             self._lingering_on[agent_id].discard((agent_id, framework_id, kind, name))
@@ -341,7 +339,7 @@ class Cluster(Said):
         return holder is not None
 
     def emptier(self, agent_id: str, now: Now) -> None:
-        """Something on the agent is no more: if it is being drained, that may be all."""
+        """Schedule a check for drain completion if the agent is draining."""
         agent = self.agents.get(agent_id)
         if agent is not None and agent.draining:
             self.timers.set("drained", agent_id, now.monotonic_s)
@@ -352,13 +350,13 @@ class Cluster(Said):
             self.ended_offers.popitem(last=False)
 
     def unreachable_task(self, framework: Framework, task: Task) -> None:
-        """The task's agent is away, and the framework was told so."""
+        """Add a task to the indexes of unreachable tasks."""
         framework.unreachable_tasks[task.task_id] = task
         there = self.unreachable_on.setdefault(task.agent_id, set())
         there.add((framework.framework_id, task.task_id))
 
     def reachable(self, framework: Framework, task_id: str) -> None:
-        """The task counts as unreachable no more, if it did."""
+        """Remove a task from the indexes of unreachable tasks, if present."""
         task = framework.unreachable_tasks.pop(task_id, None)
         if task is None:
             return
@@ -386,7 +384,7 @@ class Cluster(Said):
         framework.completed_tasks.append(task)
 
     def retire(self, framework: Framework) -> None:
-        """The framework is no more: into the bounded history."""
+        """Move a removed framework to the bounded history."""
         del self.frameworks[framework.framework_id]
         self.completed_frameworks[framework.framework_id] = framework
         if self.news is not None:
@@ -395,7 +393,7 @@ class Cluster(Said):
             self.completed_frameworks.popitem(last=False)
 
     def recall(self, framework: Framework, agent_id: str, task_id: str) -> Task | None:
-        """Take a task out of the history again: its agent has come back with it."""
+        """Remove and return a completed task that its agent has reported again."""
         for task in reversed(framework.completed_tasks):
             if (task.agent_id, task.task_id) == (agent_id, task_id):
                 framework.completed_tasks.remove(task)

@@ -1,4 +1,4 @@
-"""The ledger with the tasks behind it: all that an allocator may see of the cluster."""
+"""The allocator's view of the cluster: the ledger plus details of revocable tasks."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from mesos_py.model.task_states import is_terminal
 
 
 class TenantLedger(Ledger):
-    """Also the allocator's ClusterView.  `frameworks` stays the cluster's own.
+    """A ledger that implements `ClusterView`, using a live reference to the frameworks.
 
-    Of what is reserved nothing can be taken back for others.
+    Tenants exclude reserved resources, which cannot be revoked.
     """
 
     def __init__(self, frameworks: Mapping[str, Framework]) -> None:
@@ -21,7 +21,7 @@ class TenantLedger(Ledger):
         self._frameworks = frameworks
 
     def tenants(self, agent_id: str) -> list[Tenant]:
-        """Tasks there that run and are not being killed already."""
+        """Return the agent's non-terminal tasks that are not already being killed."""
         found = []
         for holder, resources in self.allocations(agent_id).items():
             framework = self._frameworks.get(holder.framework_id)

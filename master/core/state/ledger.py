@@ -1,14 +1,11 @@
-"""The one account of what every agent has free, offered and allocated.
+"""The ledger: the single record of each agent's free, offered and allocated resources.
 
-Every amount that changes hands goes through this class, and for each agent
+Every method preserves this invariant for each agent, and `check` verifies it:
 
     free + offered + allocated == total
 
-holds after every method (`check` proves it).  An agent's row has a version that
-each claim raises, so that whoever decided on an older view can be told so.
-
-Taking resources has one way in: `claim`.  Accepting offers claims what the
-offers hold; a claim of free resources names the version it was decided on.
+Resources are allocated through `claim`, either from offers or from the free pool. Each claim
+increments the agent's version, so that a claim based on a stale view can be rejected.
 """
 
 from __future__ import annotations
@@ -27,15 +24,15 @@ from mesos_py.resources.vector import EMPTY, total
 
 _NOTHING: Mapping[str, int] = {}
 K = TypeVar("K")
-# Asked for each amount that changes hands; there are as many as there are roles.
+# Cached because it is called on every resource transfer.
 _ancestors = lru_cache(maxsize=10_000)(ancestors)
 
 
 class Holder(NamedTuple):
-    """Who has something allocated: a task or an executor of a framework.
+    """The task or executor that owns an allocation.
 
-    `kind` is "task" or "executor"; the role is the one it is charged to.  `short`: it
-    is on what is kept for short tasks.
+    `kind` is "task" or "executor", `role` is the role charged, and `short` marks use of the
+    short-task share.
     """
 
     framework_id: str
@@ -46,7 +43,7 @@ class Holder(NamedTuple):
 
 
 class Offered(NamedTuple):
-    """`short`: it is kept for short tasks.  `since_s`: on the monotonic clock."""
+    """The ledger entry of an offer. `short` marks a short-task offer; `since_s` is monotonic."""
 
     framework_id: str
     role: str
@@ -62,22 +59,21 @@ class Row:
     version: int = 0
     offered: dict[str, Offered] = field(default_factory=dict)
     allocated: dict[Holder, Resources] = field(default_factory=dict)
-    # Scalars that are offered or allocated, but for short tasks.
+    # Offered and allocated scalars, excluding the short-task share.
     long: dict[str, int] = field(default_factory=dict)
 
 
 class Ledger:
-    """See the module's docstring.  Most of the allocator's ClusterView."""
+    """Per-agent resource accounts, with running totals per framework and role."""
 
     def __init__(self) -> None:
         self._rows: dict[str, Row] = {}
         self._held: dict[tuple[str, str], dict[str, int]] = {}
         self._held_by_role: dict[str, dict[str, int]] = {}
-        # By role: what it and the roles below it hold.
+        # Role -> holdings of the role and its descendants.
         self._held_under: dict[str, dict[str, int]] = {}
         self._cluster: dict[str, int] = {}
-        # Of rows that are opened from now on: an agent that was away and is back must
-        # not be at a version that somebody decided on before.
+        # Initial version of new rows. A returning agent must not reuse an earlier version.
         self._first_version = 0
 
     # ---- Reading (ClusterView) -------------------------------------------
@@ -117,7 +113,7 @@ class Ledger:
         return total(o.resources for o in row.offered.values()) if row is not None else EMPTY
 
     def offers(self, agent_id: str) -> list[Offered]:
-        """What is on offer there."""
+        """Return the agent's outstanding offers."""
         row = self._rows.get(agent_id)
         return list(row.offered.values()) if row is not None else []
 
@@ -126,18 +122,20 @@ class Ledger:
         return total(row.allocated.values()) if row is not None else EMPTY
 
     def allocation(self, agent_id: str, holder: Holder) -> Resources | None:
-        """What the holder has there, None if it holds nothing."""
+        """Return the holder's allocation on the agent, or None."""
         row = self._rows.get(agent_id)
         return row.allocated.get(holder) if row is not None else None
 
     def allocations(self, agent_id: str) -> dict[Holder, Resources]:
-        """What everybody has there (a copy)."""
+        """Return a copy of all allocations on the agent."""
         row = self._rows.get(agent_id)
         return dict(row.allocated) if row is not None else {}
 
     def held_on(self, agent_id: str, framework_id: str, role: str) -> dict[str, int]:
-        """Scalars that the framework holds there under the role, offered and allocated.
-        As long as there are holders on the agent."""
+        """Sum the framework's offered and allocated scalars in one role on one agent.
+
+        Takes time linear in the agent's offers and allocations.
+        """
         row = self._rows.get(agent_id)
         found: dict[str, int] = {}
         if row is not None:
@@ -155,16 +153,15 @@ class Ledger:
     def put_agent(
         self, agent_id: str, amount: Resources, allocated: Mapping[Holder, Resources]
     ) -> None:
-        """Open the agent's row, or open it anew, with what runs on it.
+        """Add or replace an agent's account with its total resources and allocations.
 
-        Raises Conflict if offers are out there or more is allocated than there is
-        (require_fit); nothing is changed then.
+        Raises Conflict, without changing state, if the agent has offers or is overallocated.
         """
         used = require_fit(agent_id, amount, allocated)
         old = self._rows.get(agent_id)
         if old is not None:
             if old.offered:
-                raise Conflict("the agent has offers out", agent=agent_id)
+                raise Conflict("the agent has outstanding offers", agent=agent_id)
             self.remove_agent(agent_id)
         row = self._rows[agent_id] = Row(
             amount, amount - used, self._first_version, allocated=dict(allocated)
@@ -174,7 +171,7 @@ class Ledger:
             self._hold(row, holder, resources)
 
     def remove_agent(self, agent_id: str) -> None:
-        """Forget the agent with all that was offered and allocated there."""
+        """Remove an agent together with its offers and allocations."""
         row = self._row(agent_id)
         for offered in row.offered.values():
             self._unhold(row, offered, offered.resources)
@@ -208,7 +205,7 @@ class Ledger:
         self._hold(row, offered, resources)
 
     def withdraw(self, agent_id: str, offer_id: str) -> Resources:
-        """End an offer; what it held is free again and returned."""
+        """Remove an offer, then free and return its resources."""
         row = self._row(agent_id)
         offered = row.offered.pop(offer_id, None)
         if offered is None:
@@ -227,14 +224,15 @@ class Ledger:
         expected_version: int | None = None,
         conversions: Sequence[Conversion] = (),
     ) -> Resources:
-        """Give `claims` to their holders out of the offers (consumed) and what is free,
-        after `conversions`, in their order, have changed how that is reserved.
+        """Atomically apply `conversions` in order and allocate `claims` to their holders.
 
-        Returns what the offers held and nobody claimed, which is free again.
-        With offers, only what they hold may be claimed; without, only what is
-        free.  Raises Conflict on another version than expected or a holder that
-        holds already, NotFound for an offer that is not there, and
-        InsufficientResources; nothing is changed then.
+        Resources come from the given offers, which are consumed, or from the free pool if there are
+        none. Returns the unclaimed remainder, which is free afterwards.
+
+        Raises:
+            Conflict: The version differs, or a holder already has an allocation.
+            NotFound: The agent or an offer is unknown.
+            InsufficientResources: The claims do not fit.
         """
         row = self._row(agent_id)
         if expected_version is not None and row.version != expected_version:
@@ -251,7 +249,7 @@ class Ledger:
         seen: set[Holder] = set()
         for holder, _ in claims:
             if holder in row.allocated or holder in seen:
-                raise Conflict(f"{holder.kind} {holder.name!r} holds resources already")
+                raise Conflict(f"{holder.kind} {holder.name!r} already holds resources")
             seen.add(holder)
         source = total(offered.resources for _, offered in offers) if offers else row.free
         amount = row.total
@@ -272,7 +270,7 @@ class Ledger:
         return rest
 
     def release(self, agent_id: str, holder: Holder) -> Resources:
-        """What the holder had is free again.  EMPTY if it had nothing (twice is once)."""
+        """Free and return the holder's resources, or EMPTY if it has none. Idempotent."""
         row = self._rows.get(agent_id)
         resources = row.allocated.pop(holder, None) if row is not None else None
         if row is None or resources is None:
@@ -281,7 +279,7 @@ class Ledger:
         self._unhold(row, holder, resources)
         return resources
 
-    # ---- Proof -----------------------------------------------------------
+    # --- Invariant check -------------------------------------------------------------------------
 
     def check(self) -> None:
         """Raise InternalError unless every account adds up.  For tests; slow."""
@@ -301,7 +299,7 @@ class Ledger:
                 _add(held.setdefault(holder[:2], {}), resources.plain)
                 _add({} if holder.short else long, resources)
             if long != row.long:
-                raise InternalError("what long tasks hold is off", kept=row.long, true=long)
+                raise InternalError("long-task totals are inconsistent", kept=row.long, true=long)
         by_role: dict[str, dict[str, int]] = {}
         under: dict[str, dict[str, int]] = {}
         for (_, role), amounts in held.items():
@@ -309,15 +307,21 @@ class Ledger:
             for above in ancestors(role):
                 _add(under.setdefault(above, {}), Resources(amounts))
         if cluster != self._cluster:
-            raise InternalError("the cluster's total is off", kept=self._cluster, true=cluster)
+            raise InternalError(
+                "the cluster total is inconsistent", kept=self._cluster, true=cluster
+            )
         if {k: v for k, v in held.items() if v} != self._held:
-            raise InternalError("what frameworks hold is off", kept=self._held, true=held)
+            raise InternalError("framework totals are inconsistent", kept=self._held, true=held)
         if {k: v for k, v in by_role.items() if v} != self._held_by_role:
-            raise InternalError("what roles hold is off", kept=self._held_by_role, true=by_role)
+            raise InternalError(
+                "role totals are inconsistent", kept=self._held_by_role, true=by_role
+            )
         if {k: v for k, v in under.items() if v} != self._held_under:
-            raise InternalError("what roles hold below is off", kept=self._held_under, true=under)
+            raise InternalError(
+                "role subtree totals are inconsistent", kept=self._held_under, true=under
+            )
 
-    # ---- Inside ----------------------------------------------------------
+    # --- Helpers ---------------------------------------------------------------------------------
 
     def _row(self, agent_id: str) -> Row:
         row = self._rows.get(agent_id)
@@ -351,7 +355,7 @@ class Ledger:
 def require_fit(
     agent_id: str, amount: Resources, allocated: Mapping[Holder, Resources]
 ) -> Resources:
-    """The sum of what is allocated.  Raises Conflict if it is more than `amount`."""
+    """Sum the allocations. Raises Conflict if they exceed `amount`."""
     used = total(allocated.values())
     if not amount.contains(used):
         name, wanted, there = amount.shortfalls(used)[0]
@@ -379,7 +383,7 @@ def _take(amounts: dict[str, int], resources: Resources) -> None:
 
 
 def _give(accounts: dict[K, dict[str, int]], key: K, resources: Resources) -> None:
-    """Take the resources off an account, which goes when it is empty."""
+    """Subtract resources from an account, deleting it when it becomes empty."""
     amounts = accounts[key]
     _take(amounts, resources)
     if not amounts:

@@ -1,7 +1,7 @@
-"""Machines that are to be absent, or are: which those are, and which agents they have.
+"""Machines in the maintenance schedule, and how agents are matched to them.
 
-An entry names a machine by host name (in any case), by IP address, or by both; what it
-leaves out fits any agent.
+An entry names a machine by case-insensitive hostname, IP address or both. An omitted field matches
+any agent.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ MODE = pb.MachineInfo
 
 
 class MachineDown(Unavailable):
-    """No agent registers there before its maintenance is stopped."""
+    """The agent cannot register because its machine is down for maintenance."""
 
     code = "machine-down"
 
 
 def key_of(field: str, machine: pb.MachineID) -> Key:
-    """What the entry stands for.  Raises InvalidValue naming `field`."""
+    """Normalize a machine ID to a lookup key. Raises InvalidValue naming `field`."""
     if not machine.hostname and not machine.ip:
         raise InvalidValue(field, "", "must name a host name or an IP address")
     if not machine.ip:
@@ -35,17 +35,17 @@ def key_of(field: str, machine: pb.MachineID) -> Key:
     try:
         address = str(ipaddress.ip_address(machine.ip))
     except ValueError:
-        raise InvalidValue(f"{field}.ip", machine.ip, "is no IP address") from None
+        raise InvalidValue(f"{field}.ip", machine.ip, "is not a valid IP address") from None
     return machine.hostname.lower(), address
 
 
 def text_of(machine: pb.MachineID) -> str:
-    """How people are told of the machine."""
+    """Format a machine ID for messages."""
     return " ".join(part for part in (machine.hostname, machine.ip) if part)
 
 
 def distinct(field: str, machines: Iterable[pb.MachineID]) -> dict[Key, pb.MachineID]:
-    """The machines by what they stand for.  Raises InvalidValue for one that is there twice."""
+    """Index machines by key. Raises InvalidValue for a duplicate."""
     found: dict[Key, pb.MachineID] = {}
     for machine in machines:
         key = key_of(field, machine)
@@ -56,7 +56,7 @@ def distinct(field: str, machines: Iterable[pb.MachineID]) -> dict[Key, pb.Machi
 
 
 class Machines:
-    """The record of the maintenance, ready to be asked.  Never changed."""
+    """An immutable, indexed view of the maintenance record."""
 
     def __init__(self, record: reg.Maintenance | None = None) -> None:
         self.record = record or reg.Maintenance()
@@ -72,7 +72,7 @@ class Machines:
         return self._by_key.get(key)
 
     def of(self, info: pb.AgentInfo) -> pb.MachineInfo | None:
-        """The machine that the agent is on; of several one that is down, or goes first."""
+        """Return the agent's machine, preferring one that is down, then the earliest window."""
         if not self._by_key:
             return None
         host, address = info.hostname.lower(), _normal(info.ip)
@@ -88,7 +88,7 @@ class Machines:
         return machine is not None and machine.mode == MODE.DOWN
 
     def unavailability_of(self, info: pb.AgentInfo) -> pb.Unavailability | None:
-        """When the agent is to be absent, if it is."""
+        """Return the agent's maintenance window, if it has one."""
         machine = self.of(info)
         return machine.unavailability if machine is not None else None
 
@@ -97,7 +97,7 @@ def _normal(address: str) -> str:
     try:
         return str(ipaddress.ip_address(address))
     except ValueError:
-        return address  # whatever an agent says that is none fits no entry
+        return address  # An invalid address matches no entry.
 
 
 def _urgency(machine: pb.MachineInfo) -> tuple[bool, int]:
@@ -108,10 +108,10 @@ def _urgency(machine: pb.MachineInfo) -> tuple[bool, int]:
 
 
 def scheduled(now: Machines, schedule: mt.Schedule) -> reg.Maintenance:
-    """The record with this schedule in place of the old one.
+    """Return the maintenance record with its schedule replaced.
 
-    Raises InvalidValue for a window without machines or without a beginning, a machine
-    that is there twice, and one that is missing although it is down.
+    Raises InvalidValue if a window has no machines or no start, a machine is repeated, or a machine
+    that is down is missing.
     """
     made = reg.Maintenance(schedule=schedule)
     seen: set[Key] = set()
@@ -152,15 +152,14 @@ def _check_times(field: str, times: pb.Unavailability) -> None:
 
 
 def started(now: Machines, machines: Iterable[pb.MachineID]) -> reg.Maintenance:
-    """The record in which these machines are down.  Raises InvalidValue for others than
-    those that are scheduled and up."""
+    """Return the record with these machines down. Raises InvalidValue unless all are draining."""
     keys = _named(machines)
     for key, machine in keys.items():
         known = now.get(key)
         if known is None:
             raise InvalidValue("machines", text_of(machine), "is not in the schedule")
         if known.mode == MODE.DOWN:
-            raise InvalidValue("machines", text_of(machine), "is down already")
+            raise InvalidValue("machines", text_of(machine), "is already down")
     made = reg.Maintenance()
     made.CopyFrom(now.record)
     for each in made.machines:
@@ -170,8 +169,7 @@ def started(now: Machines, machines: Iterable[pb.MachineID]) -> reg.Maintenance:
 
 
 def stopped(now: Machines, machines: Iterable[pb.MachineID]) -> reg.Maintenance:
-    """The record without these machines, which have been down.  Raises InvalidValue for
-    others."""
+    """Return the record without these machines. Raises InvalidValue unless all are down."""
     keys = _named(machines)
     for key, machine in keys.items():
         known = now.get(key)

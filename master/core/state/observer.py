@@ -1,4 +1,4 @@
-"""What those are told of who watch a cluster, and nobody else."""
+"""Observer interface for the operator event stream."""
 
 from __future__ import annotations
 
@@ -9,27 +9,29 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class News(Protocol):
-    """Never blocks, never fails, changes nothing.  Told in the middle of steps: what it is
-    given is to be looked at afterwards."""
+    """Callbacks for cluster changes, which must not block, raise or modify state.
+
+    They run in the middle of a core step, so records should be read after the step ends.
+    """
 
     def task_added(self, task: Task) -> None:
-        """It was launched, or came with its agent."""
+        """Handle a task that was launched or was reported by a registering agent."""
         ...
 
     def task_updated(self, task: Task, status: pb.TaskStatus) -> None:
-        """The status is of another state than the one before."""
+        """Handle a status whose state differs from the task's previous status."""
         ...
 
     def agent_changed(self, agent: Agent) -> None:
-        """It is registered; something about it may be new."""
+        """Handle an agent that registered or may have changed."""
         ...
 
     def agent_removed(self, agent_id: str) -> None:
-        """It is unreachable, or gone."""
+        """Handle an agent that became unreachable or was removed."""
         ...
 
     def framework_changed(self, framework: Framework) -> None:
-        """Something about it may be new, or all of it."""
+        """Handle a framework that was added or may have changed."""
         ...
 
     def framework_removed(self, framework: Framework) -> None: ...

@@ -1,4 +1,4 @@
-"""Where the core's output goes.  The shell implements it over gRPC, tests with lists."""
+"""The core's output interface, implemented by the shell's links and by test doubles."""
 
 from __future__ import annotations
 
@@ -9,32 +9,32 @@ from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 
 class Outbox(Protocol):
-    """Takes messages in order; never blocks, never fails, never calls back."""
+    """An ordered sink for the core's effects. It must not block, raise or call back."""
 
     def to_framework(self, link: int, event: scheduler_pb2.Event) -> None: ...
 
     def to_agent(self, link: int, event: agent_pb2.Event) -> None: ...
 
     def close(self, link: int, reason: str) -> None:
-        """End the stream once what was put before has been sent."""
+        """Close the stream after its queued events have been sent."""
         ...
 
     def store(self, number: int, changes: Mapping[str, bytes | None]) -> None:
-        """Write to the registry (None removes a record), after all earlier writes.
+        """Queue a registry write after all earlier ones; a None value deletes a record.
 
-        Answered by `Master.stored(number)` when it is certain; never, if the leadership
-        has been lost.  Changes may be none: then it is about the order only.
+        `Master.stored(number)` follows once the write is durable, unless leadership is lost. An
+        empty write acts as an ordering barrier.
         """
         ...
 
     def newer_epoch(self, epoch: int) -> None:
-        """Somebody has orders of a leadership that is newer than this master's.
+        """Report that an agent has seen an epoch newer than this master's.
 
-        So this one does not lead any more, or the registry has forgotten how far it had
-        counted: the shell finds out which, and ends this leadership or raises its epoch.
+        Either another master leads or the registry was wiped. The shell ends the term or raises its
+        epoch accordingly.
         """
         ...
 
     def dropped(self, reason: str, **ids: object) -> None:
-        """Something was ignored or refused: to be logged.  Counted by the core."""
+        """Log an ignored or rejected input, which the core has already counted."""
         ...

@@ -1,7 +1,7 @@
-"""What the master knows: small records, no behaviour.
+"""Plain records for the master's tasks, offers, frameworks and agents.
 
-Maps are keyed by the text of the id.  A `link` is the number of the stream over
-which a party is connected right now; the shell makes them up, never twice.
+Maps are keyed by ID string. A `link` is the number of a peer's current stream; the shell assigns
+these and never reuses one.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ ExecutorKey: TypeAlias = tuple[str, str]  # (agent_id, executor_id)
 
 
 class KillCause(NamedTuple):
-    """What the update of a task's end is to say, if it is our kill that ended it."""
+    """The reason and message to report if a kill by the master terminates the task."""
 
     reason: pb.TaskStatus.Reason.ValueType
     message: str
@@ -38,10 +38,10 @@ class KillCause(NamedTuple):
 
 @dataclass(slots=True)
 class Task:
-    """A task that was launched.  `state` is the newest that its agent reported.
+    """A launched task, tracked until its terminal update is acknowledged.
 
-    `update_state` and `update_uuid` are what was last forwarded to the framework;
-    the task is kept until a terminal update has been acknowledged.
+    `state` is the latest state that the agent reported. `update_state` and `update_uuid` describe
+    the update last forwarded to the framework.
     """
 
     framework_id: str
@@ -56,16 +56,16 @@ class Task:
     update_state: TaskState.ValueType | None = None
     update_uuid: bytes = b""
     launched_wall_s: float | None = None
-    # On the monotonic clock; -inf: its agent did not say.
+    # Monotonic time; -inf if the agent did not report it.
     launched_s: float = -math.inf
     ended_wall_s: float | None = None
-    # It is on what is kept for short tasks.
+    # Whether the task runs on the short-task share.
     short: bool = False
-    # What its end costs its framework, if that has said so.
+    # The cost of revoking the task, if the framework declared one.
     revocation_cost: float | None = None
     # Labels, discovery, container and so on, where the task has any.
     extras: pb.Task | None = None
-    # Whether it is to be killed, and how: said again whenever its agent registers.
+    # A pending kill is resent whenever the agent re-registers.
     kill_pending: bool = False
     pending_kill: pb.KillPolicy | None = None
     kill_cause: KillCause | None = None
@@ -76,20 +76,21 @@ class Task:
 
     @property
     def told_state(self) -> TaskState.ValueType:
-        """What the framework may be told outside of the order of the updates: what was
-        last forwarded to it (newer ones still wait), else the newest."""
+        """The state to report out of band: the last one forwarded, otherwise the latest.
+
+        This keeps reconciliation from overtaking updates that are still queued.
+        """
         return self.update_state if self.update_state is not None else self.state
 
 
 def cost_of(info: pb.TaskInfo | pb.Task) -> float | None:
-    """What its framework says that its end costs; None for nothing said, and for what is
-    no cost (from an agent: of a framework it is refused)."""
+    """Return the task's declared revocation cost, or None if it is unset or invalid."""
     cost = info.revocation_cost
     return cost if info.HasField("revocation_cost") and cost >= 0 else None
 
 
 def extras_of(info: pb.TaskInfo | pb.Task, user: str) -> pb.Task | None:
-    """What of a task is only shown: kept apart, since most tasks have none of it."""
+    """Extract rarely set task fields, such as labels; return None if there are none."""
     given = [name for name in _SHOWN if info.HasField(name)]
     if not given and not user and not info.limits:
         return None
@@ -121,9 +122,9 @@ class Executor:
 
 @dataclass(slots=True)
 class Operation:
-    """One whose outcome the framework, which gave it an id, has not acknowledged.
+    """An offer operation with an ID whose final status has not been acknowledged.
 
-    `message` is what its agent was told, or said last; without an outcome it is pending.
+    `message` is the version last sent to or received from the agent.
     """
 
     framework_id: str
@@ -144,13 +145,13 @@ class Operation:
 
 
 class Turn(NamedTuple):
-    """Which stream of which process: streams of one process may overtake each other."""
+    """A peer's process instance and attempt number, used to order its streams."""
 
     instance: str = ""
     attempt: int = 0
 
     def is_late(self, last: Turn) -> bool:
-        """Whether the same process has come with a later stream already."""
+        """Return whether `last` is the same or a newer attempt by the same process."""
         return bool(self.instance) and self.instance == last.instance and self <= last
 
 
@@ -164,27 +165,27 @@ class Offer:
     role: str
     agent_id: str
     resources: Resources
-    # Set: it is kept for tasks that run no longer.
+    # Maximum task duration, for offers of the short-task share.
     max_task_s: float | None = None
-    # When it was made, on the monotonic clock, and how long it lasts (0: for ever).
+    # Monotonic creation time, and the timeout (0 means none).
     made_s: float = 0.0
     timeout_s: float = 0.0
 
 
 @dataclass(slots=True)
 class InverseOffer:
-    """The question whether a framework leaves an agent, and what it has there."""
+    """An outstanding request that a framework vacate its resources on an agent."""
 
     offer_id: str
     framework_id: str
     agent_id: str
     resources: Resources
-    # The stream that it went out on.
+    # The stream on which the inverse offer was sent.
     link: int
 
 
 class InverseFilter(NamedTuple):
-    """On this stream the framework is not asked before that moment."""
+    """A filter that suppresses inverse offers on one stream until `until_s`."""
 
     link: int
     until_s: float
@@ -195,7 +196,7 @@ InverseKey: TypeAlias = tuple[str, str]  # (agent_id, framework_id)
 
 @dataclass(slots=True)
 class Inverse:
-    """All about inverse offers.  `agents`: where somebody may have to be asked."""
+    """The state of maintenance inverse offers. `agents` are rechecked in the next cycle."""
 
     offers: dict[str, InverseOffer] = field(default_factory=dict)
     filters: dict[InverseKey, InverseFilter] = field(default_factory=dict)
@@ -210,7 +211,7 @@ class Inverse:
 
 @dataclass(slots=True)
 class Tally:
-    """How often something was refused, when last, and in which words."""
+    """A count of refusals of one kind, with the latest time and message."""
 
     code: str
     message: str
@@ -221,8 +222,10 @@ class Tally:
 
 @dataclass(slots=True)
 class OfferNumbers:
-    """What became of offers.  `answer_s`: how long the answered ones (accepted or
-    declined) were out, in all.  An expired one is among the rescinded."""
+    """Offer counts by outcome; expired offers also count as rescinded.
+
+    `answer_s` is the total response time of accepted and declined offers.
+    """
 
     sent: int = 0
     accepted: int = 0
@@ -234,9 +237,9 @@ class OfferNumbers:
 
 @dataclass(slots=True)
 class Needs:
-    """What a framework says that it needs, and what of it operators allow.
+    """A framework's declared needs and the part accepted under its need limits.
 
-    `rows` is that in the allocator's form, `cuts` says in words what is not in it.
+    `rows` holds the accepted needs in allocator form; `cuts` describes each reduction.
     """
 
     stated: list[pb.Request] = field(default_factory=list)
@@ -247,8 +250,10 @@ class Needs:
 
 @dataclass(slots=True)
 class NeedsBook:
-    """`unanswered`: frameworks that are to be told what became of their needs.
-    `waiting`: those that were told last that they are not admitted."""
+    """Bookkeeping for NEEDS events.
+
+    `unanswered` frameworks are due an event; `waiting` ones were last reported as not admitted.
+    """
 
     unanswered: set[str] = field(default_factory=set)
     waiting: dict[str, str] = field(default_factory=dict)
@@ -256,7 +261,7 @@ class NeedsBook:
 
 @dataclass(slots=True)
 class Guarantees:
-    """When they were looked up for everybody last, and for how many since."""
+    """Rate-limit state for guarantees: the last broadcast time and the lookups since."""
 
     pushed_s: float = -math.inf
     looked_up: int = 0
@@ -276,8 +281,8 @@ class Framework:
     turn: Turn = NO_TURN
     # Known only from what agents reported; it has not subscribed to this master.
     recovered: bool = False
-    # It had its id before this master knew it, so it may have tasks on agents that
-    # have not come back yet; and kills of such tasks, which wait for them.
+    # The ID predates this term, so the framework may have tasks on agents that have not
+    # re-registered. Kills of such tasks wait in `early_kills`.
     from_before: bool = False
     early_kills: dict[str, pb.KillPolicy | None] = field(default_factory=dict)
     partition_aware: bool = False
@@ -290,14 +295,14 @@ class Framework:
     unreachable_tasks: dict[str, Task] = field(default_factory=dict)
     completed_tasks: deque[Task] = field(default_factory=deque)
     executors: dict[ExecutorKey, Executor] = field(default_factory=dict)
-    # By uuid: the ids that it gave them are its own affair.
+    # By UUID, because framework-assigned IDs need not be unique.
     operations: dict[bytes, Operation] = field(default_factory=dict)
-    # The same by those ids, of which one may be that of several.
+    # Operation ID -> UUID -> operation.
     operations_by_id: dict[str, dict[bytes, Operation]] = field(default_factory=dict)
-    # All that was stated on this stream, for explanations.
+    # The latest requests on this stream, for EXPLAIN.
     requests: list[pb.Request] = field(default_factory=list)
     needs: Needs = field(default_factory=Needs)
-    # What it was told last: scalars, in thousandths.
+    # The guarantee last sent to the framework, in thousandths.
     guaranteed: dict[str, int] = field(default_factory=dict)
     offers_sent: int = 0
     last_offer_wall_s: float | None = None
@@ -311,11 +316,11 @@ class Framework:
 
     @property
     def silent(self) -> bool:
-        """Whether it left offers unanswered and is offered nothing for a while."""
+        """Whether offers are paused because the framework left some unanswered."""
         return self.patience is not None and self.patience.silent
 
     def find(self, task_id: str) -> Task | None:
-        """A task that has not ended for the framework: on an agent, or on one cut off."""
+        """Return the active or unreachable task with this ID, if any."""
         return self.tasks.get(task_id) or self.unreachable_tasks.get(task_id)
 
     @property
@@ -324,27 +329,24 @@ class Framework:
 
     @property
     def refines(self) -> bool:
-        """Whether it knows of reservations that were made of other reservations."""
+        """Whether the framework has the RESERVATION_REFINEMENT capability."""
         kind = pb.FrameworkInfo.Capability.RESERVATION_REFINEMENT
         return any(c.type == kind for c in self.info.capabilities)
 
 
 @dataclass(slots=True)
 class Standby:
-    """An instance of a framework that waits to take over.
-
-    `call` is its SUBSCRIBE, carried out when its turn has come.
-    """
+    """A scheduler instance waiting to take over; its SUBSCRIBE `call` runs on promotion."""
 
     link: int
     call: sched.Call
     turn: Turn
-    # How many it was last told are promoted before it; -1: nothing yet.
+    # The queue position last sent to the standby; -1 if none was sent.
     told_ahead: int = -1
 
     @property
     def name(self) -> str:
-        """Who it says it is."""
+        """A display name made of the standby's hostname, client and instance."""
         subscribe = self.call.subscribe
         given = (subscribe.framework_info.hostname, subscribe.client, subscribe.instance)
         return " ".join(part for part in given if part) or f"link {self.link}"
@@ -357,21 +359,21 @@ class Agent:
     host: Host
     total: Resources
     version: str
-    # None: not with this master.
+    # None if the agent never registered with this master.
     registered: Now | None
     capabilities: tuple[pb.AgentInfo.Capability.Type.ValueType, ...] = ()
     link: int | None = None
     turn: Turn = NO_TURN
     reregistered: Now | None = None
-    # It is about to be cut off, and offered no more: it is silent, or has unregistered.
+    # Unresponsive or unregistering, and therefore no longer offered.
     leaving: bool = False
     # Set while the agent is unreachable (its row is then not in the ledger).
     unreachable: Now | None = None
     disconnected: Now | None = None
     # (framework_id, task_id) of all tasks placed here that have not been forgotten.
     tasks: set[tuple[str, str]] = field(default_factory=set)
-    # The last tasks here whose end was acknowledged, with the uuid of that update: it may
-    # come once more, when the framework has given the task's id to another task.
+    # UUIDs of recently acknowledged terminal updates. A retry may arrive after the framework has
+    # reused the task ID.
     ended: dict[tuple[str, str], bytes] = field(default_factory=dict)
     executors: set[tuple[str, str]] = field(default_factory=set)
     offers: set[str] = field(default_factory=set)
@@ -379,13 +381,12 @@ class Agent:
     operations: dict[bytes, Operation] = field(default_factory=dict)
     pings_unanswered: int = 0
     ping_sequence: int = 0
-    # By an operator's word nothing is offered here, or all that runs here ends; as the
-    # agent's record says, once that is stored.
+    # Mirrors the durable state of the agent's registry record.
     deactivated: bool = False
     drain: pb.DrainInfo | None = None
-    # When its machine is to be absent, if it is.
+    # The maintenance window of the agent's machine, if any.
     unavailability: pb.Unavailability | None = None
-    # Whether it drops tasks that arrive, as far as is known here.
+    # Whether the agent is known to be in drain mode, in which it drops new tasks.
     told_to_drain: bool = False
 
     @property
@@ -394,7 +395,7 @@ class Agent:
 
     @property
     def why_inactive(self) -> str:
-        """Why nothing is offered there; empty if something is."""
+        """The reason that the agent is not offered, or "" if it is active."""
         if self.draining:
             return "the agent is being drained by an operator"
         if self.drain is not None:
@@ -402,7 +403,7 @@ class Agent:
         if self.deactivated:
             return "the agent is deactivated by an operator"
         if self.leaving:
-            return "the agent does not answer, or is about to end"
+            return "the agent is unresponsive or shutting down"
         return "" if self.connected else "the agent is disconnected"
 
     @property
@@ -412,7 +413,7 @@ class Agent:
 
 @dataclass(slots=True)
 class Expected:
-    """An agent that was admitted before this master led, and is not back yet."""
+    """An agent in the registry that has not re-registered with this master yet."""
 
     agent_id: str
     info: pb.AgentInfo
@@ -420,9 +421,9 @@ class Expected:
 
 @dataclass(slots=True)
 class Admission:
-    """A registration that is answered once the registry has taken the agent's record.
+    """A registration that is waiting for its registry write.
 
-    `made`: its id was made up here, and it does not know it yet.
+    `made` is true if this master generated the ID and has not sent it to the agent yet.
     """
 
     agent_id: str
@@ -435,11 +436,13 @@ class Admission:
 
 @dataclass(slots=True)
 class Recovery:
-    """What is left of taking over from the last leader.
+    """The progress of agent re-registration after a failover.
 
-    `missing`: of the `total` agents that were expected, those that have not come back.
-    `held`: nothing is offered before enough of them are back.
-    `postponed`: too many are missing to believe that they are lost.
+    Attributes:
+        total: Number of agents expected.
+        missing: Expected agents that have not re-registered.
+        held: Whether offers are paused until enough agents return.
+        postponed: Whether too many are missing to mark any as unreachable.
     """
 
     total: int = 0

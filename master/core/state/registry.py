@@ -1,9 +1,8 @@
-"""What must outlive this master, as the core sees it.
+"""The core's view of the registry, which holds the state that survives a failover.
 
-Whatever is only policy (who was admitted, who is gone, weights, maintenance) is held by
-nobody else, so it is stored before anything that follows from it is told to anybody:
-`write` notes the change and what is to follow, and `stored` lets it follow.  A record is
-a key and the bytes of a message of `registry.proto`; `None` removes it.
+Agent admission, role policies and maintenance cannot be recovered from peers, so they are persisted
+before the master acts on them. `write` queues a change with a callback, and `stored` runs the
+callback. A record maps a key to a serialized `registry.proto` message.
 """
 
 from __future__ import annotations
@@ -24,19 +23,19 @@ WEIGHT: Final = "weight/"
 ROLE: Final = "role/"
 MAINTENANCE: Final = "maintenance"
 
-# A transaction of ZooKeeper has less than a megabyte.  One peer's record that does not fit
-# would end every leadership that tries to store it.
+# ZooKeeper transactions are limited to 1 MB. Without this bound, one oversized record would end the
+# term of every master that tried to store it.
 MAX_RECORD_BYTES: Final = 512 * 1024
-# Of all records, with their keys, that are to be stored together.
+# Maximum size of all keys and values in one write.
 MAX_WRITE_BYTES: Final = 640 * 1024
 
 M = TypeVar("M", bound=Message)
 
 
 def too_large(what: str, size: int, limit: int) -> TooLarge:
-    """What to raise for something that is to be stored and cannot."""
+    """Build the error for data that exceeds a registry size limit."""
     return TooLarge(
-        f"{shown(what)}: {size} bytes; at most {limit} can be kept in the registry",
+        f"{shown(what)}: {size} bytes; the registry limit is {limit}",
         field=what,
         value=size,
         limit=limit,
@@ -51,10 +50,9 @@ class _Waiting:
 
 
 class Registry:
-    """The newest records, stored or on their way, and what waits for the latter.
+    """The latest registry records, including pending writes and their callbacks.
 
-    With `durable` false nothing is stored, and everything follows at once: a master
-    without a place for it.
+    If `durable` is false, nothing is persisted and callbacks run immediately.
     """
 
     def __init__(self, outbox: Outbox, *, durable: bool) -> None:
@@ -62,18 +60,18 @@ class Registry:
         self._durable = durable
         self._records: dict[str, bytes] = {}
         self._waiting: deque[_Waiting] = deque()
-        # The newest write of each key that is not known to be stored.
+        # Key -> number of its latest write that is not durable yet.
         self._unsettled: dict[str, int] = {}
         self._number = 0
 
     def load(self, records: Mapping[str, bytes]) -> None:
-        """What the storage holds, at the beginning of a leadership."""
+        """Initialize the records from storage at the start of a term."""
         self._records = dict(records)
 
     def read(self, key: str, message: M) -> M | None:
-        """Fill `message` from the record and return it; None if there is no such record.
+        """Parse a record into `message` and return it, or return None if the key is absent.
 
-        Raises DecodeError for a record that is none of ours.
+        Raises DecodeError for a malformed record.
         """
         value = self._records.get(key)
         if value is None:
@@ -85,27 +83,26 @@ class Registry:
         return key in self._records
 
     def settled(self, key: str) -> bool:
-        """Whether a successor would read of this key what is read here."""
+        """Return whether the key's current value is durable."""
         return key not in self._unsettled
 
     def keys(self, prefix: str) -> Iterator[str]:
-        """The keys that begin with `prefix`, as they are now."""
+        """Iterate over a snapshot of the keys that start with `prefix`."""
         return iter([key for key in self._records if key.startswith(prefix)])
 
     @property
     def waits(self) -> bool:
-        """Whether something that was written is not known to be stored yet."""
+        """Whether any write is not durable yet."""
         return bool(self._waiting)
 
     def write(
         self, changes: Mapping[str, Message | None], then: Callable[[Now], None], now: Now
     ) -> None:
-        """Store `changes`, all or none of them, and call `then` once that is certain.
+        """Write `changes` atomically (None deletes a key), and call `then` once they are durable.
 
-        `then` is called after those of all earlier writes; at once if nothing changes
-        and nothing waits.  It must look anew at what it is about: time has passed.  It
-        is never called when the leadership ends before.  Raises TooLarge, and changes
-        nothing, for records that no storage is sure to take.
+        Callbacks run in write order: immediately if nothing changes and nothing is pending, and
+        never if the term ends first. They must recheck any state that they depend on. Raises
+        TooLarge, without changing state, if a size limit is exceeded.
         """
         different: dict[str, bytes | None] = {}
         total = 0
@@ -132,9 +129,9 @@ class Registry:
         self._outbox.store(self._number, different)
 
     def stored(self, number: int, now: Now) -> None:
-        """The storage has everything up to the write with this number.
+        """Mark writes up to `number` as durable and run their callbacks.
 
-        If what follows from one of the writes raises, call it again for the others.
+        If a callback raises, call this again to run the rest.
         """
         while self._waiting and self._waiting[0].number <= number:
             waiting = self._waiting.popleft()

@@ -1,14 +1,13 @@
-"""How fast agents may be taken for lost, and who waits for it."""
+"""Rate-limit how quickly agents are marked unreachable."""
 
 from __future__ import annotations
 
 
 class Limiter:
-    """A queue of names with at most `count` ends in `per_s` seconds, evenly spaced.
+    """A FIFO queue that releases at most `count` agents per `per_s` seconds, evenly spaced.
 
-    A bucket that holds one token: a fault that makes all agents look dead costs one of
-    them at once and the others one by one, and whoever is heard of meanwhile is
-    discarded.  `count` 0: there is no limit.
+    It is a token bucket of size one. If a fault makes all agents look dead, they are released one
+    at a time, and those that recover can be discarded first. A `count` of 0 means no limit.
     """
 
     def __init__(self, count: int, per_s: float) -> None:
@@ -23,22 +22,22 @@ class Limiter:
         return name in self._waiting
 
     def add(self, name: str, why: str) -> None:
-        """Join the queue; nothing changes for a name that is in it."""
+        """Queue an agent unless it is already queued."""
         self._waiting.setdefault(name, why)
 
     def discard(self, name: str) -> None:
         self._waiting.pop(name, None)
 
     def postpone(self, until_s: float) -> None:
-        """Nobody is taken before that moment."""
+        """Release no agent before `until_s`."""
         self._token_s = max(self._token_s, until_s)
 
     def next_s(self) -> float | None:
-        """When the next name may be taken, None if none waits."""
+        """Return the time of the next release, or None if the queue is empty."""
         return self._token_s if self._waiting else None
 
     def take(self, now_s: float) -> tuple[str, str] | None:
-        """The first name and its reason, if there is a token for it."""
+        """Pop the first agent and its reason, or return None if none may be released yet."""
         if not self._waiting or now_s < self._token_s:
             return None
         name = next(iter(self._waiting))

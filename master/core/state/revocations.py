@@ -1,7 +1,7 @@
-"""What is being taken back from whom: the records of revoking.py.
+"""Records of ongoing revocations, used by `master.core.offers.revocation`.
 
-Amounts are scalars in thousandths.  All that is taken from one framework in one role on
-one agent shares an account, so that nothing that becomes free counts twice.
+Quantities are in thousandths. Revocations for the same agent, framework and role share an account,
+so that freed resources are not counted twice.
 """
 
 from __future__ import annotations
@@ -21,10 +21,13 @@ class Place(NamedTuple):
 
 @dataclass(slots=True)
 class Taking:
-    """One revocation in progress.  `name` is that of its deadline.
+    """A revocation in progress.
 
-    `offer_id`: its inverse offer, while that is not answered, sent over `link`.  `answer`
-    is what the framework said.  `over`: the deadline has passed.
+    Attributes:
+        name: Name of the deadline timer.
+        offer_id: The unanswered inverse offer, which was sent over `link`.
+        answer: "accepted", "declined", or "" before the framework responds.
+        overdue: Whether the deadline has passed.
     """
 
     name: str
@@ -47,29 +50,30 @@ class Taking:
 
 @dataclass(slots=True)
 class Account:
-    """`base` is what the framework held there at the beginning, and all that it was
-    offered there since, less what was taken back already; so what it lacks of that is
-    free.  The takings are served in their order."""
+    """The revocations against one framework and role on one agent, served in order.
+
+    `base` is the initial holding, plus later offers, minus completed revocations. The amount by
+    which it exceeds the current holding has been freed.
+    """
 
     base: dict[str, int]
     takings: list[Taking] = field(default_factory=list)
 
     def freed(self, held: Mapping[str, int]) -> dict[str, int]:
         for name, milli in held.items():
-            # More than before: its agent has come back with tasks that nobody knew of.
+            # Holdings can grow when the agent re-registers with unknown tasks.
             self.base[name] = max(milli, self.base.get(name, 0))
         return {name: milli - held.get(name, 0) for name, milli in self.base.items()}
 
     def settle(self, amounts: Mapping[str, int]) -> None:
-        """So much of what is free has been counted for a taking that is over."""
+        """Deduct freed resources that were credited to a finished revocation."""
         for name, milli in amounts.items():
             self.base[name] = self.base.get(name, 0) - milli
 
 
 @dataclass(slots=True)
 class Revoking:
-    """All that is being taken back.  `touched`: agents on which something became free,
-    or changed in another way, since they were looked at last."""
+    """All ongoing revocations. `touched` lists agents that changed since the last check."""
 
     accounts: dict[Place, Account] = field(default_factory=dict)
     agents: dict[str, dict[Place, None]] = field(default_factory=dict)
@@ -102,7 +106,7 @@ class Revoking:
                 self.touched.discard(place.agent_id)
 
     def granted(self, place: Place, amounts: Mapping[str, int]) -> None:
-        """The framework is offered more there: that is not what is to become free."""
+        """Add a new offer to the baseline so that it does not mask freed resources."""
         account = self.accounts.get(place)
         if account is not None:
             account.settle({name: -milli for name, milli in amounts.items()})

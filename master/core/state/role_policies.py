@@ -21,11 +21,11 @@ class Said:
         return self.policies.get(role, DEFAULT_POLICY)
 
     def unspoken_policy(self, role: str) -> RolePolicy:
-        """Of a role of which operators have said nothing."""
+        """Return the policy that the flags give a role that operators have not configured."""
         weight = self.flag_weights.get(role)
         return DEFAULT_POLICY if weight is None else RolePolicy(weight=weight)
 
     @property
     def weights(self) -> dict[str, float]:
-        """Of the roles of which anything was said."""
+        """The weights of all roles that have a policy."""
         return {role: policy.weight for role, policy in self.policies.items()}

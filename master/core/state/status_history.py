@@ -1,4 +1,4 @@
-"""The statuses that a task has had, in little memory."""
+"""A compact history of a task's status updates."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from mesos_py.v1 import types_pb2 as pb
 
 MAX_STATUSES = 16
-# News of a task that runs on: such statuses stand beside the one that said when it began.
+# Check results get their own entry, so that they do not overwrite the state's first status.
 _OF_CHECKS = frozenset(
     {
         pb.TaskStatus.REASON_TASK_CHECK_STATUS_UPDATED,
@@ -17,12 +17,10 @@ _OF_CHECKS = frozenset(
 
 
 class Statuses:
-    """Of one state after the other the newest status, the oldest first; what checks have
-    said in a state counts as one of its own.
+    """The latest status for each consecutive state of a task, oldest first.
 
-    Kept as bytes: a message takes nine times as much, and a part of one keeps the whole
-    batch in memory that it came in.  The history of a busy cluster is made of these.
-    Each access makes a message anew; changing it changes nothing here.
+    Statuses are stored serialized: a message object takes nine times the memory, and a submessage
+    keeps its whole batch alive. Each access returns a new copy.
     """
 
     __slots__ = ("_last", "_raw")
@@ -32,8 +30,10 @@ class Statuses:
         self._last = -1
 
     def keep(self, status: pb.TaskStatus) -> bool:
-        """Without its data, which may be large and is the framework's own affair.  Says
-        whether it is of another state (or of a check, or of none) than the one before."""
+        """Store a status without its potentially large `data` field.
+
+        Returns True if it starts a new entry, and False if it replaces one of the same kind.
+        """
         if status.HasField("data"):
             shown = pb.TaskStatus()
             shown.CopyFrom(status)
@@ -47,7 +47,7 @@ class Statuses:
             return False
         self._last = kind
         self._raw.append(raw)
-        # A task may be unreachable and come back again and again.
+        # Bounded, because a task can become unreachable and return repeatedly.
         if len(self._raw) > MAX_STATUSES:
             del self._raw[1]
         return True

@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-# A wake-up later than this means that this process did not run for a while.
+# A wake-up later than this indicates that the process was stalled.
 STALL_S: Final = 1.0
-# Deadlines at which an agent or a framework is judged for its silence.  While there is one,
-# this process looks at the clock so often: it must know for how long it could not listen.
+# Timers that declare a peer dead. While one is set, the core wakes every PULSE_S so that it can
+# measure its own stalls.
 JUDGED: Final = frozenset({"unreachable", "expected", "removal", "failover"})
 PULSE_S: Final = 1.0
 

@@ -1,0 +1,1 @@
+"""Task kills, reconciliation and master-generated status updates."""

@@ -1,4 +1,4 @@
-"""Having agents kill tasks: now, and again whenever they come back with them."""
+"""Send task kills to agents, and remember them for resending after a reconnect."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def copied(policy: pb.KillPolicy | None) -> pb.KillPolicy | None:
-    # A part of a message keeps the whole batch in memory that it came in.
+    # Copy, because a submessage keeps its whole batch in memory.
     if policy is None:
         return None
     copy = pb.KillPolicy()
@@ -20,11 +20,10 @@ def copied(policy: pb.KillPolicy | None) -> pb.KillPolicy | None:
 def order_kill(
     c: Cluster, task: Task, policy: pb.KillPolicy | None, cause: KillCause | None = None
 ) -> None:
-    """Have the agent kill the task: now, and once more whenever it registers with the
-    task alive, since an order may be lost with its stream.
+    """Ask the agent to kill a task, and mark the kill as pending.
 
-    `cause`: what the update of its end says, if it is this that ends it; it stays when the
-    kill is ordered again.
+    A kill can be lost with its stream, so it is resent if the agent re-registers with the task
+    alive. `cause` sets the reason of the terminal update and persists across repeated kills.
     """
     task.kill_pending = True
     task.pending_kill = copied(policy)

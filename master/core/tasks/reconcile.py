@@ -1,7 +1,6 @@
-"""RECONCILE: what the master knows of a framework's tasks.
+"""Handle RECONCILE by reporting the master's view of a framework's tasks.
 
-The answers follow Mesos v1 (mesos-semantics, section 7.3): source master, reason
-reconciliation, no uuid.
+As in Mesos v1, the updates have SOURCE_MASTER, REASON_RECONCILIATION and no UUID.
 """
 
 from __future__ import annotations
@@ -33,21 +32,21 @@ def reconcile(c: Cluster, framework: Framework, call: sched.Call.Reconcile, now:
 
 
 def answer(c: Cluster, framework: Framework, task_id: str, agent_id: str, now: Now) -> None:
-    """One update about one task, by the first rule that fits."""
+    """Send the reconciliation update for one task, unless its agent may still re-register."""
     task = framework.tasks.get(task_id)
     if task is not None:
         answer_known(c, framework, task, now)
         return
     agent = c.agents.get(agent_id)
     if may_come(c, framework, agent_id, now):
-        # No answer: the client asks again.
+        # Send nothing; the client retries.
         c.drop("reconcile-too-early", framework=framework.framework_id, task=task_id)
     elif agent_id in c.gone:
         why = "its agent was marked gone"
         _send(c, framework, task_id, agent_id, TASK_GONE_BY_OPERATOR, why, now)
     elif agent is None:
-        # Includes a task on an unreachable agent that is asked for without its agent.
-        _send(c, framework, task_id, agent_id, TASK_UNKNOWN, "the master does not know it", now)
+        # Includes unreachable tasks if the request has no agent ID.
+        _send(c, framework, task_id, agent_id, TASK_UNKNOWN, "unknown to the master", now)
     elif agent.unreachable is not None:
         why = "its agent is unreachable"
         _send(c, framework, task_id, agent_id, TASK_UNREACHABLE, why, now)
@@ -56,16 +55,15 @@ def answer(c: Cluster, framework: Framework, task_id: str, agent_id: str, now: N
 
 
 def may_come(c: Cluster, framework: Framework, agent_id: str, now: Now) -> bool:
-    """Whether that agent (any, if it is not named), which may have a task of the
-    framework that is not known here, may still be on its way."""
+    """Return whether the agent (any, if the ID is empty) may yet report unknown tasks."""
     if agent_id in c.agents or agent_id in c.gone:
         return False
     if agent_id in c.expected or agent_id in c.admissions or (not agent_id and c.expected):
         return True
     if c.options.durable:
         return False
-    # A master without a registry does not know the agents of its predecessor; those of a
-    # framework that was there before get as long to come back as one whose link broke.
+    # Without a registry, the previous leader's agents are unknown. Allow them the agent timeout if
+    # the framework predates this term.
     since_s = now.monotonic_s - framework.registered.monotonic_s
     return framework.from_before and since_s < c.options.agent_timeout_s
 
@@ -75,11 +73,10 @@ def answer_known(c: Cluster, framework: Framework, task: Task, now: Now) -> None
 
 
 def answer_ended(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
-    """Its agent will not repeat how the task ended, so it is said once more."""
+    """Resend a task's terminal state when its agent will no longer retry the update."""
     told = _send_known(c, framework, task, task.state, now)
     if told and (task.update_state is None or not is_terminal(task.update_state)):
-        # Should the agent come back after all, with updates from before the end:
-        # the framework has seen the end.
+        # If the agent returns, its older non-terminal updates must not be forwarded.
         task.update_state, task.update_uuid = task.state, b""
 
 

@@ -1,0 +1,1 @@
+"""Validation of frameworks, tasks, task groups, volumes and role policies."""

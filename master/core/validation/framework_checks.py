@@ -1,6 +1,6 @@
-"""What a FrameworkInfo must be like.  Raises InvalidValue naming the field.
+"""Validate FrameworkInfo, raising InvalidValue with the offending field.
 
-Rules: Mesos v1, src/master/validation.cpp.
+The rules follow Mesos v1, src/master/validation.cpp.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ MAX_FAILOVER_S = 292 * 365 * 86400.0
 
 
 def checked_roles(info: pb.FrameworkInfo) -> tuple[str, ...]:
-    """The roles, "*" by default.  Raises InvalidValue; MULTI_ROLE decides which field."""
+    """Validate and return `roles` for a MULTI_ROLE framework, otherwise `role` (default "*")."""
     if any(c.type == Capability.MULTI_ROLE for c in info.capabilities):
         if info.HasField("role"):
             raise InvalidValue("framework_info.role", info.role, "MULTI_ROLE frameworks use roles")
@@ -37,7 +37,7 @@ def check_info(info: pb.FrameworkInfo) -> None:
     timeout = info.failover_timeout
     if not math.isfinite(timeout) or not 0 <= timeout < MAX_FAILOVER_S:
         raise InvalidValue(
-            "framework_info.failover_timeout", timeout, "must be seconds, zero or more"
+            "framework_info.failover_timeout", timeout, "must be a non-negative number of seconds"
         )
     for text, field in ((info.name, "name"), (info.user, "user")):
         if any(ord(char) < 0x20 for char in text):

@@ -1,6 +1,6 @@
-"""LAUNCH_GROUP: what a group of tasks must be like beyond what each of them must.
+"""Validate the rules that LAUNCH_GROUP adds to those for single tasks.
 
-Rules: Mesos v1, src/master/validation.cpp (task::group).
+The rules follow Mesos v1, src/master/validation.cpp (task::group).
 """
 
 from __future__ import annotations
@@ -15,20 +15,17 @@ from mesos_py.v1 import types_pb2 as pb
 
 _MIN_CPUS: Final = 0.01
 _MIN_MEM_MB: Final = 32.0
-# The executor is sent with each of the tasks, and an agent takes messages of 32 MB.
+# The executor is sent with every task, and agents accept messages of up to 32 MB.
 MAX_BYTES: Final = 16 * 1024 * 1024
 
 
 def sent_bytes(group: pb.Offer.Operation.LaunchGroup) -> int:
-    """About how large it is when each of its tasks has the executor with it."""
+    """Estimate the group's size once the executor is copied into each task."""
     return group.ByteSize() + len(group.task_group.tasks) * group.executor.ByteSize()
 
 
 def complete(group: pb.Offer.Operation.LaunchGroup, framework: Framework) -> list[pb.TaskInfo]:
-    """The tasks of the group, each with the group's executor.
-
-    Raises InvalidValue if the executor is none for a group, or a task none for it.
-    """
+    """Validate a group and return its tasks with the executor filled in. Raises InvalidValue."""
     infos = list(group.task_group.tasks)
     if not infos:
         raise InvalidValue("task_group.tasks", "[]", "a group must have at least one task")
@@ -38,14 +35,14 @@ def complete(group: pb.Offer.Operation.LaunchGroup, framework: Framework) -> lis
     for info in infos:
         _of_group(info, executor, framework)
         if _shares_cgroups(info) != _shares_cgroups(infos[0]):
-            text = "shares the cgroups of its executor, or does not, unlike the others"
+            text = "share_cgroups must be the same for all tasks in the group"
             raise InvalidValue("task_group", info.task_id.value, text)
         info.executor.CopyFrom(executor)
     return infos
 
 
 def _own(executor: pb.ExecutorInfo, framework: Framework) -> None:
-    """Fill in whose it is; another's id is found later."""
+    """Fill in a missing framework ID; a wrong one is rejected later."""
     if not executor.framework_id.value:
         executor.framework_id.value = framework.framework_id
 
@@ -54,10 +51,12 @@ def _executor(executor: pb.ExecutorInfo) -> None:
     container = executor.container
     if executor.type == pb.ExecutorInfo.DEFAULT:
         if executor.HasField("command"):
-            text = "must not be there: the agent knows what a DEFAULT executor runs"
+            text = "must not be set for a DEFAULT executor"
             raise InvalidValue("executor.command", executor.command.value, text)
         if executor.HasField("container") and container.mesos.HasField("image"):
-            raise InvalidValue("executor.container", "image", "a DEFAULT executor has none")
+            raise InvalidValue(
+                "executor.container", "image", "must not be set for a DEFAULT executor"
+            )
     elif executor.type != pb.ExecutorInfo.CUSTOM:
         given = name_of(pb.ExecutorInfo.Type, executor.type)
         raise InvalidValue("executor.type", given, "must be DEFAULT or CUSTOM for a group")
@@ -68,7 +67,7 @@ def _executor(executor: pb.ExecutorInfo) -> None:
             text = f"must be at least {least:g} for the executor of a group"
             raise InvalidValue(f"executor.resources.{name}", own.scalar(name), text)
     if not own.scalar("disk"):
-        text = "must be there for the executor of a group"
+        text = "is required for the executor of a group"
         raise InvalidValue("executor.resources.disk", 0, text)
 
 
@@ -86,10 +85,10 @@ def _of_group(info: pb.TaskInfo, executor: pb.ExecutorInfo, framework: Framework
     _no_docker(f"task {task_id}: container", info.container)
     check = info.health_check
     if info.container.network_infos and (check.HasField("http") or check.HasField("tcp")):
-        text = "has a network of its own, where no HTTP or TCP health check of a group looks"
+        text = "HTTP and TCP health checks are not supported for a task with its own network"
         raise InvalidValue("task_group", task_id, text)
     if info.limits and _shares_cgroups(info):
-        text = "has limits, and shares the cgroups of its executor (linux_info.share_cgroups)"
+        text = "cannot have limits while sharing the executor's cgroups (linux_info.share_cgroups)"
         raise InvalidValue("task_group", task_id, text)
 
 
@@ -100,4 +99,4 @@ def _shares_cgroups(info: pb.TaskInfo) -> bool:
 
 def _no_docker(field: str, container: pb.ContainerInfo) -> None:
     if container.type == pb.ContainerInfo.DOCKER:
-        raise InvalidValue(field, "DOCKER", "tasks of a group run in no docker containers")
+        raise InvalidValue(field, "DOCKER", "task groups do not support Docker containers")

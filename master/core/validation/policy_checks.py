@@ -1,6 +1,6 @@
-"""Whether what operators say of roles can hold together.
+"""Check role policies for consistency with each other and with the cluster's capacity.
 
-Pure: policies and totals in, what is wrong out.  Amounts are scalars in thousandths.
+Quantities are in thousandths.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Policies = Mapping[str, RolePolicy]
 
 
 class Side(NamedTuple):
-    """One role that a problem is about, and how the problem looks from there."""
+    """A policy violation as reported for one of the roles involved."""
 
     role: str
     field: str
@@ -24,11 +24,11 @@ class Side(NamedTuple):
 
 
 class Problem(NamedTuple):
-    """Something that cannot hold.
+    """A violated consistency rule.
 
-    `rule` names it for good; `excess` is by how much it fails, so that what was so
-    before can be told from what has become worse.  `forceable`: agents that come may
-    make it hold.  `name` is the scalar, `wanted` and `there` its amounts.
+    `rule` is a stable key and `excess` the size of the violation, so that old and new policies can
+    be compared. `forceable` means that adding agents could resolve it. `wanted` and `there` are
+    quantities of the resource `name`.
     """
 
     rule: tuple[str, ...]
@@ -43,10 +43,7 @@ class Problem(NamedTuple):
 def problems(
     policies: Policies, total: Mapping[str, int], hosts: Mapping[str, Collection[str]]
 ) -> Iterator[Problem]:
-    """All that cannot hold of `policies`.
-
-    `total`: what the cluster has.  `hosts`: the known agents, ids by host name.
-    """
+    """Yield all violations, given the cluster's `total` and its agent IDs by hostname."""
     names = sorted({name for policy in policies.values() for name in policy.guarantee})
     for name in names:
         yield from _guarantees(policies, name, total.get(name, 0))
@@ -59,8 +56,8 @@ def _above(role: str) -> tuple[str, ...]:
 
 
 def _guarantees(policies: Policies, name: str, total: int) -> Iterator[Problem]:
-    """Of one scalar: each is part of the nearest one above it, or of the cluster."""
-    # By role, and "" for the cluster: the guarantees below it with no other between.
+    """Check that guarantees of a resource fit their ancestors' quota and the cluster."""
+    # Role ("" for the cluster) -> its nearest descendants with a guarantee.
     below: dict[str, list[str]] = {}
     for role in sorted(role for role, policy in policies.items() if name in policy.guarantee):
         for above in _above(role):
@@ -119,7 +116,7 @@ def _side(role: str, what: str, name: str, policies: Policies, reason: str) -> S
 
 
 def _reservations(policies: Policies, hosts: Mapping[str, Collection[str]]) -> Iterator[Problem]:
-    """An agent may be named by its id or its host; both are the same agent."""
+    """Find agents that are dedicated to unrelated roles, whether by ID or by hostname."""
     kept: dict[str, list[tuple[str, str]]] = {}
     for role, policy in sorted(policies.items()):
         for text in sorted(policy.agents):

@@ -1,6 +1,6 @@
-"""What a task must be like to be launched.  Raises InvalidValue naming the field.
+"""Validate tasks and executors, raising InvalidValue with the offending field.
 
-Rules: Mesos v1, src/master/validation.cpp.
+The rules follow Mesos v1, src/master/validation.cpp.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ def task_resources(
     *,
     in_group: bool = False,
 ) -> Resources:
-    """Check all of a task that does not depend on what is free; its resources.
+    """Validate a task, except for resource availability, and return its resources.
 
-    in_group: its executor is its group's, which may want a command as well.
+    A task `in_group` may have both a command and an executor.
     """
     task_id = check_id("task_id", task.task_id.value)
     if task_id in framework.tasks:
@@ -44,10 +44,10 @@ def task_resources(
     if task_id in framework.unreachable_tasks:
         raise InvalidValue("task_id", task_id, "a task with this id is on an unreachable agent")
     if task.agent_id.value != agent_id:
-        raise InvalidValue("agent_id", task.agent_id.value, f"the offers are of agent {agent_id}")
+        raise InvalidValue("agent_id", task.agent_id.value, f"the offers are for agent {agent_id}")
     size = task.ByteSize()
     if size > max_bytes:
-        raise TooLarge(f"the task is {size} bytes, at most {max_bytes} are taken", field="task")
+        raise TooLarge(f"the task is {size} bytes; the limit is {max_bytes}", field="task")
     has_command = task.HasField("command")
     if has_command == task.HasField("executor") and not in_group:
         has = "both" if has_command else "neither"
@@ -71,7 +71,7 @@ def task_resources(
 
 
 def require_role(task: pb.TaskInfo, role: str) -> None:
-    """Raises InvalidValue if the task says that its resources are of another role."""
+    """Raise InvalidValue if the task's resources are allocated to a different role."""
     for resource in task.resources:
         if not resource.HasField("allocation_info"):
             continue
@@ -80,7 +80,7 @@ def require_role(task: pb.TaskInfo, role: str) -> None:
             raise InvalidValue(
                 f"resources.{resource.name}.allocation_info.role",
                 given,
-                f"the offers are of {role}",
+                f"the offers are for {role}",
             )
 
 
@@ -91,9 +91,9 @@ def executor_resources(
     *,
     in_group: bool = False,
 ) -> Resources:
-    """Check an executor; what it needs beyond what is charged already.
+    """Validate an executor and return its resources, or EMPTY if it is already running.
 
-    in_group: its type is the affair of `groups.complete`.
+    If `in_group`, its type is checked by `group_checks` instead.
     """
     executor_id = check_id("executor.executor_id", executor.executor_id.value)
     if not in_group and executor.type not in (pb.ExecutorInfo.UNKNOWN, pb.ExecutorInfo.CUSTOM):
@@ -114,7 +114,7 @@ def executor_resources(
             raise InvalidValue(
                 "executor.executor_id",
                 executor_id,
-                "an executor with this id and another description runs there",
+                "an executor with this id and a different ExecutorInfo runs on the agent",
             )
         return EMPTY
     if not executor.resources:
@@ -134,7 +134,7 @@ def _command(field: str, command: pb.CommandInfo) -> None:
     for variable in command.environment.variables:
         where = f"{field}.environment.{variable.name}"
         if not variable.name or "=" in variable.name or "\0" in variable.name + variable.value:
-            raise InvalidValue(where, variable.name, "is no usable name or value")
+            raise InvalidValue(where, variable.name, "has an invalid name or value")
         if variable.HasField("type") and variable.type != pb.Environment.Variable.VALUE:
             given = name_of(pb.Environment.Variable.Type, variable.type)
             raise InvalidValue(where, given, "must be a VALUE; secrets are not supported")
@@ -143,7 +143,7 @@ def _command(field: str, command: pb.CommandInfo) -> None:
 
 
 def _volumes(field: str, container: pb.ContainerInfo) -> None:
-    """What is wrong with volumes wherever they are; the rest is the agent's to say."""
+    """Validate the structure of container volumes; the agent checks the rest."""
     for number, volume in enumerate(container.volumes):
         where = f"{field}.volumes[{number}]"
         given = [name for name in _OF_VOLUMES if volume.HasField(name)]
@@ -152,7 +152,7 @@ def _volumes(field: str, container: pb.ContainerInfo) -> None:
             raise InvalidValue(where, ", ".join(given), text)
         source = volume.source
         if given == ["source"] and source.type == pb.Volume.Source.UNKNOWN:
-            raise InvalidValue(f"{where}.source.type", "UNKNOWN", "must be there")
+            raise InvalidValue(f"{where}.source.type", "UNKNOWN", "is required")
         of_sandbox = source.type == pb.Volume.Source.SANDBOX_PATH
         if of_sandbox and not source.HasField("sandbox_path"):
             text = "is missing; the type is SANDBOX_PATH"

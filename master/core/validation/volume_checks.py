@@ -1,7 +1,6 @@
-"""Persistent volumes: which operations on them may be, and how tasks may use them.
+"""Validate persistent volume operations and the use of volumes by tasks.
 
-The rules are those of Mesos (src/master/validation.cpp), as far as there are such volumes
-here.
+The rules follow Mesos (src/master/validation.cpp) for the supported volume types.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from mesos_py.resources.vector import milli_text
 from mesos_py.v1 import types_pb2 as pb
 
 Operation = pb.Offer.Operation
-# Each with the field of an operation that says what is to be done.
+# Operation type -> payload field.
 FIELDS: Final = {
     Operation.CREATE: "create",
     Operation.DESTROY: "destroy",
@@ -31,8 +30,7 @@ _ID: Final = "disk.persistence.id"
 
 
 def require_sound(operation: pb.Offer.Operation, conversion: Conversion, there: Resources) -> None:
-    """Raises InvalidResources for a new volume of an id that there is, and for what is no
-    volume of the agent, which has all that is `there`, what `_missing` makes."""
+    """Check that new volume IDs are unique and that other volumes exist at the given size."""
     if operation.type == Operation.CREATE:
         require_new_volumes(there, conversion.converted, f"create.volumes.{_ID}")
         return
@@ -45,14 +43,14 @@ def require_sound(operation: pb.Offer.Operation, conversion: Conversion, there: 
             reason = f"the agent has no such volume of the role {reservation_keys.role_of(key)}"
             raise _missing(operation, _ID, volume.volume_id, reason)
         if has != milli:
-            reason = f"the volume {volume.volume_id} has {milli_text(has)} and is taken whole"
+            reason = f"the volume {volume.volume_id} has {milli_text(has)} and cannot be split"
             raise _missing(operation, "disk", milli_text(milli), reason)
 
 
 def require_unused(
     operation: pb.Offer.Operation, conversion: Conversion, unused: Resources
 ) -> None:
-    """Raises what `_missing` makes where a volume of the agent is not among what is `unused`."""
+    """Raise if the operation consumes a volume that is not in `unused`."""
     for key in conversion.consumed.scalars:
         volume = reservation_keys.volume_of(key)
         if volume is None or key in unused.scalars:
@@ -61,8 +59,10 @@ def require_unused(
 
 
 def _missing(operation: pb.Offer.Operation, member: str, value: str, reason: str) -> MesosPyError:
-    """Of a volume that cannot be had.  As in Mesos, to destroy such a one is InvalidValue, and
-    a Conflict to change its size."""
+    """Build the error for an unavailable volume: InvalidValue for DESTROY, else Conflict.
+
+    The error types match Mesos.
+    """
     where = f"{FIELDS[operation.type]}.{member}"
     if operation.type == Operation.DESTROY:
         return InvalidValue(where, value, reason)
@@ -70,7 +70,7 @@ def _missing(operation: pb.Offer.Operation, member: str, value: str, reason: str
 
 
 def require_principal(volumes: Resources, own: str) -> None:
-    """Raises InvalidValue unless they are made in the name of the framework, if it has one."""
+    """Raise InvalidValue unless the volumes carry the framework's principal, if it has one."""
     for key in volumes.names():
         volume = reservation_keys.volume_of(key)
         if own and volume is not None and volume.principal != own:
@@ -83,10 +83,9 @@ def require_principal(volumes: Resources, own: str) -> None:
 
 
 def uses(info: pb.TaskInfo, resources: Resources, there: Resources) -> Resources:
-    """The resources of a task, in which volumes have the names that they have there.
+    """Validate a task's volumes and return its resources with the agent's volume keys.
 
-    Raises InvalidResources for a volume that is there twice, and InvalidValue for one that
-    cannot be where the task wants to see it.
+    Raises InvalidResources for a duplicate volume, and InvalidValue for an unsupported mount.
     """
     if not resources.has_volumes:
         return resources
@@ -99,7 +98,7 @@ def uses(info: pb.TaskInfo, resources: Resources, there: Resources) -> Resources
 def uses_of_executor(
     executor: pb.ExecutorInfo, resources: Resources, there: Resources
 ) -> Resources:
-    """The same for those of an executor."""
+    """Validate an executor's volumes and return its resources with the agent's volume keys."""
     if not resources.has_volumes:
         return resources
     _require_visible("executor.resources", executor.resources, executor.container)
@@ -109,21 +108,21 @@ def uses_of_executor(
 def _require_visible(
     field: str, messages: Iterable[pb.Resource], container: pb.ContainerInfo
 ) -> None:
-    """In a sandbox a volume is a symbolic link."""
+    """Reject absolute or read-only mounts outside Docker, where a volume is a symlink."""
     if container.type == pb.ContainerInfo.DOCKER:
         return
     for message in messages:
         volume = message.disk.volume
         if volume.container_path.startswith("/"):
-            reason = "must be relative for what runs in no image: it is within the sandbox"
+            reason = "must be relative to the sandbox unless the container has an image"
             raise InvalidValue(f"{field}.disk.volume.container_path", volume.container_path, reason)
         if volume.mode == pb.Volume.RO:
-            reason = "can be kept in containers of images only"
+            reason = "is supported only for containers with an image"
             raise InvalidValue(f"{field}.disk.volume.mode", "RO", reason)
 
 
 def require_apart(task: Resources, executor: Resources) -> None:
-    """Raises InvalidValue for a volume that a task and its executor would both have."""
+    """Raise InvalidValue if a task and its executor use the same volume."""
     for key in task.scalars.keys() & executor.scalars.keys():
         volume = reservation_keys.volume_of(key)
         if volume is not None:
@@ -132,8 +131,7 @@ def require_apart(task: Resources, executor: Resources) -> None:
 
 
 def require_offered(name: str, left: Resources) -> None:
-    """Raises InsufficientResources, in words, if what is wanted of that name and is not
-    left is a volume."""
+    """Raise a volume-specific InsufficientResources if the missing resource is a volume."""
     volume = reservation_keys.volume_of(name)
     if volume is None:
         return
@@ -141,7 +139,7 @@ def require_offered(name: str, left: Resources) -> None:
     if has is None:
         reason = "is not in the offers, or is used by an earlier task of the call"
     else:
-        reason = f"is had whole or not at all, and has {milli_text(has)}"
+        reason = f"cannot be split, and has {milli_text(has)}"
     text = f"resources.{_ID}: {volume.volume_id!r}: the volume of {reservation_keys.role_of(name)}"
     raise InsufficientResources(
         f"{text} {reason}", field=f"resources.{_ID}", value=volume.volume_id
