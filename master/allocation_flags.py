@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from master.allocator.base import AllocatorOptions
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.base import plugins
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, flag
@@ -74,6 +74,7 @@ class AllocationFlags:
     min_offer: tuple[Resources, ...] = flag(
         (Resources.of(cpus=0.01), Resources.of(mem=32)),
         kind=alternatives,
+        group="Offers",
         help=(
             "Minimum size of an offer; any one alternative is enough. A framework can "
             "override it with its own minimum"
@@ -82,6 +83,7 @@ class AllocationFlags:
     min_offer_share: float = flag(
         0.0,
         kind=config.percent,
+        group="Offers",
         help=(
             "Percentage of an agent's unreserved cpus and mem that must be free before they "
             "are offered. Higher values favour large tasks over small ones"
@@ -90,6 +92,7 @@ class AllocationFlags:
     max_offer: Resources = flag(
         EMPTY,
         kind=scalars,
+        group="Offers",
         help=(
             "Maximum quantity of each named resource in one offer (default: everything that "
             "is free)"
@@ -98,11 +101,13 @@ class AllocationFlags:
     scarce_resources: tuple[str, ...] = flag(
         ("gpus",),
         kind=config.text_list,
+        group="Allocation",
         help="Resources excluded from dominant shares because few frameworks can use them",
     )
     short_task_share: float = flag(
         0.0,
         kind=config.percent,
+        group="Offers",
         help=(
             "Percentage of each agent offered only to tasks that finish within "
             "short-task-max-duration"
@@ -112,11 +117,13 @@ class AllocationFlags:
         60.0,
         kind=config.duration_s,
         check=above_zero,
+        group="Offers",
         help="How long a task may run on the short-task share before it is killed",
     )
     fair_guarantee: bool = flag(
         True,
         kind=config.boolean,
+        group="Revocation",
         help=(
             "Guarantee each role without an explicit guarantee a fair share of the remaining "
             "resources. Needs up to that share can trigger revocation"
@@ -126,6 +133,7 @@ class AllocationFlags:
         "youngest",
         kind=config.text,
         check=known_victims,
+        group="Revocation",
         help=(
             "Policy for choosing tasks to revoke when a framework's needs are unmet: "
             "youngest, most-over (frameworks furthest above their guarantee), cost (as "
@@ -136,30 +144,35 @@ class AllocationFlags:
         1.0,
         kind=config.duration_s,
         check=at_least(0),
+        group="Revocation",
         help="How long a framework's needs must stay unmet before resources are revoked for it",
     )
     revocation_interval_s: float = flag(
         1.0,
         kind=config.duration_s,
         check=at_least(0.01),
+        group="Revocation",
         help="Interval between revocation rounds",
     )
     revocation_cap: float = flag(
         100.0,
         kind=config.percent,
         check=above_zero,
+        group="Revocation",
         help="Maximum percentage of the cluster revoked in one round",
     )
     revocation_hold_s: float = flag(
         30.0,
         kind=config.duration_s,
         check=at_least(0),
+        group="Revocation",
         help="How long revoked resources are held for the framework that needs them",
     )
     revocation_grace_s: float = flag(
         5.0,
         kind=config.duration_s,
         check=at_least(0),
+        group="Revocation",
         help=(
             "How long a framework has to release resources of its choice before its tasks "
             "are killed; 0 kills them immediately"
@@ -168,6 +181,7 @@ class AllocationFlags:
     priority_preemption: bool = flag(
         False,
         kind=config.boolean,
+        group="Revocation",
         help=(
             "Revoke resources from lower-priority roles and frameworks to meet the needs of "
             "higher-priority ones"
@@ -176,6 +190,7 @@ class AllocationFlags:
     allocator_seed: int = flag(
         0,
         kind=config.integer,
+        group="Allocation",
         help=(
             "Random seed for the lottery allocator and for the order in which agents are offered"
         ),
@@ -184,6 +199,7 @@ class AllocationFlags:
         None,
         kind=config.duration_s,
         check=at_least(0),
+        group="Offers",
         help=(
             "Initial timeout for offers whose resources another framework wants. It doubles, "
             "up to offer-timeout, after each expiry and shrinks after a response; 0 always "

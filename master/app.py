@@ -12,7 +12,7 @@ from pathlib import Path
 
 from master.api.http.metrics import http_families
 from master.api.http.server import HttpFront
-from master.api.metrics.core_metrics import Numbers
+from master.api.metrics.exporter import Numbers
 from master.api.operator.agent_client import AgentChannels
 from master.api.runtime.fair_queue import Turns
 from master.api.server import Front, Leading, OperatorFront

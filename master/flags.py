@@ -25,27 +25,37 @@ class MasterFlags(AllocationFlags):
         "127.0.0.1",
         kind=config.text,
         check=config.not_empty,
+        group="Network",
         help="Address to listen on; agents and schedulers must be able to reach it",
     )
     port: int = flag(
         5060,
         kind=config.port_number,
+        group="Network",
         help="gRPC port for agents, SDK schedulers and the CLI; 0 picks a free port",
     )
     http_port: int = flag(
         5050,
         kind=config.port_number,
+        group="HTTP API",
         help="Port for the Mesos v1 HTTP API; 0 picks a free port",
     )
     http_port_file: Path | None = flag(
-        None, kind=config.path, help="File to write the HTTP port to once the master is ready"
+        None,
+        kind=config.path,
+        group="HTTP API",
+        help="File to write the HTTP port to once the master is ready",
     )
     advertise_http_port: int | None = flag(
-        None, kind=config.port_number, help="HTTP port advertised to clients (default: http-port)"
+        None,
+        kind=config.port_number,
+        group="HTTP API",
+        help="HTTP port advertised to clients (default: http-port)",
     )
     credentials: Path | None = flag(
         None,
         kind=config.path,
+        group="HTTP API",
         help=(
             "JSON file of principals and secrets that HTTP schedulers must authenticate with "
             "(default: no authentication)"
@@ -54,6 +64,7 @@ class MasterFlags(AllocationFlags):
     http_heartbeat_after_event: bool = flag(
         False,
         kind=config.boolean,
+        group="HTTP API",
         help=(
             "Send HTTP schedulers a heartbeat after every event, for clients that process a "
             "record only when the next one arrives"
@@ -63,18 +74,21 @@ class MasterFlags(AllocationFlags):
         32 * 1024 * 1024,
         kind=config.size_bytes,
         check=at_least(1024),
+        group="HTTP API",
         help="Maximum size of an HTTP request body",
     )
     http_max_connections: int = flag(
         10_000,
         kind=config.integer,
         check=at_least(1),
+        group="HTTP API",
         help="Maximum number of HTTP connections; at the limit, the longest idle one is closed",
     )
     http_silence_timeout_s: float = flag(
         300.0,
         kind=config.duration_s,
         check=between(0, 86_400),
+        group="HTTP API",
         help=(
             "How long an HTTP client may leave data unacknowledged or unread before it is "
             "disconnected; 0 uses the TCP default of about 15 minutes"
@@ -83,6 +97,7 @@ class MasterFlags(AllocationFlags):
     front: str = flag(
         "grpc",
         kind=config.choice("grpc", "lean"),
+        group="Network",
         help=(
             "gRPC server implementation: grpc (grpcio) or lean (built in, for tens of "
             "thousands of busy agents). Both serve the same clients"
@@ -91,17 +106,22 @@ class MasterFlags(AllocationFlags):
     advertise_ip: str | None = flag(
         None,
         kind=config.text,
+        group="Network",
         help=(
             "IP address advertised to peers, for use behind NAT or when ip is 0.0.0.0 (default: ip)"
         ),
     )
     advertise_port: int | None = flag(
-        None, kind=config.port_number, help="gRPC port advertised to peers (default: port)"
+        None,
+        kind=config.port_number,
+        group="Network",
+        help="gRPC port advertised to peers (default: port)",
     )
     zk: str | None = flag(
         None,
         kind=config.text,
         secret=True,
+        group="High availability",
         help=(
             "ZooKeeper URL for leader election and the registry, as "
             "zk://[user:pass@]h1:p1,h2:p2/path (default: run a standalone master)"
@@ -111,27 +131,34 @@ class MasterFlags(AllocationFlags):
         10.0,
         kind=config.duration_s,
         check=between(1, 120),
+        group="High availability",
         help="ZooKeeper session timeout, after which an unresponsive leader is replaced",
     )
     hostname: str | None = flag(
         None,
         kind=config.text,
+        group="Network",
         help="Hostname advertised to peers (default: this machine's hostname)",
     )
     work_dir: Path | None = flag(
         None,
         kind=config.path,
+        group="High availability",
         help=(
             "Directory for the master's lock file and, without zk, its registry. Masters "
             "cannot share one"
         ),
     )
     port_file: Path | None = flag(
-        None, kind=config.path, help="File to write the gRPC port to once the master is ready"
+        None,
+        kind=config.path,
+        group="Network",
+        help="File to write the gRPC port to once the master is ready",
     )
     metrics_port: int | None = flag(
         None,
         kind=config.port_number,
+        group="Logging and metrics",
         help=(
             "Additional port that serves /metrics for Prometheus; 0 picks a free port "
             "(default: only the HTTP port serves it)"
@@ -140,6 +167,7 @@ class MasterFlags(AllocationFlags):
     allocator: str = flag(
         "drf",
         kind=config.text,
+        group="Allocation",
         help=(
             "Allocation policy: drf (weighted fair shares), priority (strict priorities), "
             "lottery (weighted random draw per agent), or the name of a plug-in"
@@ -149,27 +177,34 @@ class MasterFlags(AllocationFlags):
         0.01,
         kind=config.duration_s,
         check=at_least(0),
+        group="Allocation",
         help="How long changes are batched before an allocation cycle runs",
     )
     offer_timeout_s: float = flag(
         30.0,
         kind=config.duration_s,
         check=at_least(0),
+        group="Offers",
         help="How long an offer may stay unanswered before it is rescinded; 0 disables the timeout",
     )
     weights: tuple[str, ...] = flag(
-        (), kind=config.text_list, help="Weights of roles, as role=2.0,other=0.5 (default 1)"
+        (),
+        kind=config.text_list,
+        group="Allocation",
+        help="Weights of roles, as role=2.0,other=0.5 (default 1)",
     )
     heartbeat_s: float = flag(
         rpc.LINK_TIMEOUTS.heartbeat_s,
         kind=config.duration_s,
         check=at_least(0.05),
+        group="Frameworks",
         help="Interval between heartbeats sent to schedulers",
     )
     standby_hold_s: float = flag(
         2.0,
         kind=config.duration_s,
         check=at_least(0),
+        group="Frameworks",
         help=(
             "How long standby schedulers wait for the previously active instance after a "
             "master failover"
@@ -179,6 +214,7 @@ class MasterFlags(AllocationFlags):
         20,
         kind=config.integer,
         check=at_least(0),
+        group="Frameworks",
         help="Maximum number of standby schedulers per framework",
     )
     agent_ping_s: float = flag(
@@ -186,18 +222,21 @@ class MasterFlags(AllocationFlags):
         kind=config.duration_s,
         check=at_least(0.05),
         name="agent-ping-interval",
+        group="Agents",
         help="Interval between health-check pings to each agent",
     )
     max_agent_ping_timeouts: int = flag(
         rpc.LINK_TIMEOUTS.max_agent_ping_timeouts,
         kind=config.integer,
         check=at_least(1),
+        group="Agents",
         help="Number of consecutive missed pings after which an agent is marked unreachable",
     )
     agent_reregister_timeout_s: float = flag(
         75.0,
         kind=config.duration_s,
         check=at_least(0),
+        group="Agents",
         help=(
             "How long an agent has to re-register, after a disconnect or a master failover, "
             "before it is marked unreachable"
@@ -206,11 +245,13 @@ class MasterFlags(AllocationFlags):
     agent_removal_rate_limit: config.Rate | None = flag(
         None,
         kind=config.rate,
+        group="Agents",
         help="Maximum rate at which agents are marked unreachable (default: no limit)",
     )
     recovery_agent_removal_limit: float = flag(
         100.0,
         kind=config.percent,
+        group="High availability",
         help=(
             "Maximum percentage of agents that may be missing after a master failover. While "
             "more are missing, none is marked unreachable"
@@ -220,6 +261,7 @@ class MasterFlags(AllocationFlags):
         0.8,
         kind=config.number,
         check=between(0, 1),
+        group="High availability",
         help=(
             "Fraction of agents that must re-register after a master failover before offers resume"
         ),
@@ -228,30 +270,35 @@ class MasterFlags(AllocationFlags):
         10.0,
         kind=config.duration_s,
         check=at_least(0),
+        group="High availability",
         help="Maximum time for which offers are paused after a master failover",
     )
     max_completed_frameworks: int = flag(
         50,
         kind=config.integer,
         check=at_least(0),
+        group="Frameworks",
         help="Maximum number of completed frameworks kept in memory",
     )
     max_completed_tasks_per_framework: int = flag(
         1000,
         kind=config.integer,
         check=at_least(0),
+        group="Frameworks",
         help="Maximum number of completed tasks kept in memory per framework",
     )
     max_unreachable_tasks_per_framework: int = flag(
         1000,
         kind=config.integer,
         check=at_least(0),
+        group="Frameworks",
         help="Maximum number of unreachable tasks kept in memory per framework",
     )
     max_peer_queue_bytes: int = flag(
         64 * 1024 * 1024,
         kind=config.size_bytes,
         check=at_least(1024),
+        group="Network",
         help=(
             "Maximum size of the outgoing queue of an agent or scheduler before it is disconnected"
         ),
@@ -259,14 +306,19 @@ class MasterFlags(AllocationFlags):
     log_level: str = flag(
         "info",
         kind=config.choice("debug", "info", "warning", "error"),
+        group="Logging and metrics",
         help="Minimum severity of log messages",
     )
     log_format: str = flag(
-        "text", kind=config.choice("text", "json"), help="Format of log messages"
+        "text",
+        kind=config.choice("text", "json"),
+        group="Logging and metrics",
+        help="Format of log messages",
     )
     authenticate_http_frameworks: bool | None = flag(
         None,
         kind=config.boolean,
+        group="HTTP API",
         help="Require HTTP schedulers to authenticate; needs credentials (default: true if"
         " credentials is given)",
     )

@@ -186,6 +186,3 @@ async def _unless(event: asyncio.Event, work: Awaitable[T]) -> T | None:
         for each in (working, waiting):
             each.cancel()
         await asyncio.gather(working, waiting, return_exceptions=True)
-
-
-__all__ = ["Leadership"]

@@ -14,8 +14,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from master.allocation_flags import allocator_options, require_consistent
-from master.allocator.base import Allocator
-from master.api.grpc_streams import Streams
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
 from master.api.operator.service import OperatorService, Tenure
@@ -23,9 +21,11 @@ from master.api.runtime.fair_queue import Turns
 from master.api.runtime.leader_lease import Certainty
 from master.api.runtime.links import Links
 from master.api.runtime.shell import Shell
+from master.api.stream_handler import Streams
 from master.core.master import Master
 from master.flags import MasterFlags, options_of, parse_weights
 from master.registry.base import Claimed
+from mesos_py.allocation import Allocator
 from mesos_py.base import plugins
 from mesos_py.base.clock import SystemClock
 from mesos_py.base.ids import MasterIds
@@ -131,6 +131,3 @@ class Term:
         self.shell.stop()
         self.operator.end()
         self.links.end(error, drain=False)
-
-
-__all__ = ["DRAIN_S", "Mandate", "Term", "make_allocator"]

@@ -209,7 +209,7 @@ class Packing:
             amounts = self._needed.setdefault(role, {})
             _add(amounts, need.resources.scalars, need.count)
 
-    # ---- Limits and guarantees ------------------------------------------
+    # --- Limits and guarantees -------------------------------------------------------------------
 
     def _over_sums(self, row: FrameworkRow) -> str:
         wanted: dict[str, dict[str, int]] = {}

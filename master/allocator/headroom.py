@@ -117,7 +117,7 @@ class Room:
         self._short_of.pop(agent_id, None)
         self.admission.touch()
 
-    # ---- One cycle ------------------------------------------------------
+    # --- One cycle -------------------------------------------------------------------------------
 
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         """Start a cycle, re-reading the free resources of the `changed` agents."""

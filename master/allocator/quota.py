@@ -125,7 +125,7 @@ class Quota:
         """Whether any role has a guarantee; free totals matter only then."""
         return bool(self._guaranteed)
 
-    # ---- One cycle ------------------------------------------------------
+    # --- One cycle -------------------------------------------------------------------------------
 
     def begin(
         self,

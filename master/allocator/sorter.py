@@ -191,7 +191,7 @@ class Ranking:
         """Explain an ordering that was decided by level."""
         return f"level {winner} before {other}"
 
-    # ---- Order ------------------------------------------------------------
+    # --- Order -----------------------------------------------------------------------------------
 
     def walk(
         self, only: Collection[Contender] | None = None, agent_id: str = ""
@@ -257,7 +257,7 @@ class Ranking:
                     found[key] = own_position, len(frameworks)
         return found
 
-    # ---- The tree ---------------------------------------------------------
+    # --- The tree --------------------------------------------------------------------------------
 
     def _groups(self) -> Iterator[list[FrameworkPlace]]:
         """Yield each role's sorted frameworks, in role order."""

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 import grpc.aio
 
-from master.api.grpc_streams import Streams, add_streams
+from master.api.grpc_streams import add_streams
 from master.api.operator.service import (
     OperatorService,
     flags_response,
@@ -20,6 +20,7 @@ from master.api.operator.service import (
     version_response,
 )
 from master.api.runtime.fair_queue import Turns
+from master.api.stream_handler import Streams
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import NotLeader
 from mesos_py.transport import rpc
@@ -200,6 +201,3 @@ class Front:
         else:
             add_streams(self.server, leading.streams_soon)
         operator_pb2_grpc.add_OperatorServiceServicer_to_server(operator, self.server)
-
-
-__all__ = ["Front", "Leading", "OperatorFront"]

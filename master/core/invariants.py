@@ -36,7 +36,7 @@ def _require(true: bool, what: str, name: str) -> None:
 
 def _check_standbys(c: Cluster) -> None:
     """Check that each standby queue has either an active instance or a hold timer."""
-    timers = {(kind, name) for kind, name, _ in c.timers.all()}
+    timers = {(kind, name) for (kind, name), _ in c.timers.items()}
     for framework_id, queue in c.standbys.items():
         _require(0 < len(queue) <= c.options.max_standbys, "standbys", framework_id)
         framework = c.frameworks.get(framework_id)
@@ -61,7 +61,7 @@ def _check_takings(c: Cluster) -> None:
         _require(bool(account.takings), "empty revocation account", str(place))
         _require(place in book.agents.get(place.agent_id, ()), "revocation agent", str(place))
         for taking in account.takings:
-            waits = c.timers.has("revoke", taking.name)
+            waits = ("revoke", taking.name) in c.timers
             _require(waits != taking.over, "revocation deadline", taking.name)
             _require(book.by_name.get(taking.name) is taking, "taking", taking.name)
     counted = sum(len(account.takings) for account in book.accounts.values())
@@ -72,7 +72,7 @@ def _check_takings(c: Cluster) -> None:
             book.by_name.get(taking.name) is taking, "inverse offer without revocation", offer_id
         )
     for framework in c.frameworks.values():
-        waits = c.timers.has("silent", framework.framework_id)
+        waits = ("silent", framework.framework_id) in c.timers
         _require(waits == framework.silent, "silent framework", framework.framework_id)
 
 

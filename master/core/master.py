@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
-from master.allocator.base import Allocator, RolePolicy
 from master.core import scheduler_calls
 from master.core.agents import decommission, liveness, recovery, registration
 from master.core.frameworks import executor_messages, framework_lifecycle, standbys, status_updates
@@ -30,15 +29,15 @@ from master.core.offers import (
     revocation,
 )
 from master.core.roles import guarantees, needs, policies
-from master.core.state.cluster import Cluster, Options
+from master.core.state.cluster import JUDGED, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Task
-from master.core.state.timers import JUDGED, STALL_S
 from master.core.tasks import kills
+from mesos_py.allocation import Allocator
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import IdSource, check_role
 from mesos_py.errors import NotFound
-from mesos_py.policy import check_weight
+from mesos_py.policy import RolePolicy, check_weight
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -78,7 +77,7 @@ class Master:
         """Continue the current term under a higher epoch."""
         self.cluster.epoch = epoch
 
-    # ---- Streams ---------------------------------------------------------
+    # --- Streams ---------------------------------------------------------------------------------
 
     def framework_call(self, link: int, call: sched.Call, now: Now) -> None:
         """Handle a call from a scheduler's stream."""
@@ -140,7 +139,7 @@ class Master:
         """Run the callbacks of all registry writes up to `number`, which are now durable."""
         self.cluster.registry.stored(number, now)
 
-    # ---- Operators ---------------------------------------------------------
+    # --- Operators -------------------------------------------------------------------------------
 
     def update_roles(
         self,
@@ -190,7 +189,7 @@ class Master:
         """Ask the agent to kill a non-terminal task."""
         kills.order_kill(self.cluster, task, policy)
 
-    # ---- Time ----------------------------------------------------------------
+    # --- Time ------------------------------------------------------------------------------------
 
     def next_deadline_s(self) -> float | None:
         """Return the monotonic time at which `tick` is next needed, or None."""
@@ -255,12 +254,12 @@ class Master:
         c = self.cluster
         c.drop("late-wake-up", seconds=round(late_s, 1))
         long = late_s >= c.options.agent_ping_s / 2
-        for kind, name, at_s in c.timers.all():
+        for (kind, name), at_s in c.timers.items():
             patience_s = self._patience_s(kind, name)
             if patience_s is not None:
                 least_s = patience_s if long else min(patience_s, late_s)
                 until_s = max(at_s + late_s, now.monotonic_s + least_s)
-                c.timers.set(kind, name, until_s)
+                c.timers.set((kind, name), until_s)
                 if kind == "removal":
                     c.removals.postpone(until_s)
         if long:
@@ -319,7 +318,7 @@ class Master:
 
 def _heartbeat(c: Cluster, name: str, now: Now) -> None:
     c.to_framework(c.frameworks[name], sched.Event(type=sched.Event.HEARTBEAT))
-    c.timers.set("heartbeat", name, now.monotonic_s + c.options.heartbeat_s)
+    c.timers.set(("heartbeat", name), now.monotonic_s + c.options.heartbeat_s)
 
 
 # Timer kind -> handler, which receives the timer's name.

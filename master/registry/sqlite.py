@@ -114,7 +114,7 @@ class _File:
         if found != "ok":
             raise self._invalid(f"is damaged: {found}; {_WAY_OUT}")
 
-    # ---- Calls -----------------------------------------------------------------------
+    # --- Calls -----------------------------------------------------------------------------------
 
     def claim(self, at_least: int) -> Claimed:
         with self._reported(), self._transaction():

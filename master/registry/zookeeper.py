@@ -124,7 +124,7 @@ class ZooKeeperStorage(Storage):
             raise InternalError("the registry was not claimed")
         return self._head
 
-    # ---- The head --------------------------------------------------------------------
+    # --- The head --------------------------------------------------------------------------------
 
     async def _take(self, at_least: int) -> tuple[Head, int]:
         """Write this term's claim to the head, and return the head and its version."""
@@ -181,7 +181,7 @@ class ZooKeeperStorage(Storage):
             raise InvalidValue("registry", self._head_path, text)
         return head, version
 
-    # ---- Transactions ----------------------------------------------------------------
+    # --- Transactions ----------------------------------------------------------------------------
 
     async def _commit(
         self, steps: Sequence[Step], *, epoch: int | None = None, buckets: int | None = None
@@ -236,7 +236,7 @@ class ZooKeeperStorage(Storage):
             *(Put(f"{below}/{name}", data) for name, data in plan.replaced.items()),
         ]
 
-    # ---- Reading ---------------------------------------------------------------------
+    # --- Reading ---------------------------------------------------------------------------------
 
     async def _read_all(self) -> list[tuple[str, bytes]]:
         """Read all buckets, skipping any that are deleted concurrently."""

@@ -526,7 +526,7 @@ class Round:
             for name in concerned
         )
 
-    # ---- Agents ----------------------------------------------------------------
+    # --- Agents ----------------------------------------------------------------------------------
 
     def _place(self, agent_id: str) -> _Place | None:
         """Return the agent's simulated state, or None if it cannot be used in this round."""

@@ -36,6 +36,3 @@ class Batches:
 def _told(done: asyncio.Task[bytes]) -> None:
     if not done.cancelled():
         done.exception()  # Mark it as retrieved, in case no waiter is left.
-
-
-__all__ = ["Batches"]

@@ -78,6 +78,3 @@ def _put_roles(resources: Iterable[pb.Resource]) -> None:
     for resource in resources:
         if not resource.reservations and not resource.HasField("role"):
             resource.role = "*"
-
-
-__all__ = ["AGENT_PATH", "dressed", "refined"]

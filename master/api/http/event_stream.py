@@ -67,6 +67,3 @@ async def _subscribed(operator: OperatorService, media: Media, interval_s: float
     event.subscribed.get_state.CopyFrom(state.get_state)
     event.subscribed.heartbeat_interval_seconds = interval_s
     return await asyncio.to_thread(media.dumps, event)
-
-
-__all__ = ["subscribe"]

@@ -99,6 +99,3 @@ class MasterFiles:
             yield fd
         finally:
             os.close(fd)
-
-
-__all__ = ["OWN_LOG", "MasterFiles"]

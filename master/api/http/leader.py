@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from master.api.grpc_streams import Streams
 from master.api.operator.service import OperatorService
 from master.api.server import Leading
+from master.api.stream_handler import Streams
 from mesos_py.base.address import Address
 from mesos_py.http.error_responses import HttpRefusal
 
@@ -43,6 +43,3 @@ def _not_leading(leading: Leading, request: web.Request) -> HttpRefusal:
     if leading.detected is None:
         return HttpRefusal(503, "No leader elected")
     return HttpRefusal(503, "this master is not ready to lead yet")
-
-
-__all__ = ["redirect", "require_leading", "require_operator"]

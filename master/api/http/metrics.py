@@ -27,6 +27,3 @@ def http_families(server: HttpServer) -> list[Metric]:
         CounterMetricFamily(PREFIX + "http_crowded_out", crowded, value=server.crowded_out),
         CounterMetricFamily(PREFIX + "http_unreadable", unreadable, value=server.unreadable),
     ]
-
-
-__all__ = ["http_families"]

@@ -184,6 +184,3 @@ async def _answer(response: op.Response, media: Media) -> web.Response:
 
 def _with_body(data: bytes, media: Media) -> web.Response:
     return web.Response(body=data, headers={"Content-Type": media.value})
-
-
-__all__ = ["OperatorApi", "carry_out", "read_call"]

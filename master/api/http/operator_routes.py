@@ -37,6 +37,3 @@ def add_operators(
     routes.add("/api/v1", OperatorApi(leading, body, older.numbers, files).answer)
     routes.add(log_toggle.PATH, LoggingToggle().answer)
     routes.add(help.PATH, Help(routes).answer)
-
-
-__all__ = ["add_operators"]

@@ -8,7 +8,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from master.api.slices import SLICE_S, sliced
+from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.http.fields import OURS
 from mesos_py.http.json_models import agent_pid, http_port
 from mesos_py.http.jsontext import text_of
@@ -163,6 +163,3 @@ async def _members(message: Message, slice_s: float) -> list[str]:
             inner = ",".join(await _members(getattr(message, field.name), slice_s))
             found.append(f'"{field.name}":{{{inner}}}')
     return found
-
-
-__all__ = ["as_mesos", "body", "event_as_mesos", "state_object"]

@@ -16,12 +16,12 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
-from master.api.grpc_streams import Streams
 from master.api.http.compat_fields import refined
 from master.api.http.leader import require_leading
 from master.api.http.scheduler_calls import check_call
 from master.api.http.scheduler_link import Form, SchedulerLink
 from master.api.server import Leading
+from master.api.stream_handler import Streams
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http import stream
 from mesos_py.http.auth import Credentials
@@ -121,11 +121,7 @@ class SchedulerApi:
                 request, link.queue, headers, may_write=shell.certainty.wait
             )
         finally:
-            links.forget(link)
-            # After the leadership the core decides nothing more.
-            if not shell.certainty.over.is_set():
-                streams.schedulers.left(link.number)
-                shell.rearm()
+            streams.schedulers.disconnect(link, shell.rearm)
 
 
 def _noted(taking: asyncio.Task[int]) -> None:
@@ -222,6 +218,3 @@ def _link(
     if not isinstance(link, SchedulerLink) or link.stream_id != stream_id:
         raise InvalidValue(STREAM_ID, stream_id, "does not match the framework's stream")
     return link
-
-
-__all__ = ["REALM", "STREAM_ID", "SchedulerApi"]

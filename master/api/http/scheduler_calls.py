@@ -72,6 +72,3 @@ def _same_id(given: str, part: str, inner: str) -> None:
 def _uuid(field: str, uuid: bytes) -> None:
     if len(uuid) != UUID_BYTES:
         raise InvalidValue(field, uuid.hex(), f"must be {UUID_BYTES} bytes")
-
-
-__all__ = ["check_call"]

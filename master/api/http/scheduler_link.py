@@ -66,6 +66,3 @@ class SchedulerLink(Link):
         self.queue.put(record, len(record))
         if form.echoed:
             self.queue.put(self._heartbeat, len(self._heartbeat))
-
-
-__all__ = ["Form", "SchedulerLink"]

@@ -64,6 +64,3 @@ async def _version(_: web.Request) -> web.StreamResponse:
             "version": MESOS_VERSION,
         }
     )
-
-
-__all__ = ["HttpFront"]

@@ -71,7 +71,7 @@ class OlderCalls:
 
         return answer
 
-    # ---- Weights and quota -------------------------------------------------------
+    # --- Weights and quota -----------------------------------------------------------------------
 
     async def get_weights(self, request: web.Request, operator: OperatorService) -> web.Response:
         found = await operator.answer(Call(type=Call.GET_WEIGHTS))
@@ -96,14 +96,14 @@ class OlderCalls:
         call = Call.RemoveQuota(role=role)
         return await _done(operator, Call(type=Call.REMOVE_QUOTA, remove_quota=call))
 
-    # ---- Frameworks and machines ---------------------------------------------------
+    # --- Frameworks and machines -----------------------------------------------------------------
 
     async def teardown(self, request: web.Request, operator: OperatorService) -> web.Response:
         (given,) = _form(await self._body(request), "frameworkId")
         asked = Call.Teardown(framework_id=pb.FrameworkID(value=given))
         return await _done(operator, Call(type=Call.TEARDOWN, teardown=asked))
 
-    # ---- Reservations and volumes ------------------------------------------------------
+    # --- Reservations and volumes ----------------------------------------------------------------
 
     async def reserve(self, request: web.Request, operator: OperatorService) -> web.Response:
         asked = from_object(Call.ReserveResources, await self._about(request))
@@ -183,6 +183,3 @@ async def _done(operator: OperatorService, call: op.Call) -> web.Response:
 def _page(request: web.Request, found: Message | Iterable[Message]) -> web.Response:
     shape: Any = as_object(found) if isinstance(found, Message) else list(map(as_object, found))
     return json_answer(request, shape)
-
-
-__all__ = ["OlderCalls"]

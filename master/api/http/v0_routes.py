@@ -173,6 +173,3 @@ def _number(given: str | None, absent: int) -> int:
     if given is not None and _NUMBER.fullmatch(given):
         return int(given)
     return int(given, 16) if given is not None and _HEX.fullmatch(given) else absent
-
-
-__all__ = ["OlderEndpoints", "about"]

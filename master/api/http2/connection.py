@@ -80,7 +80,7 @@ class Connection(asyncio.Protocol):
         self._heard = True
         self._asked = False
 
-    # ---- For streams -------------------------------------------------------------
+    # --- For streams -----------------------------------------------------------------------------
 
     def put(self, part: bytes) -> None:
         """Buffer bytes to be written at the end of this loop iteration."""
@@ -102,7 +102,7 @@ class Connection(asyncio.Protocol):
         self._waiting.pop(stream.number, None)
         self._accepting.ended()
 
-    # ---- For the server ----------------------------------------------------------
+    # --- For the server --------------------------------------------------------------------------
 
     def look(self) -> None:
         """Ping an idle peer; abort the connection if it has sent nothing by the next check."""
@@ -131,7 +131,7 @@ class Connection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    # ---- asyncio.Protocol --------------------------------------------------------
+    # --- asyncio.Protocol ------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -216,7 +216,7 @@ class Connection(asyncio.Protocol):
         self.put(_goaway(self._last, broken.code, str(broken)))
         self.close()
 
-    # ---- Frames --------------------------------------------------------------------
+    # --- Frames ----------------------------------------------------------------------------------
 
     def _frames(self, data: bytes) -> None:
         at, most = self._greeting(data), len(data)
@@ -363,7 +363,7 @@ class Connection(asyncio.Protocol):
             if receiver is not None:
                 receiver.gone()
 
-    # ---- New streams -------------------------------------------------------------
+    # --- New streams -----------------------------------------------------------------------------
 
     def _headers(self, number: int, flags: int, payload: bytes) -> None:
         content = frames.unpadded(flags, payload)

@@ -10,19 +10,15 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from master.api.grpc_streams import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, Streams
-from master.api.grpc_streams import Stream as Kind
 from master.api.http2 import frames
 from master.api.http2.flusher import Flusher
 from master.api.http2.frames import PREFIX_BYTES
 from master.api.http2.stream import Stream
 from master.api.runtime.links import Link
 from master.api.runtime.shell import Shell
+from master.api.stream_handler import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StreamHandler, Streams
 from mesos_py.errors import MesosPyError, NotLeader, Unavailable
-from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
-
-log = logs.get("master.streams")
 
 
 def trailer_of(error: BaseException) -> bytes:
@@ -45,18 +41,18 @@ class Talk:
         self._stream = stream
         self._flusher = flusher
         # Set by `begin`.
-        self._at: tuple[Kind, Link] | None = None
+        self._at: tuple[StreamHandler, Link] | None = None
         self._backlog: list[bytes] | None = None
         # `_half`: the peer half-closed the stream while messages were still in the backlog.
         self._dirty = self._over = self._half = False
 
     # --- Setup -----------------------------------------------------------------------------------
 
-    def begin(self, kind: Kind) -> None:
+    def begin(self, handler: StreamHandler) -> None:
         """Attach the stream to the current term's handler."""
-        link = kind.links.open(self._stream.connection.peer, self.cut)
+        link = handler.links.open(self._stream.connection.peer, self.cut)
         link.queue.on_some = self._some
-        self._at = kind, link
+        self._at = handler, link
 
     async def begin_soon(self, soon: Callable[[], Awaitable[Streams]], agent: bool) -> None:
         """Wait for an imminent term, or finish the stream with NotLeader."""
@@ -67,9 +63,9 @@ class Talk:
             self._finish(trailer_of(error))
             return
         if not self._over:
-            kind = streams.agents if agent else streams.schedulers
-            self.begin(kind)
-            await self._catch_up(kind)
+            handler = streams.agents if agent else streams.schedulers
+            self.begin(handler)
+            await self._catch_up(handler)
 
     # --- Receiving -------------------------------------------------------------------------------
 
@@ -79,17 +75,17 @@ class Talk:
             return False
         if self._at is None:
             return True  # The stream was rejected.
-        kind, link = self._at
-        if not kind.shell.certainty.certain():
+        handler, link = self._at
+        if not handler.shell.certainty.certain():
             self._backlog = [message]
-            _keep(asyncio.create_task(self._catch_up(kind)))
+            _keep(asyncio.create_task(self._catch_up(handler)))
             return False
-        self._take(kind, link, message)
+        self._take(handler, link, message)
         return True
 
-    async def _catch_up(self, kind: Kind) -> None:
+    async def _catch_up(self, handler: StreamHandler) -> None:
         """Process the backlog once the leader lease is valid."""
-        certainty, turns = kind.shell.certainty, kind.shell.turns
+        certainty, turns = handler.shell.certainty, handler.shell.turns
         while self._backlog and self._at is not None and not self._over:
             if not certainty.certain() and not await certainty.wait():
                 self._some()
@@ -101,22 +97,16 @@ class Talk:
         if self._half:
             self._end_by_peer()
 
-    def _take(self, kind: Kind, link: Link, message: bytes) -> bool:
+    def _take(self, handler: StreamHandler, link: Link, message: bytes) -> bool:
         """Decode a batch and pass it to the handler."""
         if self._over:
             return True
-        shell = kind.shell
         try:
-            calls = kind.parse(message)
+            batch = handler.parse(message)
         except Exception:
-            log.warning("stream broken", link=link.number, peer=link.peer, kind=kind.name)
-            self._end_by_peer()
-            return True
-        if not shell.certainty.certain():
-            link.queue.close("this master is not sure that it leads")
-        elif not kind.hand_in(link.number, calls):
-            link.queue.close("a call could not be carried out; see the master's log")
-        shell.rearm_soon()
+            handler.handle_read_error(link)
+        else:
+            handler.handle_batch(link, batch, handler.shell.rearm_soon)
         return True
 
     def half_closed(self) -> None:
@@ -128,7 +118,8 @@ class Talk:
 
     def _end_by_peer(self) -> None:
         if self._at is not None:
-            self._at[1].queue.close("the peer ended the stream", drain=False)
+            handler, link = self._at
+            handler.handle_eof(link)
         else:
             self._finish(frames.trailer(0))
 
@@ -149,10 +140,10 @@ class Talk:
         self._dirty = False
         if self._over or self._at is None:
             return
-        kind, link = self._at
-        queue, stream, shell = link.queue, self._stream, kind.shell
+        handler, link = self._at
+        queue, stream, shell = link.queue, self._stream, handler.shell
         if shell.certainty.over.is_set():
-            self._finish(trailer_of(kind.links.ended or NotLeader(None)))
+            self._finish(self._status(handler.closing_error(), None))
             return
         if not shell.certainty.certain():
             _keep(asyncio.create_task(self._flush_later(shell)))
@@ -161,9 +152,9 @@ class Talk:
             if not stream.ready:
                 stream.connection.wait(stream)
                 return
-            stream.send(b"".join(queue.take(MAX_BATCH_ITEMS, MAX_BATCH_BYTES)) + kind.tail)
+            stream.send(b"".join(queue.take(MAX_BATCH_ITEMS, MAX_BATCH_BYTES)) + handler.tail)
         if queue.closed is not None:
-            self._finish(self._status(kind.links.ended, queue.overflow))
+            self._finish(self._status(handler.closing_error(), queue.overflow))
 
     async def _flush_later(self, shell: Shell) -> None:
         await shell.certainty.wait()
@@ -191,13 +182,8 @@ class Talk:
         self._over = True
         if self._at is None:
             return
-        kind, link = self._at
-        shell = kind.shell
-        kind.links.forget(link)
-        # After the leadership the core decides nothing more.
-        if not shell.certainty.over.is_set():
-            kind.left(link.number)
-            shell.rearm_soon()
+        handler, link = self._at
+        handler.disconnect(link, handler.shell.rearm_soon)
 
 
 # The event loop holds only weak references to tasks.

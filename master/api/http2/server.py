@@ -11,13 +11,13 @@ from typing import Any, Final, NoReturn
 
 import grpc
 
-from master.api.grpc_streams import Streams
 from master.api.http2 import frames
 from master.api.http2.connection import Connection
 from master.api.http2.flusher import Flusher
 from master.api.http2.handlers import Talk
 from master.api.http2.stream import Receiver, Stream
 from master.api.runtime.fair_queue import Turns
+from master.api.stream_handler import Streams
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, scheduler_pb2

@@ -7,9 +7,9 @@ from typing import Final
 
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from master.allocator.base import Standing
 from master.core.state.cluster import Cluster
 from master.core.state.records import OfferNumbers
+from mesos_py.allocation import Standing
 from mesos_py.resources.vector import MILLI
 
 # Bounds cardinality: each framework adds about twenty series.

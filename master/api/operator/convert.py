@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from master.core.agents.registry_record import record_of
-from master.core.offers import inverse_offers
-from master.core.offers import offer_lifecycle as offering
+from master.core.offers import inverse_offers, offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Executor, Framework, Task
 from mesos_py.base.clock import Now
@@ -115,7 +114,7 @@ def framework_message(c: Cluster, framework: Framework) -> op.Response.GetFramew
         connected=framework.connected,
         recovered=framework.recovered,
         registered_time=time_info(framework.registered),
-        offers=[offering.offer_message(c, framework, each) for each in offered],
+        offers=[offer_lifecycle.offer_message(c, framework, each) for each in offered],
         allocated_resources=_by_role([(each.role, each.resources) for each in holders], _amounts),
         offered_resources=_by_role([(each.role, each.resources) for each in offered], _amounts),
         suppressed_roles=sorted(framework.suppressed),

@@ -77,7 +77,7 @@ class Events:
     def __len__(self) -> int:
         return len(self._subscribers)
 
-    # ---- Subscribers -------------------------------------------------------------
+    # --- Subscribers -----------------------------------------------------------------------------
 
     def join(self, subscriber: Subscriber) -> None:
         """Add a subscriber, evicting the oldest if there are too many."""
@@ -215,6 +215,3 @@ class Events:
 
 def _known(framework: Framework) -> _Known:
     return framework.info.SerializeToString(), framework.connected, framework.recovered
-
-
-__all__ = ["MAX_SUBSCRIBERS", "Events", "Subscriber"]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from master.allocator.base import Standing
-from master.core import explain, explain_shares
+from master.core import explain
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
+from mesos_py.allocation import Standing
 from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
@@ -22,7 +22,7 @@ def framework_answer(c: Cluster, framework: Framework, now: Now) -> op.Response.
         findings=explain.findings(c, framework, now) if live else ["the framework has ended"],
         offers_sent=framework.offers_sent,
         requests=framework.requests,
-        standings=_messages(explain_shares.of_framework(c, framework)) if live else (),
+        standings=_messages(explain.of_framework(c, framework)) if live else (),
     )
     if framework.last_offer_wall_s is not None:
         entry.last_offer_time = framework.last_offer_wall_s
@@ -59,8 +59,8 @@ def role_answer(c: Cluster, role: str, now: Now) -> op.Response.Explain.Role:
     """Explain a role. Raises NotFound if it has no frameworks and no policy."""
     return op.Response.Explain.Role(
         name=role,
-        findings=explain_shares.role_findings(c, role, now),
-        standings=_messages(explain_shares.of_role(c, role)),
+        findings=explain.role_findings(c, role, now),
+        standings=_messages(explain.of_role(c, role)),
     )
 
 

@@ -65,7 +65,7 @@ class MaintenanceCalls:
             "mark gone", agent_id, lambda then, now: decommission.mark_gone(c, agent_id, then, now)
         )
 
-    # ---- Machines --------------------------------------------------------
+    # --- Machines --------------------------------------------------------------------------------
 
     def get_schedule(self, _: op.Call) -> op.Response:
         schedule = self._shell.core.cluster.machines.record.schedule

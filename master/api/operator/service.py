@@ -10,19 +10,19 @@ import grpc
 import grpc.aio
 
 from master.api.metrics.exporter import gauges
-from master.api.operator import explain as explaining
 from master.api.operator.agent_client import UsageRelay
 from master.api.operator.durable_changes import Changes
 from master.api.operator.events import Events
+from master.api.operator.explain import framework_answer, role_answer
 from master.api.operator.log_proxy import LogRelay
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.roles import RoleCalls
 from master.api.operator.snapshots import Answer, Snapshots
 from master.api.runtime.shell import Shell
-from master.api.slices import SLICE_S, sliced
 from master.core import explain
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
+from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unavailable
 from mesos_py.model.operation_listing import with_statuses
 from mesos_py.model.task_states import is_terminal, short_name
@@ -187,18 +187,18 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         framework_id, task_id = call.explain.framework_id.value, call.explain.task_id.value
         if task_id:
             framework, task = self._find_waiting(framework_id, task_id)
-            entry = explaining.framework_answer(c, framework, now)
+            entry = framework_answer(c, framework, now)
             if task is not None:
                 entry.findings[:] = explain.task_findings(c, framework, task)
             answer.frameworks.append(entry)
         elif call.explain.role:
-            answer.roles.append(explaining.role_answer(c, call.explain.role, now))
+            answer.roles.append(role_answer(c, call.explain.role, now))
         elif framework_id:
             found = self._framework(framework_id)
-            answer.frameworks.append(explaining.framework_answer(c, found, now))
+            answer.frameworks.append(framework_answer(c, found, now))
         else:
             # Each answer simulates an allocation cycle, so let other work run in between.
-            one = partial(explaining.framework_answer, c, now=now)
+            one = partial(framework_answer, c, now=now)
             answer.frameworks.extend(await sliced(one, list(c.frameworks.values()), SLICE_S))
         log.debug("explained", frameworks=len(answer.frameworks), at=now.wall_s)
         return op.Response(type=op.Response.EXPLAIN, explain=answer)

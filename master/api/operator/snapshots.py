@@ -11,9 +11,9 @@ from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
 from master.api.operator import convert
-from master.api.slices import SLICE_S, sliced
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
+from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import NotFound
 from mesos_py.v1 import operator_pb2 as op
 

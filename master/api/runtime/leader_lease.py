@@ -71,6 +71,3 @@ class Certainty:
     def end(self) -> None:
         """End the lease permanently. Idempotent."""
         self.over.set()
-
-
-__all__ = ["Certainty"]

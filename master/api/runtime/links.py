@@ -102,7 +102,7 @@ class Links:
         for link in self._links.values():
             link.queue.close(error.message, drain=drain)
 
-    # ---- Outbox of the core ------------------------------------------------
+    # --- Outbox of the core ----------------------------------------------------------------------
 
     def to_framework(self, link: int, event: scheduler_pb2.Event) -> None:
         self._put(link, event)

@@ -46,7 +46,7 @@ def seconds(moment: Now | None) -> float:
     return 0.0 if moment is None else moment.wall_s
 
 
-# ---- Tasks and executors ----------------------------------------------------------
+# --- Tasks and executors -------------------------------------------------------------------------
 
 
 def task(given: Task, as_json: AsJson) -> Shape:
@@ -96,7 +96,7 @@ def executor(given: Executor, as_json: AsJson) -> Shape:
     return shape
 
 
-# ---- Agents -----------------------------------------------------------------------
+# --- Agents --------------------------------------------------------------------------------------
 
 
 def agent(c: Cluster, given: Agent) -> Shape:
@@ -142,7 +142,7 @@ def agent_in_full(c: Cluster, given: Agent, as_json: AsJson) -> Shape:
     }
 
 
-# ---- Frameworks -------------------------------------------------------------------
+# --- Frameworks ----------------------------------------------------------------------------------
 
 
 def framework_summary(c: Cluster, given: Framework) -> Shape:
@@ -213,7 +213,7 @@ def _offered(c: Cluster, given: Framework) -> list[Resources]:
     return [c.offers[offer_id].resources for offer_id in given.offers]
 
 
-# ---- Roles and counts ---------------------------------------------------------------
+# --- Roles and counts ----------------------------------------------------------------------------
 
 
 def role(given: pb.Role, standing: Standing) -> Shape:
@@ -267,24 +267,3 @@ class Tallies:
     def _counts(self, owner: str) -> Shape:
         counted = self._states.get(owner, Counter())
         return {name: counted[name] for name in COUNTED}
-
-
-__all__ = [
-    "COUNTED",
-    "AsJson",
-    "Shape",
-    "Tallies",
-    "agent",
-    "agent_in_full",
-    "amounts",
-    "attributes",
-    "executor",
-    "framework",
-    "framework_summary",
-    "http_port",
-    "labels",
-    "offer",
-    "role",
-    "status",
-    "task",
-]

@@ -12,13 +12,13 @@ from io import BytesIO
 from typing import Any, Final, NamedTuple, TypeVar
 
 from master.api.operator.convert import role_messages
-from master.api.slices import SLICE_S, Pace, sliced
 from master.api.v0 import json_models
-from master.api.v0.json_models import AsJson, Shape, Tallies
+from master.api.v0.json_models import Tallies
 from master.api.v0.roles import Standings
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
-from mesos_py.http.json_models import pieces, text
+from mesos_py.base.time_slicing import SLICE_S, Pace, sliced
+from mesos_py.http.json_models import AsJson, Shape, attributes, http_port, pieces, text
 
 DEFAULT_LIMIT: Final = 100
 # JSON fragments joined per write.
@@ -165,7 +165,7 @@ class Pages:
         roles = [text(each) for each in made]
         return await _page({}, {"roles": roles}, Pace(self._slice_s))
 
-    # ---- Parts --------------------------------------------------------------------
+    # --- Parts -----------------------------------------------------------------------------------
 
     async def _framework(self, c: Cluster, book: _Book, pace: Pace) -> list[str]:
         """Render a framework as a list of JSON fragments."""
@@ -228,8 +228,8 @@ def _recovered(given: Any) -> Shape:
     return {
         "id": given.agent_id,
         "hostname": info.hostname,
-        "port": json_models.http_port(info),
-        "attributes": json_models.attributes(info.attributes),
+        "port": http_port(info),
+        "attributes": attributes(info.attributes),
     }
 
 

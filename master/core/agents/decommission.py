@@ -6,8 +6,7 @@ from collections.abc import Callable
 
 from master.core.agents import liveness, recovery
 from master.core.agents.draining import is_empty
-from master.core.agents.gone import is_gone
-from master.core.agents.registry_record import change, record_of, remember_gone
+from master.core.agents.registry_record import change, is_gone, record_of, remember_gone
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.clock import Now

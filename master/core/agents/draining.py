@@ -9,9 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from master.core.agents.gone import is_gone
-from master.core.agents.registry_record import change, record_of
-from master.core.offers import offer_lifecycle as offering
+from master.core.agents.registry_record import change, is_gone, record_of
+from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent
 from mesos_py.base.clock import Now
@@ -127,7 +126,7 @@ def _decide(
 def _apply(c: Cluster, agent: Agent, record: reg.Agent, why: str, now: Now) -> None:
     _take_over(agent, record)
     if agent.deactivated:
-        offering.drop_all(c, agent.offers, why, now, tell=True)
+        offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
     c.tell_agent(agent, now)
     _tell_if_concerned(c, agent)
     c.emptier(agent.agent_id, now)

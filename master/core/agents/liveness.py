@@ -8,15 +8,14 @@ from __future__ import annotations
 
 from functools import partial
 
-from master.allocator import base as alloc
 from master.core.agents import draining, registry_record
-from master.core.agents.gone import is_gone
-from master.core.offers import inverse_offers, operation_status, revocation
-from master.core.offers import offer_lifecycle as offering
+from master.core.agents.registry_record import is_gone
+from master.core.offers import inverse_offers, offer_lifecycle, operation_status, revocation
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Expected, Framework, Task
 from master.core.tasks import master_updates
 from master.core.tasks.reconcile import answer_ended
+from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.constraints import host_of
 from mesos_py.model.task_states import TASK_LOST, TASK_UNREACHABLE, TaskState, is_terminal
@@ -26,7 +25,7 @@ from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-# ---- Liveness --------------------------------------------------------------------
+# --- Liveness ------------------------------------------------------------------------------------
 
 
 def ping(c: Cluster, agent_id: str, now: Now) -> None:
@@ -46,7 +45,7 @@ def ping(c: Cluster, agent_id: str, now: Now) -> None:
     agent.ping_sequence += 1
     order = agent_pb2.Event.Ping(sequence=agent.ping_sequence)
     c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.PING, ping=order))
-    c.timers.set("ping", agent_id, now.monotonic_s + c.options.agent_ping_s)
+    c.timers.set(("ping", agent_id), now.monotonic_s + c.options.agent_ping_s)
 
 
 def pong(c: Cluster, agent: Agent, now: Now) -> None:
@@ -58,7 +57,7 @@ def pong(c: Cluster, agent: Agent, now: Now) -> None:
 
 
 def _offer_no_more(c: Cluster, agent: Agent, why: str, now: Now) -> None:
-    offering.drop_all(c, agent.offers, why, now, tell=True)
+    offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
     agent.leaving = True
     c.tell_agent(agent, now)
 
@@ -76,9 +75,9 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     agent = c.agents[agent_id]
     agent.link = None
     agent.disconnected = now
-    c.timers.cancel("ping", agent.agent_id)
+    c.timers.cancel(("ping", agent.agent_id))
     c.judge("unreachable", agent.agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
-    offering.drop_all(c, agent.offers, "the agent disconnected", now, tell=True)
+    offer_lifecycle.drop_all(c, agent.offers, "the agent disconnected", now, tell=True)
     inverse_offers.rescind_of(c, agent.agent_id)
     c.tell_agent(agent, now)
 
@@ -95,7 +94,7 @@ def timed_out(c: Cluster, agent_id: str, now: Now) -> None:
     lose(c, agent_id, f"disconnected for {c.options.agent_timeout_s:g} s", now)
 
 
-# ---- Unreachable ------------------------------------------------------------------
+# --- Unreachable ---------------------------------------------------------------------------------
 
 
 def lose(c: Cluster, agent_id: str, why: str, now: Now) -> None:
@@ -116,7 +115,7 @@ def take_removals(c: Cluster, now: Now) -> None:
         _mark(c, *taken, now)
     next_s = c.removals.next_s()
     if next_s is None:
-        c.timers.cancel("removal", "")
+        c.timers.cancel(("removal", ""))
     else:
         c.judge("removal", "", max(next_s, now.monotonic_s), now)
 
@@ -267,7 +266,7 @@ def _cut_off(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewo
     agent_id = agent.agent_id
     if c.news is not None:
         c.news.agent_removed(agent_id)
-    offering.drop_all(c, agent.offers, why, now, tell=True)
+    offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
     inverse_offers.forget_agent(c, agent_id)
     if agent.link is not None:
         del c.agent_of_link[agent.link]
@@ -276,9 +275,9 @@ def _cut_off(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewo
         agent.disconnected = now
     agent.leaving = False
     c.removals.discard(agent_id)
-    c.timers.cancel("ping", agent_id)
-    c.timers.cancel("unreachable", agent_id)
-    c.timers.cancel("drained", agent_id)
+    c.timers.cancel(("ping", agent_id))
+    c.timers.cancel(("unreachable", agent_id))
+    c.timers.cancel(("drained", agent_id))
     c.forget_lingering(agent_id)
     revocation.agent_lost(c, agent_id, now)
     if c.ledger.has(agent_id):
@@ -334,7 +333,7 @@ def _report(
     master_updates.send(c, framework, status)
 
 
-# ---- Executors ---------------------------------------------------------------------
+# --- Executors -----------------------------------------------------------------------------------
 
 
 def executor_exited(

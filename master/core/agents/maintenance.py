@@ -12,10 +12,8 @@ from collections.abc import Callable, Iterable
 from google.protobuf.message import Message
 
 from master.core.agents import decommission, liveness, recovery
-from master.core.agents.gone import is_gone
-from master.core.agents.registry_record import key_of, record_of
-from master.core.offers import inverse_offers
-from master.core.offers import offer_lifecycle as offering
+from master.core.agents.registry_record import is_gone, key_of, record_of
+from master.core.offers import inverse_offers, offer_lifecycle
 from master.core.state import machines
 from master.core.state.cluster import Cluster
 from master.core.state.machines import MODE, Machines
@@ -106,7 +104,7 @@ def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
             continue
         agent.unavailability = times
         why = "the maintenance schedule has changed"
-        offering.drop_all(c, agent.offers, why, now, tell=True)
+        offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
         inverse_offers.forget_agent(c, agent.agent_id)
     c.want_allocation(now)
 

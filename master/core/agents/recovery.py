@@ -12,13 +12,13 @@ from dataclasses import replace
 
 from google.protobuf.message import DecodeError
 
-from master.allocator.base import PolicyChanged
 from master.core.agents import liveness, registry_record
 from master.core.roles.policies import read_role
 from master.core.state.cluster import Cluster
 from master.core.state.machines import Machines
 from master.core.state.records import Expected, Recovery
 from master.core.state.registry import AGENT, MAINTENANCE, ROLE, WEIGHT
+from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id, check_role
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -106,7 +106,7 @@ def _take_agents(c: Cluster, found: Mapping[str, reg.Agent], now: Now) -> None:
     c.recovery = Recovery(total=len(c.expected), missing=set(c.expected))
 
 
-# ---- Expected agents -----------------------------------------------------------------
+# --- Expected agents -----------------------------------------------------------------------------
 
 
 def expect(c: Cluster, agent_id: str, info: pb.AgentInfo, now: Now) -> None:
@@ -120,7 +120,7 @@ def expect_no_more(c: Cluster, agent_id: str) -> None:
     """Stop waiting for an expected agent that cannot return."""
     del c.expected[agent_id]
     c.places.forget(agent_id)
-    c.timers.cancel("expected", agent_id)
+    c.timers.cancel(("expected", agent_id))
     c.removals.discard(agent_id)
     c.recovery.missing.discard(agent_id)
 
@@ -152,14 +152,14 @@ def came_back(c: Cluster, agent_id: str, now: Now) -> None:
         release(c, now)
 
 
-# ---- Hold-off -------------------------------------------------------------------------
+# --- Hold-off ------------------------------------------------------------------------------------
 
 
 def _hold_back(c: Cluster, now: Now) -> None:
     c.recovery.held = not _enough(c)
     if c.recovery.held:
         until_s = now.monotonic_s + c.options.allocation_recovery_timeout_s
-        c.timers.set("holdoff", "", until_s)
+        c.timers.set(("holdoff", ""), until_s)
 
 
 def _enough(c: Cluster) -> bool:
@@ -171,7 +171,7 @@ def _enough(c: Cluster) -> bool:
 def release(c: Cluster, now: Now) -> None:
     """End the allocation pause that follows a failover."""
     c.recovery.held = False
-    c.timers.cancel("holdoff", "")
+    c.timers.cancel(("holdoff", ""))
     c.want_allocation(now)
 
 

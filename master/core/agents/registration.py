@@ -15,8 +15,8 @@ from typing import Final
 from google.protobuf.message import Message
 
 from master.core.agents import draining, liveness, recovery, registry_record, reregistration
-from master.core.agents.gone import AgentGone, is_gone
-from master.core.offers import offer_lifecycle as offering
+from master.core.agents.registry_record import AgentGone, is_gone
+from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder, require_fit
 from master.core.state.machines import MachineDown
@@ -125,7 +125,7 @@ def _refuse(c: Cluster, link: int, call: agent_pb2.Call.Register, error: MesosPy
     c.outbox.close(link, message)
 
 
-# ---- Checks ----------------------------------------------------------------------
+# --- Checks --------------------------------------------------------------------------------------
 
 
 def _checked(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> _Checked:
@@ -189,7 +189,7 @@ def _replaced(c: Cluster, info: pb.AgentInfo) -> list[str]:
     return found
 
 
-# ---- Waiting for the registry ------------------------------------------------------
+# --- Waiting for the registry --------------------------------------------------------------------
 
 
 def _await(
@@ -201,8 +201,8 @@ def _await(
     # The agent must not be marked unreachable while its link is open.
     c.removals.discard(agent_id)
     c.unreachable.pop(agent_id, None)
-    c.timers.cancel("unreachable", agent_id)
-    c.timers.cancel("expected", agent_id)
+    c.timers.cancel(("unreachable", agent_id))
+    c.timers.cancel(("expected", agent_id))
     record.info.CopyFrom(admission.info)
     registry_record.mark_reachable(record)
     changes: dict[str, Message | None] = {registry_record.key_of(old): None for old in replaced}
@@ -299,9 +299,9 @@ def _enter(c: Cluster, admission: Admission, checked: _Checked, now: Now) -> Non
     c.agent_of_link[admission.link] = agent_id
     agent.turn = admission.turn
     agent.pings_unanswered = 0
-    c.timers.cancel("unreachable", agent_id)
-    c.timers.cancel("expected", agent_id)
-    c.timers.set("ping", agent_id, now.monotonic_s + c.options.agent_ping_s)
+    c.timers.cancel(("unreachable", agent_id))
+    c.timers.cancel(("expected", agent_id))
+    c.timers.set(("ping", agent_id), now.monotonic_s + c.options.agent_ping_s)
     first = known is None and expected is None
     c.counters["agents_registered" if first else "agents_reregistered"] += 1
     draining.recall(c, agent)
@@ -329,7 +329,7 @@ def _greet(c: Cluster, agent: Agent) -> None:
 
 def _displace(c: Cluster, agent: Agent, now: Now) -> None:
     """Rescind the agent's offers and close its previous stream."""
-    offering.drop_all(c, agent.offers, "the agent registered again", now, tell=True)
+    offer_lifecycle.drop_all(c, agent.offers, "the agent registered again", now, tell=True)
     if agent.link is not None:
         del c.agent_of_link[agent.link]
         c.outbox.close(agent.link, "the agent registered again")

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from master.core.agents.gone import is_gone
 from master.core.state.cluster import Cluster
 from master.core.state.registry import AGENT
 from mesos_py.base.clock import Now
+from mesos_py.errors import Refused
 from mesos_py.v1 import registry_pb2 as reg
 
 
@@ -66,3 +66,14 @@ def remember_gone(c: Cluster, agent_id: str, since_wall_s: float, now: Now) -> N
 
 def nothing_follows(now: Now) -> None:
     """Do nothing; the callback for writes that need no follow-up."""
+
+
+class AgentGone(Refused):
+    """The agent was marked as gone; it must kill its tasks and cannot re-register."""
+
+    code = "agent-gone"
+
+
+def is_gone(record: reg.Agent | None) -> bool:
+    """Return whether the record is marked gone. Unlike `Cluster.gone`, it may not be durable."""
+    return record is not None and record.HasField("gone_time")

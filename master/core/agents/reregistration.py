@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from master.core.frameworks.framework_lifecycle import failover_s, order_shutdown
-from master.core.offers import operation_status as operations
+from master.core.offers import operation_status
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
@@ -154,7 +154,7 @@ def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now
     # put_agent has already released lingering holders that are absent from the report.
     c.forget_lingering(agent.agent_id)
     _take_frameworks(c, agent, report, now)
-    operations.take_back(c, agent, report.operations, report.not_done, now)
+    operation_status.take_back(c, agent, report.operations, report.not_done, now)
     named = {key[0] for key in (*report.tasks, *report.executors)}.union(report.frameworks)
     # A set difference would iterate over every framework in the cluster.
     ended = {framework_id for framework_id in named if framework_id not in c.frameworks}

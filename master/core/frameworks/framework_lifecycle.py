@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from master.allocator import base as alloc
 from master.core.frameworks import standbys
-from master.core.offers import inverse_offers, operation_status, revocation
-from master.core.offers import offer_lifecycle as offering
+from master.core.offers import inverse_offers, offer_lifecycle, operation_status, revocation
 from master.core.roles import guarantees, needs
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Turn
@@ -19,6 +17,7 @@ from master.core.validation.framework_checks import (
     checked_roles,
     checked_suppressed,
 )
+from mesos_py import allocation as alloc
 from mesos_py import constraints
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
@@ -101,7 +100,7 @@ def _welcome(c: Cluster, framework: Framework, call: sched.Call, now: Now) -> No
     )
     c.to_framework(framework, sched.Event(type=sched.Event.SUBSCRIBED, subscribed=subscribed))
     c.to_framework(framework, sched.Event(type=sched.Event.HEARTBEAT))
-    c.timers.set("heartbeat", framework.framework_id, now.monotonic_s + c.options.heartbeat_s)
+    c.timers.set(("heartbeat", framework.framework_id), now.monotonic_s + c.options.heartbeat_s)
     revocation.ask_again(c, framework)
 
 
@@ -186,8 +185,8 @@ def _admit(c: Cluster, link: int, call: sched.Call, asked: _Asked, now: Now) -> 
         revocation.forget_answers(c, framework)
     framework.turn = turn
     c.framework_of_link[link] = framework_id
-    c.timers.cancel("failover", framework_id)
-    c.timers.cancel("standby-hold", framework_id)
+    c.timers.cancel(("failover", framework_id))
+    c.timers.cancel(("standby-hold", framework_id))
     c.counters["frameworks_subscribed"] += 1
     put_info(c, framework, info, asked.roles, asked.suppressed, now)
     # Status updates sent while the framework was disconnected were dropped.
@@ -195,7 +194,7 @@ def _admit(c: Cluster, link: int, call: sched.Call, asked: _Asked, now: Now) -> 
     event = agent_pb2.Event(type=agent_pb2.Event.REPEAT_UPDATES, repeat_updates=repeat)
     _tell_agents(c, framework, event)
     _put_filters(framework, call.subscribe.offer_constraints, asked.constraints, asked.min_free)
-    offering.heard(c, framework, now)
+    offer_lifecycle.heard(c, framework, now)
     return framework
 
 
@@ -216,7 +215,7 @@ def _fix(info: pb.FrameworkInfo, first: pb.FrameworkInfo) -> None:
 
 def _displace(c: Cluster, framework: Framework, now: Now) -> None:
     """Drop the framework's offers, and notify and disconnect its previous instance."""
-    offering.drop_all(c, framework.offers, "the framework subscribed again", now, tell=False)
+    offer_lifecycle.drop_all(c, framework.offers, "the framework subscribed again", now, tell=False)
     if framework.link is None:
         return
     event = sched.Event(
@@ -228,7 +227,7 @@ def _displace(c: Cluster, framework: Framework, now: Now) -> None:
     framework.link = None
     framework.requests = []
     # The new instance does not inherit decline filters or offer timeout penalties.
-    offering.heard(c, framework, now)
+    offer_lifecycle.heard(c, framework, now)
     c.tell_framework(framework, now)
 
 
@@ -250,7 +249,7 @@ def put_info(
     framework.roles = roles
     if gone:
         stale = [o for o in framework.offers if c.offers[o].role in gone]
-        offering.drop_all(c, stale, "the framework left the role", now, tell=True)
+        offer_lifecycle.drop_all(c, stale, "the framework left the role", now, tell=True)
     if other:
         needs.roles_changed(c, framework)
     if not changed:
@@ -363,9 +362,9 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     framework = c.frameworks[framework_id]
     framework.link = None
     framework.requests = []
-    offering.drop_all(c, framework.offers, "the framework disconnected", now, tell=False)
-    offering.heard(c, framework, now)
-    c.timers.cancel("heartbeat", framework.framework_id)
+    offer_lifecycle.drop_all(c, framework.offers, "the framework disconnected", now, tell=False)
+    offer_lifecycle.heard(c, framework, now)
+    c.timers.cancel(("heartbeat", framework.framework_id))
     c.tell_framework(framework, now)
     if promote(c, framework_id, now):
         return
@@ -408,7 +407,7 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     Its resources stay allocated until the agents report that its tasks have ended.
     """
     framework_id = framework.framework_id
-    offering.drop_all(c, framework.offers, "the framework was removed", now, tell=False)
+    offer_lifecycle.drop_all(c, framework.offers, "the framework was removed", now, tell=False)
     for agent_id in sorted(agents_of(framework)):
         order_shutdown(c, c.agents[agent_id], framework_id)
     for task in [*framework.tasks.values(), *framework.unreachable_tasks.values()]:
@@ -434,9 +433,9 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     operation_status.forget_framework(c, framework, now)
     framework.requests = []
     needs.forget(framework)
-    c.timers.cancel("failover", framework_id)
-    c.timers.cancel("heartbeat", framework_id)
-    c.timers.cancel("silent", framework_id)
+    c.timers.cancel(("failover", framework_id))
+    c.timers.cancel(("heartbeat", framework_id))
+    c.timers.cancel(("silent", framework_id))
     standbys.end_all(c, framework_id, "Framework has been removed")
     framework.unregistered = now
     if framework.link is not None:

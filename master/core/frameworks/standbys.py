@@ -55,10 +55,10 @@ def join(c: Cluster, framework_id: str, link: int, call: sched.Call, turn: Turn,
     c.standby_of_link[link] = framework_id
     c.counters["standbys_joined"] += 1
     if len(queue) == 1:
-        c.timers.set("standby-heartbeat", framework_id, now.monotonic_s + c.options.heartbeat_s)
+        c.timers.set(("standby-heartbeat", framework_id), now.monotonic_s + c.options.heartbeat_s)
         framework = c.frameworks.get(framework_id)
         if framework is None or not framework.connected:
-            c.timers.set("standby-hold", framework_id, now.monotonic_s + c.options.standby_hold_s)
+            c.timers.set(("standby-hold", framework_id), now.monotonic_s + c.options.standby_hold_s)
     tell(c, framework_id)
     c.outbox.to_framework(link, sched.Event(type=sched.Event.HEARTBEAT))
 
@@ -109,7 +109,7 @@ def end_all(c: Cluster, framework_id: str, message: str) -> None:
 def heartbeat(c: Cluster, framework_id: str, now: Now) -> None:
     for standby in c.standbys[framework_id]:
         c.outbox.to_framework(standby.link, sched.Event(type=sched.Event.HEARTBEAT))
-    c.timers.set("standby-heartbeat", framework_id, now.monotonic_s + c.options.heartbeat_s)
+    c.timers.set(("standby-heartbeat", framework_id), now.monotonic_s + c.options.heartbeat_s)
 
 
 def refuse(c: Cluster, link: int, call: sched.Call) -> None:
@@ -151,8 +151,8 @@ def _forget_if_empty(c: Cluster, framework_id: str) -> None:
     if c.standbys.get(framework_id):
         return
     c.standbys.pop(framework_id, None)
-    c.timers.cancel("standby-heartbeat", framework_id)
-    c.timers.cancel("standby-hold", framework_id)
+    c.timers.cancel(("standby-heartbeat", framework_id))
+    c.timers.cancel(("standby-hold", framework_id))
 
 
 def _index_of(queue: list[Standby], turn: Turn) -> int | None:

@@ -6,8 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from master.core.offers import offer_lifecycle as offering
-from master.core.offers import offer_metrics, operation_status, resource_operations
+from master.core.offers import offer_lifecycle, offer_metrics, operation_status, resource_operations
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Offer, Task, cost_of, extras_of
@@ -270,8 +269,8 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
     c.ledger.claim(plan.agent.agent_id, plan.claims, ids, conversions=plan.conversions)
     for offer in offers:
         offer_metrics.ended(c, offer, "accepted", now)
-        offering.answered(c, offer, now)
-        offering.forget(c, offer, "already accepted")
+        offer_lifecycle.answered(c, offer, now)
+        offer_lifecycle.forget(c, offer, "already accepted")
     c.counters["offers_accepted"] += len(offers)
     launch(c, plan)
     if plan.conversions:
@@ -281,12 +280,12 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
         c.want_allocation(now)
     filters = call.filters if call.HasField("filters") else None
     if plan.left:
-        seconds = offering.refuse_seconds(c, filters)
+        seconds = offer_lifecycle.refuse_seconds(c, filters)
         refused = plan.left
         if plan.conversions:
             refused = resource_operations.without_fresh(refused, plan.offered)
         if refused:
-            offering.note_refusal(c, offers[0], refused, seconds, now)
+            offer_lifecycle.note_refusal(c, offers[0], refused, seconds, now)
         c.freed(plan.agent.agent_id, now)
     for info, reason, error in plan.errors:
         fail(c, plan, info, reason, error, now)
@@ -356,7 +355,7 @@ def refuse_all(
     for item in call.offer_ids:
         offer = c.offers.get(item.value)
         if offer is not None and offer.framework_id == framework.framework_id:
-            offering.withdraw(c, offer, "used in a call that was refused", now)
+            offer_lifecycle.withdraw(c, offer, "used in a call that was refused", now)
     c.refuse_call(framework, sched.Call.ACCEPT, error, now)
     for operation in call.operations:
         if operation.type not in LAUNCHES:

@@ -86,7 +86,7 @@ def _make(c: Cluster, link: int, key: tuple[str, str], held: Resources, now: Now
     if key not in c.inverse.statuses:
         _note(c, key, Status.UNKNOWN, now)
     if c.options.offer_timeout_s > 0:
-        c.timers.set("inverse", offer.offer_id, now.monotonic_s + c.options.offer_timeout_s)
+        c.timers.set(("inverse", offer.offer_id), now.monotonic_s + c.options.offer_timeout_s)
     return offer
 
 
@@ -154,7 +154,7 @@ def _note(c: Cluster, key: tuple[str, str], status: Status.Status.ValueType, now
 def _filter(c: Cluster, offer: InverseOffer, seconds: float, now: Now) -> None:
     until_s = now.monotonic_s + max(seconds, LEAST_PAUSE_S)
     c.inverse.filters[offer.agent_id, offer.framework_id] = InverseFilter(offer.link, until_s)
-    c.timers.set("inverse-again", f"{offer.agent_id}/{offer.framework_id}", until_s)
+    c.timers.set(("inverse-again", f"{offer.agent_id}/{offer.framework_id}"), until_s)
 
 
 def ask_again(c: Cluster, name: str, now: Now) -> None:
@@ -168,7 +168,7 @@ def ask_again(c: Cluster, name: str, now: Now) -> None:
 def revived(c: Cluster, framework: Framework, now: Now) -> None:
     """Clear the framework's inverse offer filters after REVIVE."""
     for key in [key for key in c.inverse.filters if key[1] == framework.framework_id]:
-        c.timers.cancel("inverse-again", f"{key[0]}/{key[1]}")
+        c.timers.cancel(("inverse-again", f"{key[0]}/{key[1]}"))
         ask_again(c, f"{key[0]}/{key[1]}", now)
 
 
@@ -182,7 +182,7 @@ def _forget(c: Cluster, offer: InverseOffer) -> None:
         del index[key][offer.offer_id]
         if not index[key]:
             del index[key]
-    c.timers.cancel("inverse", offer.offer_id)
+    c.timers.cancel(("inverse", offer.offer_id))
 
 
 def _rescind(c: Cluster, offer: InverseOffer) -> None:
@@ -217,7 +217,7 @@ def forget_agent(c: Cluster, agent_id: str) -> None:
         key = agent_id, framework_id
         book.filters.pop(key, None)
         book.statuses.pop(key, None)
-        c.timers.cancel("inverse-again", f"{key[0]}/{key[1]}")
+        c.timers.cancel(("inverse-again", f"{key[0]}/{key[1]}"))
     book.agents.add(agent_id)
 
 

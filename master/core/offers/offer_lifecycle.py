@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from master.allocator import base as alloc
 from master.core.offers import offer_metrics
 from master.core.state.cluster import Cluster
 from master.core.state.offer_timeout import Patience
 from master.core.state.records import Framework, Offer
 from master.core.state.revocations import Place
+from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.resources import Resources
@@ -106,7 +106,7 @@ def _set_timeout(c: Cluster, framework: Framework, offer: Offer, now: Now) -> No
         framework.patience = Patience(options.first_offer_timeout_s, options.offer_timeout_s)
     offer.timeout_s = framework.patience.timeout_s
     if offer.timeout_s > 0:
-        c.timers.set("offer", offer.offer_id, now.monotonic_s + offer.timeout_s)
+        c.timers.set(("offer", offer.offer_id), now.monotonic_s + offer.timeout_s)
 
 
 def offer_message(c: Cluster, framework: Framework, offer: Offer) -> pb.Offer:
@@ -145,7 +145,7 @@ def offer_message(c: Cluster, framework: Framework, offer: Offer) -> pb.Offer:
 def forget(c: Cluster, offer: Offer, why: str) -> None:
     """Drop the record of an offer that has already left the ledger."""
     del c.offers[offer.offer_id]
-    c.timers.cancel("offer", offer.offer_id)
+    c.timers.cancel(("offer", offer.offer_id))
     # Frameworks and agents are removed only after their offers.
     c.frameworks[offer.framework_id].offers.discard(offer.offer_id)
     c.agents[offer.agent_id].offers.discard(offer.offer_id)
@@ -183,7 +183,7 @@ def postpone(c: Cluster, offer_id: str, now: Now) -> bool:
     offer = c.offers[offer_id]
     if now.monotonic_s >= offer.made_s + offer.timeout_s + c.options.offer_timeout_s:
         return False
-    c.timers.set("offer", offer_id, now.monotonic_s + POSTPONED_S)
+    c.timers.set(("offer", offer_id), now.monotonic_s + POSTPONED_S)
     return True
 
 
@@ -193,7 +193,7 @@ def expire(c: Cluster, offer_id: str, now: Now) -> None:
     deadline_s = offer.made_s + c.options.offer_timeout_s
     if now.monotonic_s < deadline_s and not _is_contended(c, offer, now):
         again_s = now.monotonic_s + min(offer.timeout_s, RECHECK_S)
-        c.timers.set("offer", offer_id, min(again_s, deadline_s))
+        c.timers.set(("offer", offer_id), min(again_s, deadline_s))
         return
     limit_s = offer.timeout_s if now.monotonic_s < deadline_s else c.options.offer_timeout_s
     c.counters["offers_expired"] += 1
@@ -209,7 +209,7 @@ def expire(c: Cluster, offer_id: str, now: Now) -> None:
         return
     # A zero-length filter blocks nothing but lowers the framework's rank.
     note_refusal(c, offer, offer.resources, 0.0, now)
-    c.timers.set("silent", framework.framework_id, until_s)
+    c.timers.set(("silent", framework.framework_id), until_s)
     if not was_silent:
         c.tell_framework(framework, now)
 
@@ -242,7 +242,7 @@ def _awaits_offers(framework: Framework, since_s: float) -> bool:
 def heard(c: Cluster, framework: Framework, now: Now) -> None:
     """Resume offers to a framework that was paused for leaving offers unanswered."""
     if framework.patience is not None and framework.patience.heard():
-        c.timers.cancel("silent", framework.framework_id)
+        c.timers.cancel(("silent", framework.framework_id))
         c.tell_framework(framework, now)
 
 

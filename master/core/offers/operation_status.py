@@ -27,7 +27,7 @@ MAX_WAITING: Final = 1000
 _NOT_KNOWN: Final = "unknown to the agent: it never arrived, or its record was damaged"
 State: TypeAlias = pb.OperationState.ValueType
 
-# ---- To the agent --------------------------------------------------------------------
+# --- To the agent --------------------------------------------------------------------------------
 
 
 class Waiting(NamedTuple):
@@ -143,7 +143,7 @@ def _acknowledge(c: Cluster, agent: Agent, uuid: bytes) -> None:
     c.to_agent(agent, event)
 
 
-# ---- From the agent ------------------------------------------------------------------
+# --- From the agent ------------------------------------------------------------------------------
 
 
 def updated(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdateOperation, now: Now) -> bool:
@@ -234,7 +234,7 @@ def _end(c: Cluster, operation: Operation, state: State, why: str, now: Now) -> 
         _tell(c, framework, status)
 
 
-# ---- From and to the framework ---------------------------------------------------------
+# --- From and to the framework -------------------------------------------------------------------
 
 
 def fail(

@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from master.core.offers import offer_lifecycle as offering
-from master.core.offers import operation_status
+from master.core.offers import offer_lifecycle, operation_status
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Offer
 from master.core.validation import volume_checks
@@ -194,8 +193,10 @@ def _make_room(c: Cluster, agent: Agent, wanted: Resources, now: Now) -> None:
     for offer in sorted(map(c.offers.__getitem__, agent.offers), key=_newest):
         lacking = {name for name, _, _ in ledger.free(agent_id).shortfalls(wanted)}
         if lacking.intersection(offer.resources.names()):
-            offering.rescind(c, offer, "an operator is changing the agent's reservations", now)
-            offering.note_refusal(c, offer, offer.resources, c.options.refuse_s, now)
+            offer_lifecycle.rescind(
+                c, offer, "an operator is changing the agent's reservations", now
+            )
+            offer_lifecycle.note_refusal(c, offer, offer.resources, c.options.refuse_s, now)
 
 
 def _newest(offer: Offer) -> tuple[float, str]:

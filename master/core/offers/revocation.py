@@ -17,12 +17,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from master.allocator import base as alloc
-from master.core.offers import offer_lifecycle as offering
+from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
-from master.core.state.records import Framework, Task
+from master.core.state.records import Framework, KillCause, Task
 from master.core.state.revocations import Account, Place, Taking
-from master.core.tasks.kills import KillCause, order_kill
+from master.core.tasks.kills import order_kill
+from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources import Resources
@@ -64,7 +64,7 @@ def _begin(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
     place = taking.place
     c.revoking.open(taking, c.ledger.held_on(*place))
     if grace_s > 0:
-        c.timers.set("revoke", taking.name, taking.deadline_s)
+        c.timers.set(("revoke", taking.name), taking.deadline_s)
         _ask(c, framework, [taking])
         return
     taking.over = True
@@ -72,7 +72,7 @@ def _begin(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
         agent = c.agents[plan.agent_id]
         there = [c.offers[offer_id] for offer_id in agent.offers & framework.offers]
         ids = [offer.offer_id for offer in there if offer.role == plan.role]
-        offering.drop_all(c, ids, f"revoked: {plan.reason}", now, tell=True)
+        offer_lifecycle.drop_all(c, ids, f"revoked: {plan.reason}", now, tell=True)
     _look(c, place, now)
 
 
@@ -263,7 +263,7 @@ def _finish(
     now: Now,
 ) -> None:
     account.settle(got)
-    c.timers.cancel("revoke", taking.name)
+    c.timers.cancel(("revoke", taking.name))
     _void(c, taking)
     c.revoking.close(taking)
     c.counters["revocations/freed" if freed else "revocations/void"] += 1

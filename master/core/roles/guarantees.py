@@ -36,13 +36,13 @@ def look_after(c: Cluster, now: Now) -> None:
     next_s = c.guarantees.pushed_s + PAUSE_S
     if next_s <= now.monotonic_s:
         push(c, "", now)
-    elif not c.timers.has("guarantees", ""):
-        c.timers.set("guarantees", "", next_s)
+    elif ("guarantees", "") not in c.timers:
+        c.timers.set(("guarantees", ""), next_s)
 
 
 def push(c: Cluster, _: str, now: Now) -> None:
     """Send GUARANTEE to each connected framework whose guarantee has changed."""
-    c.timers.cancel("guarantees", "")
+    c.timers.cancel(("guarantees", ""))
     c.guarantees.pushed_s = now.monotonic_s
     c.guarantees.looked_up = 0
     found = _asked(c)

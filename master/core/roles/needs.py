@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from master.allocator import base as alloc
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Needs
+from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, shortened

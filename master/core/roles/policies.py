@@ -13,13 +13,13 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from master.allocator.base import PolicyChanged
-from master.core.offers import offer_lifecycle as offering
+from master.core.offers import offer_lifecycle
 from master.core.roles import needs
 from master.core.state.cluster import Cluster
 from master.core.state.records import Offer
 from master.core.state.registry import ROLE, WEIGHT
-from master.core.validation.policy_checks import Problem, Side, problems
+from master.core.validation.policy_checks import Problem, problems
+from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_role
 from mesos_py.base.local_hosts import agent_names
@@ -262,7 +262,7 @@ def unknown_agents(c: Cluster, policy: RolePolicy) -> list[str]:
     return sorted(text for text in policy.agents if text not in hosts and text not in known)
 
 
-# ---- Effects -------------------------------------------------------------------------
+# --- Effects -------------------------------------------------------------------------------------
 
 
 def take_effect(c: Cluster, changed: Mapping[str, RolePolicy], now: Now) -> None:
@@ -303,7 +303,7 @@ def _rescind_reserved(c: Cluster, before: Mapping[str, RolePolicy], now: Now) ->
         names = (offer.agent_id, *agent_names(c.agents[offer.agent_id].info.hostname))
         for role in (role for name in names for role in owners.get(name, ())):
             if not is_under(offer.role, role):
-                offering.rescind(c, offer, f"the agent is reserved for {role}", now)
+                offer_lifecycle.rescind(c, offer, f"the agent is reserved for {role}", now)
                 break
 
 
@@ -322,7 +322,7 @@ def _rescind_above_limit(
     over = above()
     for offer in reversed(offers) if over else ():
         if offer.offer_id in c.offers and any(name in offer.resources.scalars for name in over):
-            offering.rescind(c, offer, f"{role} has a lower limit", now)
+            offer_lifecycle.rescind(c, offer, f"{role} has a lower limit", now)
             over = above()
             if not over:
                 return
@@ -373,7 +373,7 @@ def _rescind_until_behind(c: Cluster, pairs: list[tuple[str, str]], now: Now) ->
             why = f"{winner} now outranks {loser} by weight"
             for offer in reversed(offers[loser][-count:]):
                 if offer.offer_id in c.offers:
-                    offering.rescind(c, offer, why, now)
+                    offer_lifecycle.rescind(c, offer, why, now)
             del offers[loser][-count:]
         count *= 2
 
@@ -392,16 +392,3 @@ def _wanting_roles(c: Cluster) -> set[str]:
         if role not in framework.suppressed
         for above in ancestors(role)
     }
-
-
-__all__ = [
-    "FIELDS",
-    "Change",
-    "Side",
-    "read_role",
-    "role_record",
-    "take_effect",
-    "unknown_agents",
-    "update",
-    "weight_changes",
-]

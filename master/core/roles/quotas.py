@@ -144,6 +144,3 @@ def _require_room(used: Mapping[str, int], where: str, policy: pb.RolePolicy) ->
                 value=most / 1000,
                 there=there,
             )
-
-
-__all__ = ["changes", "consumed", "first", "none", "status"]

@@ -40,6 +40,3 @@ class Places:
 
 def _place(info: pb.AgentInfo) -> Place:
     return info.ip, info.port, info.hostname
-
-
-__all__ = ["Place", "Places"]

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict, deque
 from dataclasses import dataclass
+from typing import Final
 
-from master.allocator import base as alloc
-from master.allocator.base import AgentRow, Allocator, FrameworkRow
 from master.core.state.address_index import Places
 from master.core.state.cluster_view import TenantLedger
 from master.core.state.ledger import Holder
@@ -31,16 +30,24 @@ from master.core.state.records import (
 from master.core.state.registry import AGENT, Registry
 from master.core.state.removal_limiter import Limiter
 from master.core.state.revocations import Revoking
-from master.core.state.role_policies import Said
-from master.core.state.timers import JUDGED, PULSE_S, Timers
+from mesos_py import allocation as alloc
+from mesos_py.allocation import AgentRow, Allocator, FrameworkRow
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import IdSource
+from mesos_py.base.timers import Timers
 from mesos_py.errors import MesosPyError, shortened
+from mesos_py.policy import DEFAULT_POLICY, RolePolicy
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 MAX_ENDED_OFFERS = 10_000
 MAX_TALLIES = 100
+# A wake-up later than this indicates that the process was stalled.
+STALL_S: Final = 1.0
+# Timers that declare a peer dead. While one is set, the core wakes every PULSE_S so that it can
+# measure its own stalls.
+JUDGED: Final = frozenset({"unreachable", "expected", "removal", "failover"})
+PULSE_S: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +114,7 @@ class AllocationClock:
         self.longest_s = max(self.longest_s, took_s)
 
 
-class Cluster(Said):
+class Cluster:
     """All in-memory state of one leader term. Only `master.core` may modify it."""
 
     def __init__(
@@ -119,13 +126,17 @@ class Cluster(Said):
         allocator: Allocator,
         epoch: int = 0,
     ) -> None:
-        super().__init__()
         self.options, self.info, self.ids = options, info, ids
         self.outbox, self.allocator = outbox, allocator
         # Increases with every leader term.
         self.epoch = epoch
         self.registry = Registry(outbox, durable=options.durable)
-        self.timers = Timers()
+        self.timers: Timers[tuple[str, str]] = Timers()
+        # The durable role policies, and the latest ones including pending writes.
+        self.policies: dict[str, RolePolicy] = {}
+        self.decided_policies: dict[str, RolePolicy] = {}
+        # From --weights; used for roles whose weight no operator has set.
+        self.flag_weights: dict[str, float] = {}
         self.agents: dict[str, Agent] = {}
         # Admitted agents that have not re-registered yet.
         self.expected: dict[str, Expected] = {}
@@ -169,7 +180,22 @@ class Cluster(Said):
         # None while the event stream has no subscribers.
         self.news: News | None = None
 
-    # ---- New ids ---------------------------------------------------------
+    # --- Role policies ---------------------------------------------------------------------------
+
+    def policy(self, role: str) -> RolePolicy:
+        return self.policies.get(role, DEFAULT_POLICY)
+
+    def unspoken_policy(self, role: str) -> RolePolicy:
+        """Return the policy that the flags give a role that operators have not configured."""
+        weight = self.flag_weights.get(role)
+        return DEFAULT_POLICY if weight is None else RolePolicy(weight=weight)
+
+    @property
+    def weights(self) -> dict[str, float]:
+        """The weights of all roles that have a policy."""
+        return {role: policy.weight for role, policy in self.policies.items()}
+
+    # --- New ids ---------------------------------------------------------------------------------
 
     def new_framework_id(self) -> str:
         """Generate an unused ID; frameworks may choose their own IDs in the same format."""
@@ -184,7 +210,7 @@ class Cluster(Said):
             made = self.ids.agent_id()
         return made
 
-    # ---- Output ----------------------------------------------------------
+    # --- Output ----------------------------------------------------------------------------------
 
     def drop(self, reason: str, **ids: object) -> None:
         """Count and log an ignored or rejected input."""
@@ -249,15 +275,15 @@ class Cluster(Said):
 
     def judge(self, kind: str, name: str, at_s: float, now: Now) -> None:
         """Set a liveness deadline for a peer, and start the pulse that detects master stalls."""
-        self.timers.set(kind, name, at_s)
-        if not self.timers.has("pulse", ""):
-            self.timers.set("pulse", "", now.monotonic_s + PULSE_S)
+        self.timers.set((kind, name), at_s)
+        if ("pulse", "") not in self.timers:
+            self.timers.set(("pulse", ""), now.monotonic_s + PULSE_S)
 
     def keep_pulse(self, now: Now) -> None:
         if self.timers.any_of(JUDGED):
-            self.timers.set("pulse", "", now.monotonic_s + PULSE_S)
+            self.timers.set(("pulse", ""), now.monotonic_s + PULSE_S)
 
-    # ---- Allocation ------------------------------------------------------
+    # --- Allocation ------------------------------------------------------------------------------
 
     def want_allocation(self, now: Now) -> None:
         """Request an allocation cycle at the end of the batching window."""
@@ -342,7 +368,7 @@ class Cluster(Said):
         """Schedule a check for drain completion if the agent is draining."""
         agent = self.agents.get(agent_id)
         if agent is not None and agent.draining:
-            self.timers.set("drained", agent_id, now.monotonic_s)
+            self.timers.set(("drained", agent_id), now.monotonic_s)
 
     def remember_offer(self, offer_id: str, why: str) -> None:
         self.ended_offers[offer_id] = why

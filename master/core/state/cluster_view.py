@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from master.allocator.base import Tenant
 from master.core.state.ledger import Ledger
 from master.core.state.records import Framework
+from mesos_py.allocation import Tenant
 from mesos_py.model.task_states import is_terminal
 
 

@@ -76,7 +76,7 @@ class Ledger:
         # Initial version of new rows. A returning agent must not reuse an earlier version.
         self._first_version = 0
 
-    # ---- Reading (ClusterView) -------------------------------------------
+    # --- Reading (ClusterView) -------------------------------------------------------------------
 
     def free(self, agent_id: str) -> Resources:
         row = self._rows.get(agent_id)
@@ -148,7 +148,7 @@ class Ledger:
                     _add(found, resources)
         return found
 
-    # ---- Agents ----------------------------------------------------------
+    # --- Agents ----------------------------------------------------------------------------------
 
     def put_agent(
         self, agent_id: str, amount: Resources, allocated: Mapping[Holder, Resources]
@@ -181,7 +181,7 @@ class Ledger:
         del self._rows[agent_id]
         self._first_version = max(self._first_version, row.version + 1)
 
-    # ---- Offers ----------------------------------------------------------
+    # --- Offers ----------------------------------------------------------------------------------
 
     def offer(
         self,
@@ -214,7 +214,7 @@ class Ledger:
         self._unhold(row, offered, offered.resources)
         return offered.resources
 
-    # ---- Claims ----------------------------------------------------------
+    # --- Claims ----------------------------------------------------------------------------------
 
     def claim(
         self,

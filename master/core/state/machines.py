@@ -104,7 +104,7 @@ def _urgency(machine: pb.MachineInfo) -> tuple[bool, int]:
     return machine.mode != MODE.DOWN, machine.unavailability.start.nanoseconds
 
 
-# ---- New records ---------------------------------------------------------------------
+# --- New records ---------------------------------------------------------------------------------
 
 
 def scheduled(now: Machines, schedule: mt.Schedule) -> reg.Maintenance:

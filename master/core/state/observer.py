@@ -35,6 +35,3 @@ class News(Protocol):
         ...
 
     def framework_removed(self, framework: Framework) -> None: ...
-
-
-__all__ = ["News"]

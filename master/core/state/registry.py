@@ -139,6 +139,3 @@ class Registry:
                 if self._unsettled.get(key) == waiting.number:
                     del self._unsettled[key]
             waiting.then(now)
-
-
-__all__ = ["AGENT", "MAINTENANCE", "MAX_RECORD_BYTES", "ROLE", "WEIGHT", "Registry", "too_large"]

@@ -43,6 +43,3 @@ class Limiter:
         name = next(iter(self._waiting))
         self._token_s = now_s + self._interval_s
         return name, self._waiting.pop(name)
-
-
-__all__ = ["Limiter"]

@@ -41,6 +41,3 @@ def order_kill(
     if task.kill_cause is not None:
         order.reason, order.message = task.kill_cause
     c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.KILL_TASK, kill_task=order))
-
-
-__all__ = ["KillCause", "copied", "order_kill"]

@@ -26,7 +26,7 @@ KINDS: Final = frozenset(FIELDS)
 _ID: Final = "disk.persistence.id"
 
 
-# ---- Operations ----------------------------------------------------------------------
+# --- Operations ----------------------------------------------------------------------------------
 
 
 def require_sound(operation: pb.Offer.Operation, conversion: Conversion, there: Resources) -> None:
@@ -79,7 +79,7 @@ def require_principal(volumes: Resources, own: str) -> None:
             raise InvalidValue(where, volume.principal or "", reason)
 
 
-# ---- Tasks ---------------------------------------------------------------------------
+# --- Tasks ---------------------------------------------------------------------------------------
 
 
 def uses(info: pb.TaskInfo, resources: Resources, there: Resources) -> Resources:

@@ -87,14 +87,14 @@ async def test_a_subscription_that_is_refused_as_a_request(
 async def test_calls_of_who_is_not_subscribed(media: Media) -> None:
     async with serving() as master, master.client(media) as client:
         head, body = await client.ask({"type": "TEARDOWN", "framework_id": F})
-        assert (head.status, b"is no framework" in body) == (400, True)
+        assert (head.status, b"is not a known framework" in body) == (400, True)
         async with client.subscribed(failover_timeout=1000) as stream:
             await welcomed(stream)
             call = {"type": "REVIVE", "framework_id": {"value": stream.framework_id}}
             head, body = await client.ask(call)
             assert (head.status, body) == (400, b"Mesos-Stream-Id: '': is missing\n")
             head, body = await client.ask(call, Mesos_Stream_Id="other")
-            assert (head.status, b"is not that of" in body) == (400, True)
+            assert (head.status, b"does not match the framework's stream" in body) == (400, True)
             # Only what is answered in a form is asked for what it accepts.
             head, _ = await client.ask(call, Mesos_Stream_Id=stream.id, Accept="text/html")
             assert head.status == 202
@@ -324,14 +324,20 @@ async def test_a_principal_speaks_for_himself(credentials: Path) -> None:
     ):
         named = {"framework_info": {**INFO, "principal": "bert"}}
         head, body = await client.ask({"type": "SUBSCRIBE", "subscribe": named})
-        assert (head.status, b"authenticated is 'anna'" in body) == (400, True)
+        assert (head.status, b"does not match the authenticated principal 'anna'" in body) == (
+            400,
+            True,
+        )
         async with client.subscribed() as stream:
             await welcomed(stream)
             (framework,) = master.term.shell.core.cluster.frameworks.values()
             # Filled in, since nothing else was said.
             assert framework.info.principal == "anna"
             status, body = await other.call(stream, "REVIVE")
-            assert (status, b"is of 'anna', authenticated is 'bert'" in body) == (400, True)
+            assert (
+                status,
+                b"belongs to 'anna', not to the authenticated principal 'bert'" in body,
+            ) == (400, True)
             assert (await client.call(stream, "REVIVE"))[0] == 202
 
 

@@ -255,7 +255,7 @@ async def test_teardown_ends_the_stream_and_the_framework() -> None:
             assert (await client.call(stream, "TEARDOWN"))[0] == 202
             assert await stream.next() is None
         status, body = await client.call(stream, "REVIVE")
-        assert (status, b"is no framework" in body) == (400, True)
+        assert (status, b"is not a known framework" in body) == (400, True)
 
 
 async def test_a_client_that_reads_too_slowly_is_cut_off() -> None:

@@ -71,7 +71,7 @@ def test_an_agent_that_stays_away_is_unreachable_and_its_tasks_come_back_with_it
                 way.cut()
                 given_up = framework.status(task_id, TASK_UNREACHABLE if aware else TASK_LOST)
                 assert given_up.reason == TaskStatus.REASON_AGENT_REMOVED
-                assert given_up.message == "agent unreachable: away for 0.3 s"
+                assert given_up.message == "agent unreachable: disconnected for 0.3 s"
                 assert framework.wait_for("agent lost") == agent_id
                 assert cluster.agent_row("a").state == "unreachable"
                 assert cluster.used() == {}

@@ -331,7 +331,7 @@ def test_an_offer_used_twice_starts_nothing_the_second_time(raw):
     offer = raw.offer(of("a"))
     raw.call(Call.ACCEPT, accept=accept(offer, tasks=[]))
     raw.call(Call.ACCEPT, accept=accept(offer, tasks=[small_task(offer, "late")]))
-    assert_void(raw, offer.id.value, "offer gone: accepted already", "late")
+    assert_void(raw, offer.id.value, "offer gone: already accepted", "late")
 
 
 def test_an_offer_that_was_declined_cannot_be_accepted(raw):
@@ -356,7 +356,7 @@ def test_an_offer_that_never_was(raw):
 def test_offers_of_two_agents(raw):
     first, second = raw.offer(of("a")), raw.offer(of("b"))
     raw.call(Call.ACCEPT, accept=accept(first, second, tasks=[small_task(first, "both")]))
-    assert_void(raw, second.id.value, "of several agents", "both")
+    assert_void(raw, second.id.value, "belong to several agents", "both")
     for offer in (first, second):
         raw.offer(lambda o, offer=offer: o.hostname == offer.hostname and o.id != offer.id)
 

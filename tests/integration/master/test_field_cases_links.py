@@ -75,7 +75,7 @@ def test_who_does_not_read_is_cut_off_and_costs_nobody_memory_or_time(tmp_path):
                 master = psutil.Process(cluster.master.process.pid)
                 before = master.memory_info().rss
                 _ask_much_and_read_nothing(slow)
-                until(lambda: "peer cut off" in cluster.master.log)
+                until(lambda: "disconnecting slow peer" in cluster.master.log)
                 assert master.memory_info().rss - before < 100 * MIB
                 framework.run("exec sleep 600", host="a")
                 assert framework.all("disconnected") == []

@@ -271,7 +271,7 @@ def test_an_attribute_that_no_agent_has_is_named(cluster, framework):
     group = rules.Group(attribute_constraints=[constraint])
     framework.driver.set_filters(constraints=rules(groups=[group]))
     framework.driver.state_waiting([("drawing", Resources.of(cpus=1), 1)])
-    said = "'drawing' needs an agent with gpu exists, and none of the 1 agent is one"
+    said = "'drawing' needs an agent with gpu exists, and none of the 1 agent matches"
     cluster.wait_until(lambda: said in explained(cluster, framework))
 
 

@@ -271,7 +271,7 @@ def test_an_operators_teardown_ends_a_framework_and_tells_it(cluster, framework)
     assert isinstance(error, Refused)
     assert "Framework has been removed" in str(error)
     until(lambda: gone(pid_of(running)))
-    with pytest.raises(NotFound, match="has ended already"):
+    with pytest.raises(NotFound, match="has already ended"):
         cluster.operator.teardown(framework.id)
     with pytest.raises(NotFound, match="framework 'nobody'"):
         cluster.operator.teardown("nobody")
@@ -316,7 +316,7 @@ def test_who_subscribes_twice_on_one_stream_is_told_and_stays_subscribed(cluster
         raw.subscribe()
         again = raw.Call.Subscribe(framework_info=framework_info(id=raw.framework_id))
         raw.call(raw.Call.SUBSCRIBE, subscribe=again)
-        assert raw.refused(raw.Call.SUBSCRIBE).message.endswith("has subscribed already")
+        assert raw.refused(raw.Call.SUBSCRIBE).message.endswith("is already subscribed")
         raw.teardown()
 
 

@@ -216,5 +216,5 @@ def test_an_operators_kill_of_what_is_not_there_is_an_error(cluster, framework, 
     cluster.operator.kill_task(framework.id, task.task_id, grace_s=0)
     framework.status(task.task_id, TASK_KILLED)
     cluster.wait_for_history(framework.id)
-    with pytest.raises(Conflict, match="has ended already"):
+    with pytest.raises(Conflict, match="has already ended"):
         cluster.operator.kill_task(framework.id, task.task_id)

@@ -96,7 +96,7 @@ def test_a_machine_is_taken_away_and_back(cluster, framework):
     assert "down for maintenance" in lost.message
     assert agent.wait() == 1
     assert gone(pid_of(running))
-    assert "sent away: its machine is down for maintenance" in agent.log
+    assert "shut down: its machine is down for maintenance" in agent.log
     # It is started again, as by a supervisor, and waits, also for a later master.
     agent.launch()
     cluster.wait_until(lambda: "machine a is down for maintenance" in agent.log)

@@ -150,7 +150,7 @@ def test_what_a_standby_says_changes_nothing(cluster: Cluster, framework_id: str
         raw.call(Call.KILL, kill=kill)
         raw.call(Call.TEARDOWN)
         for count in (1, 2):
-            assert "stands by" in raw.event(Event.REFUSED, count=count).refused.message
+            assert "is a standby" in raw.event(Event.REFUSED, count=count).refused.message
         assert not gone(pid_of(running))
 
 
@@ -172,7 +172,7 @@ def test_too_many_standbys_are_refused_in_words(cluster: Cluster, framework_id: 
             raw = standby(stack, framework_id, cluster)
             assert raw.event(Event.STANDBY).standby.ahead == ahead
         fourth = standby(stack, framework_id, cluster)
-        assert "at most 3 may" in fourth.event(Event.ERROR).error.message
+        assert "the limit is 3" in fourth.event(Event.ERROR).error.message
         fourth.ended()
 
 

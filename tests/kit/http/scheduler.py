@@ -141,9 +141,7 @@ class PlayedAgent:
 
     def disconnect(self) -> None:
         assert self.link is not None
-        self.master.term.links.forget(self.link)
-        self.master.term.streams.agents.left(self.link.number)
-        self.master.term.shell.rearm()
+        self.master.term.streams.agents.disconnect(self.link, self.master.term.shell.rearm)
 
     def report(self, framework_id: str, task_id: str, state: int, **fields: Any) -> bytes:
         """Send a status update; its uuid."""

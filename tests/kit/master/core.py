@@ -15,11 +15,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from master.allocator.base import Allocator, AllocatorOptions
 from master.allocator.drf import DrfAllocator
 from master.core.invariants import check
 from master.core.master import Master
 from master.core.state.cluster import Options
+from mesos_py.allocation import Allocator, AllocatorOptions
 from mesos_py.base.clock import ManualClock
 from mesos_py.base.ids import MasterIds
 from mesos_py.model.task_states import TaskState

@@ -44,7 +44,7 @@ def works_on(cluster: ChaosCluster, since_s: float) -> None:
 
 def gave_up(master: HostDaemon) -> int:
     """How many leaderships it has ended by itself."""
-    return master.log.count("not leading any more")
+    return master.log.count("no longer leading")
 
 
 def has_given_up(master: HostDaemon, before: int) -> bool:

@@ -197,7 +197,7 @@ async def test_a_way_that_swallows_everything_is_unavailable_in_time(zk, path) -
             await storage.claim()
             way.block()
             storage._limit_s = 1.0
-            with pytest.raises(Unavailable, match="no answer of zookeeper within 1 s"):
+            with pytest.raises(Unavailable, match="no response from zookeeper within 1 s"):
                 await storage.write([{"agent/1": b"a"}])
             way.restore()
             storage._limit_s = PATIENT_S

@@ -8,10 +8,10 @@ from master.allocation_flags import (
     first_offer_timeout_s,
     require_consistent,
 )
-from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
 from master.flags import ENV_PREFIX, MasterFlags, options_of
 from master.term import make_allocator
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.config import flags as config
 from mesos_py.errors import InvalidValue
 from mesos_py.policy import RolePolicy
@@ -106,14 +106,14 @@ def test_nothing_is_too_small_if_no_minimum_is_given():
     [
         ("min_offer", "cpus", "must be NAME:VALUE"),
         ("min_offer", "cpus:1|", "has an empty alternative"),
-        ("min_offer", "ports:[1-2]", "must name amounts only"),
+        ("min_offer", "ports:[1-2]", "must contain only scalar resources"),
         ("max_offer", "cpus:0", "must be above zero"),
-        ("max_offer", "names:{a}", "must name amounts only"),
+        ("max_offer", "names:{a}", "must contain only scalar resources"),
         ("min_offer_share", "101%", "must be from 0% to 100%"),
         ("short_task_share", "-1", "must be from 0% to 100%"),
         ("short_task_max_duration", "0s", "must be above zero"),
         ("fair_guarantee", "perhaps", "is neither true nor false"),
-        ("revocation", "oldest", "is not known; known are: cost, most-over, off, youngest"),
+        ("revocation", "oldest", "is unknown; choose from: cost, most-over, off, youngest"),
         ("revocation_interval", "0", "must be at least 0.01"),
         ("revocation_cap", "0%", "must be above zero"),
         ("revocation_grace", "-1s", "must not be negative"),
@@ -135,15 +135,15 @@ def test_a_value_that_cannot_be_is_refused_with_its_reason(name, text, reason):
         ),
         (
             {"first_offer_timeout": "1s", "offer_timeout": "0"},
-            "--first-offer-timeout: '1s': says nothing with --offer-timeout 0s (never)",
+            "--first-offer-timeout: '1s': has no effect with --offer-timeout 0s (never)",
         ),
         (
             {"priority_preemption": "yes", "revocation": "off"},
-            "--priority-preemption: 'true': takes nothing back with --revocation off",
+            "--priority-preemption: 'true': has no effect with --revocation off",
         ),
         (
             {"priority_preemption": "yes"},
-            "--priority-preemption: 'true': says nothing with --allocator drf, which knows no "
+            "--priority-preemption: 'true': has no effect with --allocator drf, which ignores "
             "priorities",
         ),
         (

@@ -296,7 +296,7 @@ async def test_an_operator_who_waits_is_told_when_the_leadership_ends(scene):
     waiting = asyncio.create_task(term.operator.roles.update_weights(weights_call()))
     await asyncio.sleep(0)
     election.say(Standing.LOST)
-    with pytest.raises(Unavailable, match="whether it was done is not known"):
+    with pytest.raises(Unavailable, match="the outcome is unknown"):
         await waiting
 
 

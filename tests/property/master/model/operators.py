@@ -13,13 +13,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
 from master.core.agents import decommission, draining, maintenance
 from master.core.offers import inverse_offers
 from master.core.roles import policies
 from master.core.state.machines import MODE
 from master.core.validation.policy_checks import problems
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.base.clock import Now
 from mesos_py.errors import MesosPyError
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy

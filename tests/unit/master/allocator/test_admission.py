@@ -32,7 +32,7 @@ def test_what_is_not_there_in_the_cluster_is_named_with_both_amounts():
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:3", 2))
     assert why(h) == (
-        "it needs 6 cpus: with what others need or are guaranteed that is 6, active agents have 4"
+        "it needs 6 cpus, or 6 including other needs and guarantees, but active agents have 4"
     )
 
 
@@ -41,7 +41,7 @@ def test_what_is_there_but_on_no_one_agent_is_named():
     for name in "ab":
         h.agent(name, "cpus:2;mem:100")
     h.framework("f", needs=needs("cpus:3", name="trainer"))
-    assert why(h) == "1 of 1 x 'trainer' (cpus:3) find no room on any agent that it may use"
+    assert why(h) == "1 of 1 x 'trainer' (cpus:3) do not fit on any eligible agent"
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_an_agent_that_it_may_not_use_does_not_count(resources, fields):
     h = harness()
     h.agent("a", resources)
     h.framework("f", needs=needs("cpus:1"), **fields)
-    assert "find no room" in why(h)
+    assert "do not fit" in why(h)
 
 
 def test_an_inactive_agent_does_not_count_until_it_is_back():
@@ -108,7 +108,7 @@ def test_what_others_are_guaranteed_is_not_given_away():
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", "other", needs=needs("cpus:2", role="other"))
     h.framework("g", "r/x", needs=needs("cpus:2", role="r/x"))
-    assert "that is 5, active agents have 4" in why(h)
+    assert "or 5 including other needs and guarantees, but active agents have 4" in why(h)
     assert why(h, "g") == "", "what it needs is inside what its role is guaranteed"
 
 
@@ -138,7 +138,7 @@ def test_it_is_said_how_many_were_admitted_before():
     h.agent("b", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:3", 2))
     h.framework("g", needs=needs("cpus:2"))
-    assert why(h, "g").endswith("with what 1 framework admitted before need")
+    assert why(h, "g").endswith("given the needs of 1 framework admitted earlier")
 
 
 def test_lower_needs_keep_it_in_and_higher_ones_are_judged_anew():

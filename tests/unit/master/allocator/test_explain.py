@@ -25,7 +25,7 @@ def test_a_decline_is_told_with_the_time_that_is_left():
     assert told(h) == [
         Skip(
             "filtered",
-            "a: declined by the framework itself, asked again in 3.2 s or when more is free",
+            "a: declined by the framework itself, offered again in 3.2 s or when more is free",
             "a",
         )
     ]
@@ -45,7 +45,7 @@ def test_too_small_is_told_with_what_is_free_and_what_is_wanted():
     h.framework("f")
     h.agent("a", "cpus:1;mem:32")
     (skip,) = told(h)
-    assert skip.message == "a: cpus:1;mem:32 is free, offered from cpus:2 or mem:64 on"
+    assert skip.message == "a: cpus:1;mem:32 is free; the minimum offer is cpus:2 or mem:64"
 
 
 def test_nothing_free_is_told_with_who_holds_most():
@@ -117,7 +117,7 @@ def test_many_reasons_of_one_kind_are_counted():
         h.agent(f"a{number}", f"cpus:{number + 1}")
     skips = told(h)
     assert len(skips) == 21
-    assert skips[-1] == Skip("too-small", "30 more agents for reasons of this kind")
+    assert skips[-1] == Skip("too-small", "30 more agents for similar reasons")
 
 
 def test_the_rest_is_counted_in_agents():

@@ -38,8 +38,8 @@ def test_a_limit_that_leaves_room_for_guarantees_only_names_them():
     assert told(h) == [
         (
             "limit",
-            "a: role 'top' is limited to 4 cpus and holds 0, 4 are kept for the guarantees of "
-            "roles below it: role 'top/y' lacks 4 of 4",
+            "a: role 'top' is limited to 4 cpus and holds 0, 4 are set aside for the guarantees of "
+            "its subroles: role 'top/y' lacks 4 of 4",
         )
     ]
 
@@ -64,14 +64,14 @@ def test_many_guarantees_are_counted():
     h.agent("a", "cpus:4;mem:100")
     ((_, text),) = told(h)
     assert "role 'r5' lacks 5 of 5, role 'r4' lacks 4 of 4, role 'r3'" in text
-    assert text.endswith("2 more roles lack some")
+    assert text.endswith("2 more roles have unmet guarantees")
 
 
 def test_a_reserved_agent_is_told_with_its_owners():
     h = harness(policies={"r": RolePolicy(agents=frozenset({"a"}))})
     h.framework("f", "other")
     h.agent("a")
-    assert told(h) == [("reserved", "a: kept for role 'r' and those below it")]
+    assert told(h) == [("reserved", "a: reserved for role 'r' and its subroles")]
 
 
 def test_too_little_of_an_agent_is_told_with_the_share():
@@ -80,7 +80,7 @@ def test_too_little_of_an_agent_is_told_with_the_share():
     h.agent("a", "cpus:4;mem:400")
     h.use(h.cycle()[0], "cpus:3;mem:100", seconds=0)
     assert told(h) == [
-        ("too-small", "a: cpus:1;mem:300 is free, offered from 50% of its cpus:4;mem:400 on")
+        ("too-small", "a: cpus:1;mem:300 is free; the minimum offer is 50% of cpus:4;mem:400")
     ]
 
 
@@ -90,7 +90,7 @@ def test_what_is_reserved_is_in_neither_of_the_two():
     h.agent("a", "cpus:4;mem:400;cpus(b):8;mem(b):100")
     h.use(h.cycle()[0], "cpus:3;mem:100", seconds=0)
     assert told(h) == [
-        ("too-small", "a: cpus:1;mem:300 is free, offered from 50% of its cpus:4;mem:400 on")
+        ("too-small", "a: cpus:1;mem:300 is free; the minimum offer is 50% of cpus:4;mem:400")
     ]
 
 
@@ -103,7 +103,7 @@ def test_too_little_of_its_own_is_told_as_that():
     used = Resources.parse_reserved("cpus:4;mem:100;cpus(b):1")
     h.cluster.hold(replace(grant, resources=used))
     assert told(h) == [
-        ("too-small", "a: cpus(b):1 of it may be offered at a time, wanted from cpus:2 on")
+        ("too-small", "a: at most cpus(b):1 can be offered at a time; the minimum offer is cpus:2")
     ]
 
 
@@ -112,7 +112,10 @@ def test_a_minimum_above_the_largest_part_is_told():
     h.framework("f", min_free={"*": [Resources.of(cpus=3)]})
     h.agent("a", "cpus:4;mem:400")
     assert told(h) == [
-        ("too-small", "a: cpus:2;mem:400 of it may be offered at a time, wanted from cpus:3 on")
+        (
+            "too-small",
+            "a: at most cpus:2;mem:400 can be offered at a time; the minimum offer is cpus:3",
+        )
     ]
 
 
@@ -136,7 +139,7 @@ def test_a_declined_part_is_told_with_its_time():
     h.decline(h.cycle()[0], seconds=7)
     ((code, text),) = told(h)
     assert code == "filtered"
-    assert "asked again in 7.0 s" in text
+    assert "offered again in 7.0 s" in text
 
 
 def test_who_waits_because_others_take_all_that_may_be_given_away_is_told_so():

@@ -215,7 +215,7 @@ def test_explain_tells_what_the_next_cycle_draws():
         assert [name for name, skips in told.items() if not skips] == [grant.framework_id]
         (skip,) = next(skips for skips in told.values() if skips)
         assert skip.code == "outranked"
-        assert skip.message.endswith("comes first: drawn by lot, for this agent and this time")
+        assert skip.message.endswith("comes first: it won the current lottery draw for this agent")
 
 
 def test_the_order_of_a_set_plays_no_part():

@@ -285,8 +285,8 @@ def test_only_some_of_a_tree_are_walked_in_the_same_order(others):
     ("mine", "theirs", "why"),
     [
         (("f", "a/x"), ("g", "a/y"), "share 0.020 against 0.100"),
-        (("f", "a/x"), ("h", "b/x"), "share 0.050 against 0.120, of role 'b' and role 'a'"),
-        (("g", "a/y"), ("i", "b/y"), "share 0.050 against 0.120, of role 'b' and role 'a'"),
+        (("f", "a/x"), ("h", "b/x"), "share 0.050 against 0.120, comparing role 'b' and role 'a'"),
+        (("g", "a/y"), ("i", "b/y"), "share 0.050 against 0.120, comparing role 'b' and role 'a'"),
         (("f", "a/x"), ("j", "a"), "share 0.000 against 0.100"),
         (("h", "b/x"), ("k", "b/x"), "share 0.000 against 0.050"),
         (("i", "b/y"), ("l", "b/y"), "the same share, 0.000, and waiting longer"),
@@ -327,7 +327,7 @@ def test_a_role_in_the_tree_whose_holdings_cannot_be_told_takes_only_those_below
         ranking.charge(stage.contender(*pair), Resources.of(cpus=1))
         assert order(ranking) == ["h", "i", "j"]
         why = ranking.why_behind(stage.contender(*pair), stage.contender("h", "a"))
-        assert why == "its record can be used"
+        assert why == "its record is valid"
 
 
 def test_own_frameworks_of_a_role_whose_holdings_cannot_be_told_are_left_out_alone():

@@ -2,8 +2,8 @@
 
 import pytest
 
-from master.allocator.base import Skip
 from master.core import explain
+from mesos_py.allocation import Skip
 from mesos_py.constraints import hosts_only
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
@@ -52,7 +52,7 @@ def test_each_part_is_there_but_not_on_one_agent(world):
     framework = world.framework()
     need(framework, "cpus:4;mem:4000;ports:[80-80]")
     assert findings(framework)[0] == (
-        "it needs cpus:4;mem:4000;ports:[80-80]: each part is there, but on no one agent together"
+        "it needs cpus:4;mem:4000;ports:[80-80]: no single agent has all of these"
     )
 
 
@@ -78,7 +78,7 @@ def test_a_constraint_that_no_agent_meets(world, count, words):
     framework.subscribe(offer_constraints=only)
     need(framework, "cpus:1")
     assert findings(framework)[0] == (
-        f"it needs an agent with hostname equals nowhere, and none of {words} is one"
+        f"it needs an agent with hostname equals nowhere, and none of {words} matches"
     )
 
 
@@ -121,8 +121,8 @@ def test_a_framework_that_is_away(world):
     framework.disconnect()
     assert findings(framework) == [
         "the framework is not connected, so it is offered nothing",
-        "role '*' holds a share of 0.000, not in the order, since it wants nothing",
-        "in role '*' it holds a share of 0.000, not in the order, since it wants nothing",
+        "role '*' holds a share of 0.000, unranked because it accepts no offers",
+        "in role '*' it holds a share of 0.000, unranked because it accepts no offers",
         "it has never been sent an offer by this master",
     ]
 
@@ -130,7 +130,7 @@ def test_a_framework_that_is_away(world):
 def test_an_offer_that_is_due(world):
     framework = world.framework()
     world.agent()
-    assert findings(framework)[0] == "an offer to it is due with the next allocation"
+    assert findings(framework)[0] == "an offer is due in the next allocation cycle"
 
 
 def test_many_offers_in_its_hands(world):
@@ -148,9 +148,9 @@ def test_when_the_last_offer_was(world):
     framework = world.framework()
     framework.decline(*framework.offers())
     world.clock.advance(2.5)
-    assert findings(framework)[-1] == "its last offer was sent 2.5 s ago; 1 in all"
+    assert findings(framework)[-1] == "its last offer was sent 2.5 s ago; 1 in total"
     world.clock.wall_s -= 3600
-    assert findings(framework)[-1] == "its last offer was sent 0.0 s ago; 1 in all"
+    assert findings(framework)[-1] == "its last offer was sent 0.0 s ago; 1 in total"
 
 
 def test_what_it_declined_itself(world):
@@ -166,7 +166,7 @@ def test_reasons_keep_the_allocators_words_and_are_not_endless():
     skips = [Skip("filtered", f"web{n}: declined", f"m-S{n}") for n in range(25)]
     found = explain._passed_over(skips)
     assert found[0] == "web0: declined (filtered)"
-    assert found[-1] == "5 more reasons of these kinds"
+    assert found[-1] == "5 more similar reasons"
     assert len(found) == 21
 
 
@@ -178,7 +178,7 @@ def test_a_framework_whose_tasks_run_and_that_waits_for_nothing_is_said_to():
     found = explain.findings(
         world.cluster, world.cluster.frameworks[framework.id], world.clock.now()
     )
-    assert found[0] == "1 task of it runs; it has not said that anything waits"
+    assert found[0] == "1 task is running; the framework has declared no unmet needs"
 
 
 # ---- Tasks -----------------------------------------------------------------------------------
@@ -242,8 +242,8 @@ def test_a_task_of_parties_that_are_away(world):
     assert task_findings(framework) == [
         "task 't1' is STAGING on web1",
         "its agent web1 is not connected",
-        "it will be killed when its agent is back",
-        "its framework is not connected, so its updates wait",
+        "it will be killed when its agent reconnects",
+        "its framework is not connected, so its status updates are pending",
     ]
 
 
@@ -280,4 +280,4 @@ def test_a_need_that_running_tasks_cover_is_not_reported(world):
     framework = world.framework()
     framework.start("t1")
     need(framework, "cpus:1;mem:32")
-    assert findings(framework)[0].startswith("1 task of it runs")
+    assert findings(framework)[0].startswith("1 task is running")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from master.allocator.base import AllocatorOptions, Standing
-from master.core import explain_shares
+from master.core import explain
+from mesos_py.allocation import AllocatorOptions, Standing
 from mesos_py.errors import NotFound
 from mesos_py.policy import RolePolicy
 from mesos_py.v1 import types_pb2 as pb
@@ -31,7 +31,7 @@ def standing(role, framework_id="", position=1, contenders=1, **fields):
 
 
 def role_findings(world, role):
-    return explain_shares.role_findings(world.cluster, role, world.clock.now())
+    return explain.role_findings(world.cluster, role, world.clock.now())
 
 
 def test_a_framework_stands_below_its_role_and_the_roles_above_that(world, allocator):
@@ -45,17 +45,16 @@ def test_a_framework_stands_below_its_role_and_the_roles_above_that(world, alloc
         standing("a/b", "somebody else"),
     )
     record = world.cluster.frameworks[framework.id]
-    listed = explain_shares.of_framework(world.cluster, record)
+    listed = explain.of_framework(world.cluster, record)
     assert [(each.role, each.framework_id) for each in listed] == [
         ("a", ""),
         ("a/b", ""),
         ("a/b", framework.id),
     ]
-    assert explain_shares.framework_sentences(world.cluster, record) == [
-        "role 'a' holds a share of 0.250, place 1 of 1 roles in the order, priority 7",
-        "role 'a/b' holds a share of 0.250, 0.125 by its weight of 2, "
-        "place 1 of 1 roles in the order",
-        "in role 'a/b' it holds a share of 0.250, place 2 of 3 frameworks in the order, "
+    assert explain.framework_sentences(world.cluster, record) == [
+        "role 'a' holds a share of 0.250, rank 1 of 1 roles, priority 7",
+        "role 'a/b' holds a share of 0.250, 0.125 at weight 2, rank 1 of 1 roles",
+        "in role 'a/b' it holds a share of 0.250, rank 2 of 3 frameworks, "
         "lacks cpus:1.5 of what it needs",
     ]
 
@@ -70,7 +69,7 @@ def test_of_a_role_those_below_it_are_listed_in_their_order(world, allocator):
         standing("a", "h", 1, 2),
         standing("b"),
     )
-    listed = explain_shares.of_role(world.cluster, "a")
+    listed = explain.of_role(world.cluster, "a")
     assert [(each.role, each.framework_id) for each in listed] == [
         ("a", ""),
         ("a/b", ""),
@@ -84,7 +83,7 @@ def test_whoever_wants_nothing_is_not_in_the_order(world, allocator):
     world.framework("f", role="a")
     allocator.told = (standing("a", position=0, contenders=2),)
     assert role_findings(world, "a")[0] == (
-        "role 'a' holds a share of 0.250, not in the order, since it wants nothing"
+        "role 'a' holds a share of 0.250, unranked because it accepts no offers"
     )
 
 
@@ -103,9 +102,9 @@ def test_what_is_said_of_a_role_is_told_with_what_it_lacks_and_what_binds(world)
     assert found[:5] == [
         "it is guaranteed cpus:3, and lacks cpus:1 of that",
         "the limit of role 'a' is reached: cpus:2",
-        "a framework of it may state needs of cpus:1 at most",
-        "agents kept for it: nowhere",
-        "of these are not registered: nowhere",
+        "each of its frameworks may declare needs of up to cpus:1",
+        "dedicated agents: nowhere",
+        "dedicated but not registered: nowhere",
     ]
     world.core.set_policy("a", RolePolicy(limit={"cpus": 5000}), now)
     assert "the limit of role 'a' is cpus:5" in role_findings(world, "a/b")
@@ -125,7 +124,7 @@ def test_each_framework_of_the_role_says_what_it_waits_for(world):
 def test_roles_below_are_named_and_an_empty_role_says_so(world):
     world.framework("f", roles=["a/b/c", "a/d"], capabilities=[MULTI_ROLE])
     found = role_findings(world, "a")
-    assert found == ["roles below it: a/b/c, a/d", "no framework is in the role itself"]
+    assert found == ["subroles: a/b/c, a/d", "no framework is in the role itself"]
 
 
 def test_a_role_that_nobody_has_is_not_found(world):

@@ -4,9 +4,9 @@ import math
 
 import pytest
 
-from master.allocator.base import Allocator, Failure, PolicyChanged
 from master.core.master import BEHIND_MOST_S, BEHIND_S, MANY_OFFERS, Master
 from master.core.state.cluster import Options
+from mesos_py.allocation import Allocator, Failure, PolicyChanged
 from mesos_py.base.ids import MasterIds
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.policy import RolePolicy
@@ -144,7 +144,7 @@ def test_an_operator_tears_a_framework_down(world):
     ended = world.cluster.completed_frameworks[framework.id]
     assert ended.unregistered is not None
     assert world.outbox.closed[framework.link] == "the framework was torn down by an operator"
-    with pytest.raises(NotFound, match="has ended already"):
+    with pytest.raises(NotFound, match="has already ended"):
         world.core.teardown(framework.id, world.clock.now())
     with pytest.raises(NotFound, match="unknown"):
         world.core.teardown("nobody", world.clock.now())
@@ -310,7 +310,7 @@ def test_a_record_that_the_allocator_could_not_use_is_said_once_for_each_time():
 def test_a_step_that_raises_leaves_the_others_due():
     world = World()
     first, second = world.agent(), world.agent()
-    world.cluster.timers.set("ping", "nobody", world.clock.monotonic_s + 10)
+    world.cluster.timers.set(("ping", "nobody"), world.clock.monotonic_s + 10)
     world.clock.advance(10)
     with pytest.raises(KeyError):
         world.core.tick(world.clock.now())

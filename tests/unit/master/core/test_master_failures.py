@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
-from mesos_py.allocation import Failure
+from mesos_py.allocation import AllocatorOptions, Failure
 from tests.kit.master.core import World
 
 

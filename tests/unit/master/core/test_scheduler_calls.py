@@ -72,7 +72,7 @@ def test_a_stream_that_has_not_subscribed_is_told_so_and_closed(world, kind, nam
     world.core.framework_call(link, Call(type=kind), world.clock.now())
     (event,) = world.outbox.take(link)
     assert event.type == sched.Event.ERROR
-    assert event.error.message == f"{name} before SUBSCRIBE, or after the framework's end"
+    assert event.error.message == f"{name} before SUBSCRIBE, or after the framework was removed"
     assert link in world.outbox.closed
 
 

@@ -233,8 +233,12 @@ def test_a_node_with_another_name_is_damage():
 @pytest.mark.parametrize(
     ("first", "second", "what"),
     [
-        (packed("", "a", "x"), packed("b", "b1"), "'000000': is damaged: 'x' is not its record"),
-        (packed("", "a"), packed("b", "a1"), "'000001': is damaged: 'a1' is not its record"),
+        (
+            packed("", "a", "x"),
+            packed("b", "b1"),
+            "'000000': is damaged: 'x' is outside its key range",
+        ),
+        (packed("", "a"), packed("b", "a1"), "'000001': is damaged: 'a1' is outside its key range"),
         (packed("a", "a1"), packed("b", "b1"), "'000000': is damaged: it begins at 'a'"),
         (packed("", "a"), packed("", "b"), "is damaged: it begins at ''"),
     ],

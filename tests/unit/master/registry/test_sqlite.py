@@ -77,13 +77,13 @@ def test_a_transaction_is_on_the_platter_when_it_returns(storage):
 
 def test_another_programs_file_is_not_taken_for_ours(tmp_path):
     damage(tmp_path, "CREATE TABLE records (x)")
-    refused(tmp_path, "is not a registry of a master")
+    refused(tmp_path, "is not a master registry")
 
 
 async def test_a_later_format_is_refused_by_its_number(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
-    refused(tmp_path, "has format 99, and this version knows up to 1")
+    refused(tmp_path, "has format 99, and this version supports up to 1")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])

@@ -228,7 +228,7 @@ async def test_no_answer_within_the_limit_is_told_and_ends_the_leadership(world)
     storage = OnFake(world, limit_s=0.05)
     await storage.claim()
     storage.fake.fault = lambda call: Fault.LOST
-    with pytest.raises(Unavailable, match=r"no answer of zookeeper within 0\.05 s"):
+    with pytest.raises(Unavailable, match=r"no response from zookeeper within 0\.05 s"):
         await storage.write([{"agent/1": b"a"}])
     storage.fake.fault = lambda call: Fault.NONE
     # It cannot know what became of the write; who claims reads it.
@@ -239,7 +239,7 @@ async def test_no_answer_within_the_limit_is_told_and_ends_the_leadership(world)
 
 async def test_a_claim_without_an_answer(world):
     storage = OnFake(world, lambda call: Fault.LOST, limit_s=0.05)
-    with pytest.raises(Unavailable, match=f"registry {PATH}: no answer"):
+    with pytest.raises(Unavailable, match=f"registry {PATH}: no response"):
         await storage.claim()
 
 
@@ -259,7 +259,7 @@ async def test_a_registry_that_was_removed_ends_the_leadership(world):
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
     world.states.append({})
-    with pytest.raises(Unavailable, match="somebody has removed it"):
+    with pytest.raises(Unavailable, match="removed externally"):
         await storage.write([{"agent/2": b"a"}])
     claimed = await OnFake(world).claim(7)
     assert (claimed.epoch, claimed.records) == (8, {})
@@ -270,9 +270,9 @@ async def test_a_bucket_that_was_removed_is_noticed(world):
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
     world.apply([Delete(f"{PATH}/records/000000")])
-    with pytest.raises(InternalError, match="changed by somebody else"):
+    with pytest.raises(InternalError, match="modified externally"):
         await storage.write([{"agent/1": b"b"}])
-    with pytest.raises(InvalidValue, match="1 nodes are noted, and 0 are there; restore a backup"):
+    with pytest.raises(InvalidValue, match="expected 1 nodes, found 0; restore a backup"):
         await OnFake(world).claim()
 
 
@@ -281,7 +281,7 @@ async def test_records_without_a_head_are_noticed(world):
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
     world.apply([Delete(f"{PATH}/head")])
-    with pytest.raises(InvalidValue, match="0 nodes are noted, and 1 are there"):
+    with pytest.raises(InvalidValue, match="expected 0 nodes, found 1"):
         await OnFake(world).claim()
 
 
@@ -299,7 +299,10 @@ async def test_a_damaged_bucket_is_named_with_its_path(world):
     [
         (b"\xff\xff", "is damaged"),
         (b"", "is damaged: it has no format"),
-        (Head(format=9, epoch=3).SerializeToString(), "has format 9, and this version knows up to"),
+        (
+            Head(format=9, epoch=3).SerializeToString(),
+            "has format 9, and this version supports up to",
+        ),
     ],
 )
 async def test_a_head_that_is_not_read_stays_as_it_is(world, data, reason):
@@ -322,7 +325,7 @@ async def test_a_node_that_is_none_of_ours_is_noticed(world):
     storage = OnFake(world)
     await storage.claim()
     world.apply([Create(f"{PATH}/records/other", b"")])
-    with pytest.raises(InvalidValue, match="0 nodes are noted, and 1 are there"):
+    with pytest.raises(InvalidValue, match="expected 0 nodes, found 1"):
         await OnFake(world).claim()
 
 

@@ -374,7 +374,7 @@ async def test_reservations_come_and_go_and_their_agent_is_told(master):
     }
     assert await master.call("RESERVE_RESOURCES", reserve_resources=moved) == (202, "")
     status, why = await master.call("UNRESERVE_RESOURCES", unreserve_resources=asked)
-    assert (status, "3 wanted, 0 there" in why) == (409, True)
+    assert (status, "3 wanted, 0 available" in why) == (409, True)
     asked["agent_id"] = {"value": "nobody"}
     assert (await master.call("RESERVE_RESOURCES", reserve_resources=asked))[0] == 400
 
@@ -435,7 +435,7 @@ async def test_volumes_come_change_and_go_and_their_agent_is_told(master):
     (shown,) = [each for each in row["total_resources"] if "disk" in each]
     assert (shown["scalar"]["value"], shown["disk"]) == (20.0, volume["disk"])
     status, why = await master.call("DESTROY_VOLUMES", destroy_volumes=made)
-    assert (status, "the volume v1 has 20 and is taken whole" in why) == (400, True)
+    assert (status, "the volume v1 has 20 and cannot be split" in why) == (400, True)
     made["volumes"] = [{**volume, "scalar": {"value": 20}}]
     assert await master.call("DESTROY_VOLUMES", destroy_volumes=made) == (202, "")
     assert (await master.call("DESTROY_VOLUMES", destroy_volumes=made))[0] == 400

@@ -133,7 +133,7 @@ async def test_reservations_come_and_go_by_forms(master):
     [
         ({"resources": "[]"}, "slaveId: '': is missing"),
         ({"slaveId": "{agent}"}, "resources: '': is missing"),
-        ({"slaveId": "{agent}", "resources": "x"}, "resources.*is no JSON"),
+        ({"slaveId": "{agent}", "resources": "x"}, "resources.*is not valid JSON"),
         ({"slaveId": "{agent}", "resources": "{}"}, "resources.*must be a JSON array"),
         ({"slaveId": "{agent}", "resources": '[{"name":[]}]'}, "name"),
         ({"slaveId": "{agent}", "resources": "[]"}, "must not be empty"),
@@ -180,7 +180,7 @@ async def test_volumes_come_and_go_by_forms(master):
     [
         ({"volumes": "[]"}, "slaveId: '': is missing"),
         ({"slaveId": "{agent}", "resources": "[]"}, "volumes: '': is missing"),
-        ({"slaveId": "{agent}", "volumes": "x"}, "volumes.*is no JSON"),
+        ({"slaveId": "{agent}", "volumes": "x"}, "volumes.*is not valid JSON"),
         ({"slaveId": "{agent}", "volumes": "[]"}, "volumes: '': must not be empty"),
         ({"slaveId": "{agent}", "volumes": json.dumps([mine(1)])}, "is no persistent volume"),
         ({"slaveId": "nobody", "volumes": json.dumps([a_volume()])}, "agent 'nobody'"),

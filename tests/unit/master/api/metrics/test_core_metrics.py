@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from master.api.metrics.core_metrics import Numbers
+from master.api.metrics.exporter import Numbers
 from mesos_py.telemetry.metrics import rendered
 from tests.kit.master.core import World
 

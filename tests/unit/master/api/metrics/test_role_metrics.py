@@ -3,8 +3,8 @@
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from master.allocator.base import AllocatorOptions, Standing
 from master.api.metrics import role_metrics
+from mesos_py.allocation import AllocatorOptions, Standing
 from mesos_py.telemetry.metrics import rendered
 from tests.kit.master.core import World
 from tests.kit.master.standings import ToldStandings

@@ -94,7 +94,7 @@ async def test_a_role_above_others_is_shown_though_nothing_is_said_of_it(scene):
         (
             grpc.StatusCode.INVALID_ARGUMENT,
             [("web", ["colour"], policy())],
-            "changes[web].fields: 'colour': is none of weight, priority, guarantees, limits, "
+            "changes[web].fields: 'colour': must be one of weight, priority, guarantees, limits, "
             "need_limits, agents",
         ),
         (

@@ -241,7 +241,7 @@ async def test_a_teardown_ends_the_framework_once(scene):
     assert (await scene.ask(Call.TEARDOWN, teardown=wanted)).type == op.Response.DONE
     code, details = await scene.refused(Call.TEARDOWN, teardown=wanted)
     assert code == grpc.StatusCode.NOT_FOUND
-    assert "has ended already" in details
+    assert "has already ended" in details
 
 
 def kill(framework=None, task="t1", grace_ns=None):
@@ -298,7 +298,7 @@ async def test_a_kill_of_what_has_ended_is_a_conflict(scene):
     framework.start("t1", text="cpus:100")
     code, details = await scene.refused(Call.KILL_TASK, kill_task=kill())
     assert code == grpc.StatusCode.ABORTED
-    assert details == "task 't1' has ended already: ERROR"
+    assert details == "task 't1' has already ended: ERROR"
 
 
 # ---- Finding -------------------------------------------------------------------------------
@@ -333,7 +333,7 @@ async def test_one_id_in_two_frameworks_needs_a_name(scene):
         framework = world.framework(name, failover_timeout=60.0)
         framework.start("t1", text="cpus:1;mem:32")
         ends.append(framework)
-    with pytest.raises(Conflict, match="several frameworks have it") as caught:
+    with pytest.raises(Conflict, match="exists in several frameworks") as caught:
         scene.service.find_task("", "t1")
     assert all(framework.id in str(caught.value) for framework in ends)
     assert scene.service.find_task(ends[0].id, "t1").framework_id == ends[0].id

@@ -10,6 +10,7 @@ from google.protobuf.json_format import MessageToDict
 from master.api.v0 import json_models
 from master.api.v0.pages import About, Pages, Wanted
 from master.core.agents import decommission
+from mesos_py.http.json_models import amounts
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import Reservation
 from mesos_py.v1 import types_pb2 as pb
@@ -257,9 +258,7 @@ async def test_an_agent_that_goes_away_meanwhile_is_left_out(world, pages):
 
 
 def test_text_is_escaped_and_ranges_of_several_agents_are_united():
-    both = json_models.amounts(
-        Resources.parse("cpus:1;ports:[1-3]"), Resources.parse("cpus:0.5;ports:[2-9]")
-    )
+    both = amounts(Resources.parse("cpus:1;ports:[1-3]"), Resources.parse("cpus:0.5;ports:[2-9]"))
     assert both == AMOUNTS | {"cpus": 1.5, "ports": "[1-9]"}
 
 

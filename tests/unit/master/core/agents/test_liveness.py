@@ -122,7 +122,7 @@ def test_a_known_id_under_another_host_name_is_refused(world):
     agent = world.agent("web1")
     other = FakeAgent(world, "web2", "cpus:4", {})
     other.info.id.CopyFrom(agent.info.id)
-    assert "the agent was web1 before" in attempt(world, other).message
+    assert "differs from the registered hostname web1" in attempt(world, other).message
     assert row(agent).connected
 
 

@@ -135,7 +135,7 @@ def test_nothing_happens_when_the_window_begins(scene):
 def test_what_is_decided_counts_before_it_is_stored(scene):
     scene.operator.schedule(window("web1"))
     done = scene.operator.start(machine("web1"))
-    with pytest.raises(InvalidValue, match="down already"):
+    with pytest.raises(InvalidValue, match="already down"):
         scene.operator.start(machine("web1"))
     assert (done, scene.agent.orders()) == ([], [])
     scene.world.stored()

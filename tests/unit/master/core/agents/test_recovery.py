@@ -51,7 +51,7 @@ def test_unreachable_agents_are_in_the_order_in_which_they_were_lost():
     ("key", "value", "why"),
     [
         ("agent/a1", b"\xff\xff\xff", "cannot be decoded"),
-        ("agent/a1", agent_record("a2"), "agent_info.id: 'a2': filed under a1"),
+        ("agent/a1", agent_record("a2"), "agent_info.id: 'a2': is stored under a1"),
         ("agent/a/1", agent_record("a/1"), "must not contain a slash"),
         ("weight/a", b"\xff", "cannot be decoded"),
         ("weight/a", reg.Weight(weight=-1), "must be a finite number above zero"),
@@ -254,8 +254,8 @@ def test_if_too_many_are_missing_nobody_is_lost_and_it_is_said():
     assert drops == [{"missing": 4, "expected": 10}]
     record = scene.cluster.frameworks[framework.id]
     assert findings(scene.cluster, record, scene.world.clock.now())[0] == (
-        "4 of 10 agents are not back since the change of leader: more than may be taken for "
-        "lost, so nobody is"
+        "4 of 10 agents have not re-registered since the change of leader; that exceeds the "
+        "removal limit, so none is marked unreachable"
     )
     # One more comes: now the others may be lost, with the next look.
     scene.back(6)
@@ -347,11 +347,11 @@ def test_that_offers_are_held_back_is_explained():
     scene.back(0, 1, 2)
     record = scene.cluster.frameworks[framework.id]
     found = findings(scene.cluster, record, scene.world.clock.now())
-    assert found[0] == "offers are held back until agents are back: 3 of 10"
-    assert not any("due with the next allocation" in each for each in found)
+    assert found[0] == "offers are paused until agents re-register: 3 of 10"
+    assert not any("due in the next allocation" in each for each in found)
     scene.world.advance(10)
     found = findings(scene.cluster, record, scene.world.clock.now())
-    assert not any("held back" in each for each in found)
+    assert not any("offers are paused" in each for each in found)
 
 
 def test_the_shares_of_frameworks_that_only_agents_name_count():

@@ -252,7 +252,7 @@ def test_two_with_one_id_the_last_one_wins_and_its_host_name_counts(world):
     assert kinds(other.greeted()) == ["REGISTERED"]
     assert world.cluster.agents["x"].info.hostname == "web2"
     (event,) = one.register()
-    assert "the agent was web2 before" in event.refused.message
+    assert "differs from the registered hostname web2" in event.refused.message
 
 
 def test_an_agent_that_was_marked_gone_while_it_waited_is_refused_once_that_is_stored(world):
@@ -273,7 +273,7 @@ def test_another_host_with_the_id_of_an_expected_agent_is_refused(world):
     one.register()
     one.disconnect()
     (event,) = other.register()
-    assert "the agent was web1 before" in event.refused.message
+    assert "differs from the registered hostname web1" in event.refused.message
     assert list(world.cluster.expected) == ["x"]
 
 
@@ -439,7 +439,7 @@ def test_an_epoch_that_cannot_be_ends_that_agent_and_no_leadership(world, epoch)
     agent = fresh(world)
     (event,) = agent.register(epoch=epoch)
     assert event.refused.final
-    assert "is no epoch of this cluster" in event.refused.message
+    assert "is too far ahead of this master's epoch" in event.refused.message
     assert world.outbox.newer_epochs == []
     assert reasons(world) == ["agent-refused"]
 
@@ -466,5 +466,5 @@ def test_an_agent_that_says_more_of_itself_than_can_be_kept_is_refused(world):
     (event,) = agent.register()
     assert event.refused.final
     assert "agent_info" in event.refused.message
-    assert f"at most {MAX_INFO_BYTES} can be kept" in event.refused.message
+    assert f"the registry limit is {MAX_INFO_BYTES}" in event.refused.message
     assert (world.cluster.agents, world.outbox.writes) == ({}, [])

@@ -162,10 +162,10 @@ def test_the_two_ids_of_a_subscription_must_agree(world):
         ({"roles": ["a", "a"], "capabilities": [MULTI_ROLE]}, "has a role twice"),
         ({"roles": ["a", "-b"], "capabilities": [MULTI_ROLE]}, "starts with '-'"),
         ({"role": "a", "capabilities": [MULTI_ROLE]}, "MULTI_ROLE frameworks use roles"),
-        ({"failover_timeout": -1.0}, "must be seconds"),
-        ({"failover_timeout": math.nan}, "must be seconds"),
-        ({"failover_timeout": math.inf}, "must be seconds"),
-        ({"failover_timeout": 1e12}, "must be seconds"),
+        ({"failover_timeout": -1.0}, "non-negative number of seconds"),
+        ({"failover_timeout": math.nan}, "non-negative number of seconds"),
+        ({"failover_timeout": math.inf}, "non-negative number of seconds"),
+        ({"failover_timeout": 1e12}, "non-negative number of seconds"),
         ({"name": "a\nb"}, "framework_info.name"),
         ({"user": "a\0b"}, "framework_info.user"),
         ({"offer_filters": {"web": pb.OfferFilters()}}, "is not a role of the framework"),
@@ -207,7 +207,7 @@ def test_the_same_subscribe_twice_on_a_stream_changes_nothing(world):
         call = Call(type=Call.SUBSCRIBE, subscribe=Call.Subscribe(framework_info=info))
         world.core.framework_call(framework.link, call, world.clock.now())
         (refusal,) = framework.refusals()
-        assert "has subscribed already" in refusal.message
+        assert "is already subscribed" in refusal.message
     assert list(world.cluster.frameworks) == [framework.id]
     assert framework.link not in world.outbox.closed
 

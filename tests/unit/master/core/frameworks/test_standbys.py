@@ -124,7 +124,7 @@ def test_a_framework_known_from_its_agents_alone_is_held_for_its_active_instance
     one = Instance(world, "one")
     assert one.come() == ["STANDBY 0"]
     framework = world.cluster.frameworks["fw"]
-    assert "1 standby waits, for 2 s, for the instance that was active" in findings(
+    assert "1 standby waits up to 2 s for the previously active instance" in findings(
         world.cluster, framework, world.clock.now()
     )
     world.advance(HOLD_S)
@@ -153,9 +153,7 @@ def test_a_long_stop_of_the_master_does_not_end_the_hold(world: World):
 def test_a_standby_needs_the_id_of_a_framework(world: World):
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="nobody"))
     events = framework.subscribe(standby=True)
-    assert told(events) == [
-        "ERROR framework_info.id: '': a standby names the framework it waits for"
-    ]
+    assert told(events) == ["ERROR framework_info.id: '': is required for a standby"]
 
 
 @pytest.mark.parametrize(
@@ -183,7 +181,7 @@ def test_the_standbys_of_a_framework_are_of_a_bounded_number():
     world = World(Options(max_standbys=2))
     instances(world, "one", "two", "three")
     four = Instance(world, "four")
-    assert four.come() == ["ERROR framework fw: 2 standbys wait already, at most 2 may"]
+    assert four.come() == ["ERROR framework fw: 2 standbys are already waiting; the limit is 2"]
     assert four.closed is not None
     world.check()
 
@@ -292,7 +290,7 @@ def test_a_master_that_is_told_late_of_an_expired_failover_promotes_who_holds(wo
     world.cluster.frameworks["fw"].recovered = True
     two = Instance(world, "two")
     assert two.come() == ["STANDBY 0"]
-    world.cluster.timers.set("failover", "fw", world.clock.now().monotonic_s)
+    world.cluster.timers.set(("failover", "fw"), world.clock.now().monotonic_s)
     world.core.tick(world.clock.now())
     assert two.heard() == ["SUBSCRIBED"]
 
@@ -359,7 +357,7 @@ def test_whatever_a_standby_calls_for_is_refused(world: World, kind: int):
     two.call(type=kind)
     [refusal] = two.refusals()
     assert (refusal.call, refusal.code) == (kind, "refused")
-    assert "stands by" in refusal.message
+    assert "is a standby" in refusal.message
     assert "fw" in world.cluster.frameworks
     assert one.heard() == []
     assert two.closed is None
@@ -420,7 +418,7 @@ def test_a_stream_that_was_overtaken_by_a_later_one_is_dropped(world: World):
     two.come(attempt=9)
     late = Instance(world, "two")
     assert late.come(attempt=3) == []
-    assert late.closed == "a later stream of the framework has come before"
+    assert late.closed == "superseded by a newer stream of the framework"
     assert two.closed is None
 
 

@@ -257,7 +257,7 @@ def test_a_huge_task_is_refused():
     task.data = b"x" * 1000
     framework.launch(offer, task)
     (update,) = framework.updates()
-    assert "at most 1000 are taken" in update.message
+    assert "the limit is 1000" in update.message
 
 
 def test_an_operation_that_is_not_supported_is_refused_and_the_others_are_done(scene):

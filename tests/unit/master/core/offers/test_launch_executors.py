@@ -50,7 +50,7 @@ def test_two_executors_with_one_id_in_one_call_the_second_fails(scene):
     other = scene.custom("t2")
     other.executor.command.value = "another"
     failed = scene.launch(scene.custom("t1"), other)
-    assert "an executor with this id and another description" in failed["t2"][2]
+    assert "an executor with this id and a different ExecutorInfo" in failed["t2"][2]
     assert scene.ordered() == ["t1"]
 
 
@@ -58,7 +58,7 @@ def test_another_executor_under_the_id_of_a_running_one_fails(scene):
     scene.launch(scene.custom("t1"))
     (scene.offer,) = scene.framework.offers()
     failed = scene.launch(scene.custom("t2", own="cpus:0.6;mem:64"))
-    assert "another description" in failed["t2"][2]
+    assert "a different ExecutorInfo" in failed["t2"][2]
 
 
 def test_an_executor_is_the_same_in_the_other_form_of_its_reservations(scene):
@@ -123,7 +123,7 @@ def test_the_id_of_a_task_that_is_still_ending_cannot_be_used_there(scene):
     scene.launch(scene.task("t1"))
     come_again_under_the_same_id(scene)
     failed = scene.launch(scene.task("t1"), scene.task("t2"))
-    assert "still ending" in failed["t1"][2]
+    assert "task with this id is still terminating" in failed["t1"][2]
     assert list(failed) == ["t1"]
 
 
@@ -131,7 +131,7 @@ def test_the_id_of_an_executor_that_is_still_ending_cannot_be_used_there(scene):
     scene.launch(scene.custom("t1"))
     come_again_under_the_same_id(scene)
     failed = scene.launch(scene.custom("t2"))
-    assert "still ends" in failed["t2"][2]
+    assert "executor with this id is still terminating" in failed["t2"][2]
 
 
 # ---- Exactness ----------------------------------------------------------

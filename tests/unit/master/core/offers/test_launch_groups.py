@@ -165,7 +165,7 @@ def test_another_executor_with_the_id_of_one_that_runs_fails_the_group(scene):
     scene.accept(scene.group(scene.task("a")))
     (scene.offer,) = scene.framework.offers()
     other = scene.executor(own="cpus:0.1;mem:64;disk:10")
-    assert "another description" in of_all(
+    assert "a different ExecutorInfo" in of_all(
         scene.accept(scene.group(scene.task("b"), scene.task("c"), executor=other))
     )
 
@@ -224,21 +224,21 @@ def changed(scene, what):
     ("what", "words"),
     [
         ("no type", "must be DEFAULT or CUSTOM for a group"),
-        ("a command", "executor.command: 'run': must not be there"),
+        ("a command", "executor.command: 'run': must not be set"),
         ("an image", "executor.container"),
         ("no command", "executor.command: '': is missing"),
         ("no cpus", "executor.resources.cpus: 0.0: must be at least 0.01"),
         ("little memory", "executor.resources.mem: 31.0: must be at least 32"),
         ("no disk", "executor.resources.disk"),
         ("a stranger", "is not this framework's id"),
-        ("docker executor", "in no docker containers"),
+        ("docker executor", "do not support Docker containers"),
         ("docker task", "task a: container: 'DOCKER'"),
         ("another executor", "its executor ('e2') differs from the group's"),
         ("task without a command", "'a': needs a command"),
         ("no resources", "must ask for some resources"),
-        ("a network and a check", "network of its own"),
+        ("a network and a check", "its own network"),
         ("limits", "share_cgroups"),
-        ("cgroups of one", "unlike the others"),
+        ("cgroups of one", "must be the same for all tasks"),
     ],
 )
 def test_what_is_wrong_with_one_is_told_of_all(scene, what, words):
@@ -255,7 +255,7 @@ def test_a_group_that_is_too_large_with_its_executor_in_each_task_is_refused(sce
     tasks = [scene.world.task(f"t{n}", text="cpus:0.001;mem:1") for n in range(17)]
     failed = scene.accept(scene.group(*tasks, executor=executor))
     assert len(failed) == 17
-    assert "at most 16777216" in of_all(failed)
+    assert "the limit is 16777216" in of_all(failed)
     assert scene.runs() == []
 
 

@@ -72,8 +72,8 @@ VOID = {
     ),
     "no id": (lambda scene: [pb.Offer(id=pb.OfferID())], "offer gone: unknown"),
     "another's": (anothers_offer, "another framework's offer"),
-    "two agents": (two_offers_of_two_agents, "of several agents"),
-    "two roles": (two_offers_of_two_roles, "of several roles"),
+    "two agents": (two_offers_of_two_agents, "belong to several agents"),
+    "two roles": (two_offers_of_two_roles, "belong to several roles"),
 }
 
 
@@ -121,7 +121,7 @@ def test_every_task_of_a_void_call_is_answered_also_of_groups(scene):
 @pytest.mark.parametrize(
     ("end", "why"),
     [
-        ("accept", "accepted already"),
+        ("accept", "already accepted"),
         ("decline", "declined by the framework"),
         ("expire", "not answered within 30 s"),
         ("agent", "the agent disconnected"),
@@ -149,7 +149,7 @@ def test_the_same_accept_twice_starts_its_tasks_once_and_does_not_call_them_lost
     scene.framework.accept([scene.offer], operations)
     scene.framework.accept([scene.offer], operations)
     (refused,) = scene.framework.take()
-    assert refused.refused.message.endswith("offer gone: accepted already")
+    assert refused.refused.message.endswith("offer gone: already accepted")
     assert scene.ordered() == ["t1"]
     assert "refused-task-lives" in [reason for reason, _ in scene.world.outbox.drops]
 

@@ -4,10 +4,10 @@ import math
 
 import pytest
 
-from master.allocator.base import Grant
 from master.core.offers import offer_lifecycle
 from master.core.state import cluster
 from master.core.state.cluster import Options
+from mesos_py.allocation import Grant
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -247,7 +247,7 @@ def test_a_filter_that_is_no_time_is_said_to_be_none(world, given, told):
     assert len(refusals) == told
     if told:
         assert refusals[0].field == "filters.refuse_seconds"
-        assert "took 5" in refusals[0].message
+        assert "using 5" in refusals[0].message
 
 
 def test_filters_without_refuse_seconds_are_the_default(scripted):

@@ -77,7 +77,7 @@ def test_a_role_that_the_offers_are_not_of_is_not_overwritten(world, agent, fram
     framework.accept([offer], [asked])
     assert ordered(agent) == []
     (status,) = statuses(framework)
-    assert "the offers are of ads" in status.message
+    assert "the offers are for ads" in status.message
 
 
 def reconcile(framework, *asked):
@@ -213,7 +213,7 @@ def test_of_one_that_its_agent_does_not_know_nobody_says_that_it_was_never_told(
     agent.disconnect()
     agent.register()
     (status,) = statuses(framework)
-    assert status.message.endswith("it was not told, or its record was damaged")
+    assert status.message.endswith("it never arrived, or its record was damaged")
 
 
 def test_one_that_did_is_known_from_its_agent(world, agent, framework, order):

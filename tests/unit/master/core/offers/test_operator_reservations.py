@@ -84,7 +84,7 @@ def test_what_runs_is_not_touched(world, agent):
     framework = world.framework(role="web")
     framework.start("t1", text="cpus:3;mem:32")
     framework.take()
-    with pytest.raises(Conflict, match="2 wanted, 1 there that nobody uses"):
+    with pytest.raises(Conflict, match="2 wanted, 1 available"):
         operate(world, agent, reserve(TWO))
     assert not ordered(agent)
     assert world.cluster.ledger.total(agent.id) == amount(cpus=4, mem=400)
@@ -95,7 +95,7 @@ def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, world, a
     monkeypatch.setattr(resource_operations, "conversion_of", None)
     large = reserve(TWO, source=TWO)
     large.reserve.source.extend(3 * TWO.to_proto())
-    with pytest.raises(TooLarge, match="names 4 amounts, at most 3 are taken"):
+    with pytest.raises(TooLarge, match="names 4 resources; the limit is 3"):
         operate(world, agent, large)
     assert not ordered(agent)
 

@@ -88,16 +88,20 @@ def test_offers_of_something_else_stay(world, agent):
         (
             create(volume(OPS, 70, "v2")),
             Conflict,
-            "^disk reserved for ops by olga: 70 wanted, 60 there that",
+            "^disk reserved for ops by olga: 70 wanted, 60 available",
         ),
-        (create(volume(by("web"), 1, "v2")), Conflict, "^disk reserved for web: 1 wanted, 0 there"),
+        (
+            create(volume(by("web"), 1, "v2")),
+            Conflict,
+            "^disk reserved for web: 1 wanted, 0 available",
+        ),
         (create(EMPTY), InvalidValue, "must not be empty"),
         (Operation(type=Operation.CREATE), InvalidValue, "is missing"),
         (destroy(volume(OPS, 40, "v2")), InvalidValue, "'v2': the agent has no such volume"),
-        (destroy(volume(OPS, 10, principal="olga")), InvalidValue, "is taken whole"),
+        (destroy(volume(OPS, 10, principal="olga")), InvalidValue, "cannot be split"),
         (grow(volume(OPS, 40, "v2"), amount(OPS, disk=1)), Conflict, "has no such volume"),
-        (shrink(volume(OPS, 10, principal="olga"), 1), Conflict, "is taken whole"),
-        (grow(MADE, amount(OPS, disk=61)), Conflict, "61 wanted, 60 there"),
+        (shrink(volume(OPS, 10, principal="olga"), 1), Conflict, "cannot be split"),
+        (grow(MADE, amount(OPS, disk=61)), Conflict, "61 wanted, 60 available"),
         (shrink(MADE, 40), InvalidValue, "must be less than the volume"),
         (unreserve(MADE), InvalidValue, "has to be destroyed first"),
     ],
@@ -132,7 +136,7 @@ def test_an_agent_without_volumes_says_so(world, agent):
     world.cluster.agents[agent.id].capabilities = (
         pb.AgentInfo.Capability.AGENT_OPERATION_FEEDBACK,
     )
-    with pytest.raises(Refused, match="no persistent volumes: it is older"):
+    with pytest.raises(Refused, match="does not support persistent volumes: it is older"):
         operate(world, agent, create(MADE))
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from master.allocator.base import AllocatorOptions
 from master.allocator.drf import DrfAllocator
 from master.core.offers import resource_operations
+from mesos_py.allocation import AllocatorOptions
 from mesos_py.resources import Resources, conversions
 from mesos_py.resources.conversions import reserved_part
 from mesos_py.resources.reservation_keys import Reservation, key_of
@@ -186,7 +186,7 @@ def refined(*pairs):
         (reserve(amount(cpus=1)), "is not dynamically reserved"),
         (reserve(free_total("cpus(ads):1")), "is not dynamically reserved"),
         (unreserve(free_total("cpus(ads):1")), "is not dynamically reserved"),
-        (reserve(amount(by("web", "alice"), cpus=1)), "the offers are of role ads"),
+        (reserve(amount(by("web", "alice"), cpus=1)), "the offers are for role ads"),
         (reserve(amount(by("ads", "bob"), cpus=1)), "must be the framework's principal"),
         (reserve(amount(by("ads"), cpus=1)), "must be the framework's principal"),
         (reserve(amount(ADS, cpus=5)), "5 wanted, 4 there"),
@@ -235,7 +235,7 @@ def test_the_role_of_a_resource_is_that_of_its_offer(agent, framework):
     operation = reserve(TWO)
     operation.reserve.resources[0].allocation_info.role = "web"
     framework.accept([offer], [operation])
-    assert "the offers are of ads" in framework.refusals()[0].message
+    assert "the offers are for ads" in framework.refusals()[0].message
 
 
 def test_room_for_short_tasks_is_kept_for_them():
@@ -246,7 +246,7 @@ def test_room_for_short_tasks_is_kept_for_them():
     (short,) = [each for each in framework.offers() if each.HasField("max_task_duration")]
     framework.accept([short], [reserve(amount(by("ads"), cpus=1), "op")])
     (status,) = statuses(framework)
-    assert "kept for short tasks" in status.message
+    assert "not allowed on offers for short tasks" in status.message
     assert not ordered(agent)
     world.check()
 
@@ -315,7 +315,7 @@ def test_what_an_agent_has_to_say_of_reservations_is_bounded(monkeypatch, agent,
     monkeypatch.setattr(resource_operations, "MAX_BYTES", 250)
     framework.accept([offer], [reserve(amount(ADS, cpus=1)), reserve(wordy), unreserve(TWO)])
     first, second = framework.refusals()
-    assert "at most 250 are kept" in first.message
+    assert "the limit is 250" in first.message
     assert "2 wanted, 1 there" in second.message
     assert len(ordered(agent)) == 1
 
@@ -340,7 +340,7 @@ def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, agent, f
     large.reserve.resources.extend(3 * TWO.to_proto())
     framework.accept([offer], [large, reserve(TWO)])
     (refusal,) = framework.refusals()
-    assert "an operation that names 4 amounts, at most 3 are taken" in refusal.message
+    assert "the operation names 4 resources; the limit is 3" in refusal.message
     assert [len(each.reserve.resources) for each in read] == [1]
     assert len(ordered(agent)) == 1
 
@@ -350,7 +350,7 @@ def test_the_operations_of_a_call_name_so_many_together(monkeypatch, agent, fram
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO), unreserve(TWO), reserve(TWO), unreserve(TWO)])
     (refusal,) = framework.refusals()
-    assert "the operations of the call name 4 amounts, at most 3 are taken" in refusal.message
+    assert "the call's operations name 4 resources; the limit is 3" in refusal.message
     assert len(read) == len(ordered(agent)) == 3
 
 
@@ -367,8 +367,8 @@ def test_an_agent_has_so_many_amounts_that_are_reserved_in_different_ways(
     operations += [unreserve(labelled(1, cpus=1)), reserve(labelled(3, cpus=1))]
     framework.accept([offer], operations)
     (refusal,) = framework.refusals()
-    assert "have 3 amounts" in refusal.message
-    assert "at most 2 are kept" in refusal.message
+    assert "have 3 distinct reservations" in refusal.message
+    assert "the limit is 2" in refusal.message
     assert len(ordered(agent)) == 5
 
 
@@ -384,7 +384,7 @@ def test_a_part_of_a_refined_reservation_that_is_unreserved_is_one_more_amount(
     (offer,) = framework.offers()
     framework.accept([offer], [unreserve(amount(stack, cpus=1))], refuse_s=0)
     (refusal,) = framework.refusals()
-    assert "have 2 amounts" in refusal.message
+    assert "have 2 distinct reservations" in refusal.message
     (offer,) = framework.offers()
     framework.accept([offer], [unreserve(refined)])
     assert not framework.refusals()

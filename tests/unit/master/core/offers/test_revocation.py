@@ -34,8 +34,8 @@ def test_the_framework_is_told_what_until_when_which_and_why(scene):
     assert [item.value for item in offer.revocation.task_ids] == ["t1", "t2"]
     assert offer.revocation.reason == "for a test"
     assert scene.kills() == []
-    assert "it is asked to give up cpus:2" in scene.explained()
-    assert "t1, t2 are killed in" in scene.explained()
+    assert "it is asked to release cpus:2" in scene.explained()
+    assert "t1, t2 will be killed in" in scene.explained()
 
 
 def test_a_framework_of_several_roles_hears_in_which_one_it_is_asked():
@@ -156,7 +156,7 @@ def test_at_the_deadline_chosen_tasks_are_killed_with_the_reason(scene):
     }
     assert [e.type for e in scene.framework.take()] == [Event.RESCIND_INVERSE_OFFER]
     assert scene.ends() == []
-    assert "are taken back from it" in scene.explained()
+    assert "are being revoked" in scene.explained()
     scene.end("t1")
     scene.end("t2")
     assert scene.ends() == [(("t1", "t2"), True)]
@@ -224,7 +224,7 @@ def test_what_has_no_tasks_is_taken_out_of_its_offers_at_once(scene):
     rescinded = [e.rescind.offer_id for e in scene.framework.take() if e.type == Event.RESCIND]
     assert rescinded == [offer.id]
     assert scene.ends() == [((), True)]
-    assert "taken back: for a test" in scene.world.cluster.ended_offers[offer.id.value]
+    assert "revoked: for a test" in scene.world.cluster.ended_offers[offer.id.value]
     assert scene.kills() == []
 
 

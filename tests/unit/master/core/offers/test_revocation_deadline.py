@@ -55,7 +55,7 @@ def test_an_agent_that_is_lost_gives_nothing_back(scene, when):
     scene.world.advance(80)
     assert scene.ends() == [(("t1",), False)]
     assert not scene.world.cluster.revoking.by_name
-    assert not scene.world.cluster.timers.has("revoke", "m-O1")
+    assert ("revoke", "m-O1") not in scene.world.cluster.timers
 
 
 def test_a_framework_that_ends_gives_it_back_when_its_tasks_are_gone(scene):

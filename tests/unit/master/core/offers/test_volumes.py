@@ -212,9 +212,9 @@ def of_role(role):
         (create(mine(principal="bob")), "'bob': must be the framework's principal, 'alice'"),
         (create(mine(principal=None)), "'': must be the framework's principal, 'alice'"),
         (create(mine(read_only=True)), "create.volumes.disk.volume.mode: 'RO': must be RW"),
-        (of_role("web"), "allocation_info.role: 'web': the offers are of ads"),
+        (of_role("web"), "allocation_info.role: 'web': the offers are for ads"),
         (destroy(mine(volume_id="none")), "destroy.disk.persistence.id: 'none': the agent has no"),
-        (destroy(mine(10, "old")), "'10': the volume old has 20 and is taken whole"),
+        (destroy(mine(10, "old")), "'10': the volume old has 20 and cannot be split"),
         (grow(mine(20, "old"), amount(disk=5)), "must be an amount of what the volume is made"),
         (grow(mine(20, "old"), amount(ADS, disk=500)), "500 wanted"),
         (grow(mine(25, "old"), amount(ADS, disk=5)), "'25': the volume old has 20"),
@@ -263,7 +263,7 @@ def test_an_agent_that_knows_no_volumes_is_not_sent_any(world):
     framework = world.framework(role="ads", principal="alice")
     framework.accept([offered(framework)], [reserve(DISK), create(mine(), "op")], refuse_s=0)
     (status,) = statuses(framework)
-    assert "has no persistent volumes: it is older than this master" in status.message
+    assert "does not support persistent volumes: it is older than this master" in status.message
     assert [order.info.type for order in ordered(agent)] == [Operation.RESERVE]
 
 
@@ -272,7 +272,7 @@ def test_what_an_agent_has_to_say_of_volumes_is_bounded(monkeypatch, agent, fram
     volumes = [create(mine(10, f"v{number}")) for number in range(3)]
     framework.accept([offered(framework)], [reserve(DISK), *volumes], refuse_s=0)
     (refusal,) = framework.refusals()
-    assert "have 4 amounts" in refusal.message
+    assert "have 4 distinct reservations" in refusal.message
     assert len(ordered(agent)) == 3
 
 
@@ -329,11 +329,11 @@ def test_a_task_says_itself_where_it_sees_a_volume(world, agent, framework, stor
 @pytest.mark.parametrize(
     ("wanted", "why"),
     [
-        (mine(20), "'v1': the volume of ads is had whole or not at all, and has 40"),
+        (mine(20), "'v1': the volume of ads cannot be split, and has 40"),
         (mine(volume_id="v2"), "'v2': the volume of ads is not in the offers"),
         (mine() + mine(path="b"), "is there twice"),
         (mine(path="/data"), "'/data': must be relative"),
-        (mine(read_only=True), "RO: can be kept in containers of images only"),
+        (mine(read_only=True), "RO: is supported only for containers with an image"),
     ],
 )
 def test_a_task_that_cannot_have_a_volume_so(world, agent, framework, stored, wanted, why):
@@ -479,7 +479,7 @@ def test_of_each_operation_that_was_not_done_its_own_reason_is_told(
     agent.register(not_done=[first, second], reserved=there.to_proto())
     (told,) = statuses(framework)
     assert (told.operation_id.value, told.state) == ("c1", pb.OPERATION_DROPPED)
-    assert told.message == "there is one"
+    assert told.message == "there matches"
 
 
 def test_tasks_on_a_volume_that_never_arrived_are_dropped(world, agent):

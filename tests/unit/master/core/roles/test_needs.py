@@ -2,10 +2,10 @@
 
 import pytest
 
-from master.allocator.base import FrameworkChanged, RolePolicy
 from master.core import explain
 from master.core.roles import needs
-from mesos_py.allocation import Need
+from mesos_py.allocation import FrameworkChanged, Need
+from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -181,11 +181,11 @@ def test_needs_are_cut_in_their_order_first_in_number_then_as_a_whole(world):
         ("four", 1),
     ]
     assert answer.message == (
-        "need 'two': cut from 5 to 2, role 'a' allows needs of 10 cpus at most; "
-        "need 'three': left out, role 'a' allows needs of 10 cpus at most"
+        "need 'two': reduced from 5 to 2, role 'a' allows needs of 10 cpus at most; "
+        "need 'three': dropped, role 'a' allows needs of 10 cpus at most"
     )
     found = explain.findings(world.cluster, record(framework), world.clock.now())
-    assert any("cut by an operator's limit: need 'three'" in line for line in found)
+    assert any("need limit applied: need 'three'" in line for line in found)
 
 
 def test_the_nearest_role_with_a_limit_counts_and_all_roles_below_it_together(world):
@@ -230,7 +230,7 @@ def test_needs_of_a_role_that_the_framework_leaves_are_left_out(world):
     framework.call(type=Call.UPDATE_FRAMEWORK, update_framework=update)
     (answer,) = answers(framework)
     assert [item.role for item in answer.accepted] == ["a"]
-    assert "has not the role 'b' any more" in answer.message
+    assert "no longer has the role 'b'" in answer.message
 
 
 def test_needs_of_a_role_that_the_framework_joins_again_count_again(world):

@@ -147,7 +147,7 @@ def test_the_flags_of_this_master_hold_where_operators_say_nothing(scene):
     [
         (change("a b"), "role: 'a b': must not contain white space or control characters"),
         (change(""), "role: '': must not be empty"),
-        (change("web", "quota"), "changes[web].fields: 'quota': is none of weight, priority, "),
+        (change("web", "quota"), "changes[web].fields: 'quota': must be one of weight, priority, "),
         (change("web", weight=0.0), "changes[web].policy.weight: 0.0: must be a finite number"),
         (change("we.b", weight=-1.0), "changes[we.b].policy.weight: -1.0: must be a finite"),
         (

@@ -218,7 +218,7 @@ def test_an_agents_version_never_goes_back(ledger):
 
 def test_an_agent_does_not_open_anew_while_offers_of_it_are_out(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
-    with pytest.raises(Conflict, match="offers out"):
+    with pytest.raises(Conflict, match="outstanding offers"):
         ledger.put_agent("a", WHOLE, {})
     assert ledger.offered("a") == PART
 

@@ -95,7 +95,7 @@ NEGATIVE = window("a", duration_s=-1)
     [
         ([window()], "machine_ids", "at least one machine"),
         ([window(machine())], "machine_ids", "a host name or an IP address"),
-        ([window(machine("a", "nonsense"))], "machine_ids.ip", "no IP address"),
+        ([window(machine("a", "nonsense"))], "machine_ids.ip", "not a valid IP address"),
         ([window("a", "A")], "machine_ids", "named twice"),
         ([window("a"), window("b", "a")], "machine_ids", "more than one window"),
         ([NO_START], "unavailability.start", "missing"),
@@ -133,7 +133,7 @@ def test_only_scheduled_machines_can_be_taken_down_and_once():
         machines.started(found, [])
     found = Machines(machines.started(found, [machine("a")]))
     assert [each.mode for each in found] == [MODE.DOWN, MODE.DRAINING]
-    with pytest.raises(InvalidValue, match="'a': is down already"):
+    with pytest.raises(InvalidValue, match="'a': is already down"):
         machines.started(found, [machine("a")])
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from master.allocator.base import FrameworkChanged
 from master.allocator.drf import DrfAllocator
 from master.core.state.cluster import Options
 from master.core.state.offer_timeout import DUTY, Patience
+from mesos_py.allocation import FrameworkChanged
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.policy import RolePolicy
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -166,7 +166,7 @@ def test_whatever_a_silent_framework_says_ends_its_wait(say):
     assert framework.offers() == []
     say(framework, offer)
     assert len(framework.offers()) == 1
-    assert not world.cluster.timers.has("silent", framework.id)
+    assert ("silent", framework.id) not in world.cluster.timers
     world.check()
 
 
@@ -193,7 +193,7 @@ def test_a_silent_framework_that_goes_away_leaves_no_timer_behind():
             framework.call(type=sched.Call.TEARDOWN)
         else:
             framework.disconnect()
-        assert not world.cluster.timers.has("silent", framework.id)
+        assert ("silent", framework.id) not in world.cluster.timers
         world.advance(1000)
         world.check()
 

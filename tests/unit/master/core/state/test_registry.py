@@ -85,7 +85,7 @@ def test_a_record_that_no_storage_is_sure_to_take_is_refused_and_changes_nothing
     outbox, registry, done = durable()
     much = reg.Agent()
     much.info.hostname = "h" * (MAX_RECORD_BYTES + 1)
-    with pytest.raises(TooLarge, match=r"agent/a.*at most 524288 can be kept"):
+    with pytest.raises(TooLarge, match=r"agent/a.*the registry limit is 524288"):
         registry.write({"weight/a": weight(1), "agent/a": much}, lambda now: done.append("a"), NOW)
     assert (done, outbox.writes, registry.waits) == ([], [], False)
     assert registry.read("weight/a", reg.Weight()) is None
@@ -95,7 +95,7 @@ def test_more_records_at_once_than_a_storage_is_sure_to_take_are_refused():
     outbox, registry, done = durable()
     each = len("weight/000000") + len(weight(1).SerializeToString())
     many = {f"weight/{n:06}": weight(1) for n in range(MAX_WRITE_BYTES // each + 1)}
-    with pytest.raises(TooLarge, match=r"records.*at most 655360 can be kept"):
+    with pytest.raises(TooLarge, match=r"records.*the registry limit is 655360"):
         registry.write(many, lambda now: done.append("a"), NOW)
     assert (done, outbox.writes, list(registry.keys(""))) == ([], [], [])
     many.popitem()

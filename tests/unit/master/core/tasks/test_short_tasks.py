@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from master.allocator.base import AllocatorOptions, Event, Grant, Refusal
 from master.allocator.drf import DrfAllocator
 from master.api.operator import convert
 from master.core.offers.offer_lifecycle import make_offers
+from mesos_py.allocation import AllocatorOptions, Event, Grant, Refusal
 from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
@@ -143,8 +143,8 @@ def test_offers_of_both_kinds_cannot_be_used_together(scene):
         (
             "t1",
             pb.TASK_LOST,
-            f"offer_ids: {made[1].id.value!r}: some of the offers are kept for short tasks, "
-            "others are not",
+            f"offer_ids: {made[1].id.value!r}: offers for short tasks cannot be combined "
+            "with other offers",
         )
     ]
 
@@ -182,8 +182,8 @@ def test_an_executor_with_resources_of_its_own_is_not_started_there(scene):
         (
             "t1",
             TASK_ERROR,
-            "executor.resources: 'cpus:0.5;mem:64': an executor cannot be started on what is "
-            "kept for tasks of at most 60 s",
+            "executor.resources: 'cpus:0.5;mem:64': an executor cannot be started on "
+            "offers for tasks of at most 60 s",
         )
     ]
     assert scene.c.ledger.allocated(scene.agent.id).scalars == {}

@@ -113,12 +113,12 @@ def test_an_id_of_a_task_on_an_unreachable_agent(framework):
 def test_another_agent_than_the_offers(framework):
     task = command_task()
     task.agent_id.value = "m-S9"
-    assert refused(framework, task) == "agent_id: 'm-S9': the offers are of agent m-S0"
+    assert refused(framework, task) == "agent_id: 'm-S9': the offers are for agent m-S0"
 
 
 def test_a_task_that_is_too_large(framework):
     task = command_task()
-    with pytest.raises(TooLarge, match=f"at most {task.ByteSize() - 1} are taken"):
+    with pytest.raises(TooLarge, match=f"the limit is {task.ByteSize() - 1}"):
         check(framework, task, task.ByteSize() - 1)
     assert check(framework, task, task.ByteSize())
 
@@ -227,10 +227,10 @@ def test_a_nul_in_a_command(framework, where):
 @pytest.mark.parametrize(
     ("variable", "why"),
     [
-        (Variable(name="", value="x"), "no usable name"),
-        (Variable(name="A=B", value="x"), "no usable name"),
-        (Variable(name="A\0", value="x"), "no usable name"),
-        (Variable(name="A", value="x\0"), "no usable name"),
+        (Variable(name="", value="x"), "invalid name or value"),
+        (Variable(name="A=B", value="x"), "invalid name or value"),
+        (Variable(name="A\0", value="x"), "invalid name or value"),
+        (Variable(name="A", value="x\0"), "invalid name or value"),
         (Variable(name="A", value="x", type=Variable.SECRET), "'SECRET': must be a VALUE"),
         (Variable(name="A", value="x", type=Variable.UNKNOWN), "'UNKNOWN': must be a VALUE"),
         (Variable(name="A", value="x", type=ODD), "'77': must be a VALUE"),
@@ -263,7 +263,7 @@ Volume = pb.Volume
             Volume(host_path="d", image=pb.Image()),
             "volumes[1]: 'host_path, image': must have exactly one",
         ),
-        (Volume(source=Volume.Source()), "volumes[1].source.type: 'UNKNOWN': must be there"),
+        (Volume(source=Volume.Source()), "volumes[1].source.type: 'UNKNOWN': is required"),
         (
             Volume(source=Volume.Source(type=Volume.Source.SANDBOX_PATH)),
             "volumes[1].source.sandbox_path: '': is missing",
@@ -327,7 +327,7 @@ def test_an_executor_that_runs_needs_nothing_more(framework):
     same = executor_info()
     same.type = pb.ExecutorInfo.CUSTOM
     known = running(framework, executor_info())
-    with pytest.raises(InvalidValue, match="another description"):
+    with pytest.raises(InvalidValue, match="a different ExecutorInfo"):
         executor_resources(framework, same, known)
     assert executor_resources(framework, executor_info(), known) == EMPTY
 

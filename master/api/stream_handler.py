@@ -1,0 +1,128 @@
+"""Transport-independent handling of scheduler and agent streams.
+
+`master.api.grpc_streams` (grpcio) and `master.api.http2.handlers` (built-in server) move the bytes.
+This module decides what reaches the core, and how a stream ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, TypeAlias
+
+from master.api.runtime.links import Link, Links
+from master.api.runtime.shell import Shell
+from mesos_py.base.clock import Now
+from mesos_py.errors import MesosPyError, NotLeader
+from mesos_py.telemetry import logs
+from mesos_py.v1 import agent_pb2, scheduler_pb2
+
+log = logs.get("master.streams")
+
+MAX_BATCH_ITEMS: Final = 5_000
+MAX_BATCH_BYTES: Final = 4 * 1024 * 1024
+
+OnCall: TypeAlias = Callable[[int, Any, Now], None]
+OnEnd: TypeAlias = Callable[[int, Now], None]
+
+
+class StreamHandler:
+    """The transport-independent handler for one kind of stream: scheduler or agent."""
+
+    def __init__(
+        self,
+        name: str,
+        shell: Shell,
+        links: Links,
+        on_call: OnCall,
+        on_end: OnEnd,
+        parse: Callable[[bytes], Any],
+    ) -> None:
+        self.name = name
+        self.shell = shell
+        self.links = links
+        # Decodes a serialized batch of calls.
+        self.parse = parse
+        self._on_call = on_call
+        self._on_end = on_end
+        # Serialized fields appended to each outgoing batch.
+        self.tail = b""
+        self._on_call_step = f"{name} call"
+        self._on_end_step = f"{name} disconnect"
+
+    def handle_batch(self, link: Link, batch: Any, rearm: Callable[[], None]) -> bool:
+        """Pass a batch of calls to the core, or close the link and return False.
+
+        `rearm` is `Shell.rearm` or `Shell.rearm_soon`, whichever suits the transport.
+        """
+        shell = self.shell
+        if not shell.certainty.certain():
+            # The lease expired while the batch was queued. The peer sees a lost connection.
+            link.queue.close("this master cannot confirm its leadership")
+            return False
+        succeeded = shell.guarded(self._on_call_step, self._dispatch, link.number, batch)
+        if not succeeded:
+            link.queue.close("a call failed; see the master's log")
+        rearm()
+        return succeeded
+
+    def hand_in_one(self, link: int, call: Any) -> bool:
+        """Pass a single call to the core. Return False if it raised."""
+        return self.shell.guarded(self._on_call_step, self._on_call, link, call, self.shell.now())
+
+    def handle_eof(self, link: Link) -> None:
+        """Close a link whose peer has stopped sending, discarding its queued events."""
+        link.queue.close("the peer ended the stream", drain=False)
+
+    def handle_read_error(self, link: Link) -> None:
+        """Close a link after a malformed message or an abrupt disconnect."""
+        log.warning("stream broken", link=link.number, peer=link.peer, kind=self.name)
+        self.handle_eof(link)
+
+    def closing_error(self) -> MesosPyError | None:
+        """Return the error to finish streams with, or None while the term continues."""
+        if self.links.ended is None and self.shell.certainty.over.is_set():
+            return NotLeader(None)
+        return self.links.ended
+
+    def disconnect(self, link: Link, rearm: Callable[[], None]) -> None:
+        """Remove a finished stream's link and notify the core."""
+        self.links.forget(link)
+        shell = self.shell
+        # The core must not run after the term has ended.
+        if not shell.certainty.over.is_set():
+            shell.guarded(self._on_end_step, self._on_end, link.number, shell.now())
+            rearm()
+
+    def _dispatch(self, link: int, message: Any) -> None:
+        now = self.shell.now()
+        on_call = self._on_call
+        for call in message.calls:
+            on_call(link, call, now)
+
+
+class Streams:
+    """The scheduler and agent stream handlers of one leader term."""
+
+    def __init__(self, shell: Shell, links: Links, epoch: int) -> None:
+        core = shell.core
+        self.schedulers = StreamHandler(
+            "framework",
+            shell,
+            links,
+            core.framework_call,
+            core.framework_disconnected,
+            scheduler_pb2.Calls.FromString,
+        )
+        self.agents = StreamHandler(
+            "agent",
+            shell,
+            links,
+            core.agent_call,
+            core.agent_disconnected,
+            agent_pb2.Calls.FromString,
+        )
+        self.set_epoch(epoch)
+
+    def set_epoch(self, epoch: int) -> None:
+        """Set the leader epoch that is attached to every batch sent to agents."""
+        self.agents.tail = agent_pb2.Events(epoch=epoch).SerializeToString()
