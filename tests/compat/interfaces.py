@@ -12,7 +12,7 @@ import click
 from google.protobuf import descriptor_pb2
 
 from mesos_py.allocation import SKIP_CODES
-from mesos_py.cli.exits import Exit
+from mesos_py.cli.exits import Exit  # type: ignore[import-not-found]
 from mesos_py.cli.main import group
 from tests.compat.python_api import SOURCE, sources
 
@@ -90,7 +90,7 @@ def codes() -> dict[str, list[str]]:
 
 def protocol() -> dict[str, list[str]]:
     """Describe every protobuf message, enum and gRPC service."""
-    found = {}
+    found: dict[str, list[str]] = {}
     for module in sources("mesos_py.v1"):
         if module.endswith("_pb2"):
             serialized = importlib.import_module(module).DESCRIPTOR.serialized_pb
@@ -127,7 +127,7 @@ def record_literals() -> dict[str, set[str]]:
 
     This covers rare cases, too. tests/integration/upgrade checks a live cluster's output.
     """
-    found = defaultdict(set)
+    found: dict[str, set[str]] = defaultdict(set)
     for component in _COMPONENTS:
         for module, text in sources(component).items():
             if module.startswith(("mesos_py.v1", "mesos_py.testing")):

@@ -131,8 +131,8 @@ def describe(name: str, value: Any) -> Iterator[str]:
         and not base.__name__.startswith("_")
     ]
     yield from (f"{name} < {base.__name__}" for base in bases)
-    if inspect.isabstract(value):
-        yield f"{name} ! {' '.join(sorted(value.__abstractmethods__))}"
+    if abstract := getattr(value, "__abstractmethods__", ()):
+        yield f"{name} ! {' '.join(sorted(abstract))}"
     for owner in value.__mro__:
         if _is_ours(owner) and owner not in bases:
             for member in _members(owner):

@@ -63,7 +63,10 @@ with SparkContext("local[1]", "ui", conf=SparkConf().set("spark.ui.port", "0")) 
     print(data.map(read_api).collect()[0])  # From within a task, so that one is listed.
 """
 # Entries whose presence depends on the kernel or on timing.
-_UNSTABLE = re.compile(r"NOTHING_YET")
+_UNSTABLE = re.compile(
+    r"container_io_|CPU_MILLISECONDS|completed_(frameworks|executors)\.|^refusals\."
+    r"|frameworks_removed|offers_declined|(guarantee|mapreduce_\w+)\{"
+)
 
 
 def collect(directory: Path, python: str) -> dict[str, set[str]]:
@@ -103,7 +106,8 @@ def _daemons(cluster: Cluster, python: str) -> dict[str, set[str]]:
         scheduler.launch("executor", "a")
         cluster.wait_for_history("remote")
         with Framework(cluster.address, "holder") as holder:
-            until(holder.live_offers)
+            until(lambda: any(r.name == "ports" for o in holder.live_offers() for r in o.resources))
+            until(lambda: "guarantees_told" in live.get(ports["master"], "/metrics"))
             for command in _COMMANDS:
                 found[f"mesos-py {command}"] = _keys(live.cli(cluster, f"{command} --json", python))
             for daemon, port in ports.items():

@@ -47,8 +47,10 @@ def test_tasks_survive_an_upgrade(tmp_path, release):
         assert {source_of(daemon) for daemon in cluster.daemons} == {release.source}
         for command in samples.OPERATOR_COMMANDS:
             live.cli(cluster, command)
-        script = (f"echo before | tee data/file; {wait_for_file(tmp_path / 'upgraded')}; "
-"echo after | tee -a data/file; exit 7")
+        script = (
+            f"echo before | tee data/file; {wait_for_file(tmp_path / 'upgraded')}; "
+            "echo after | tee -a data/file; exit 7"
+        )
         tasks = [
             scheduler.launch("writer", "a", script, "orders"),
             scheduler.launch("sleeper", "a", "exec sleep 600"),
