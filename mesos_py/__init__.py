@@ -1,16 +1,15 @@
-"""The SDK of mesos-py: write schedulers and executors for a cluster.
+"""The mesos-py SDK for writing schedulers and executors.
 
-A scheduler implements `Scheduler` and is run by a `SchedulerDriver` (or, in asyncio
-code, iterates over a `SchedulerClient`); a custom executor implements `Executor` and is
-run by an `ExecutorDriver`.  The messages are those of the Mesos v1 API.
+Subclass `Scheduler` and run it with a `SchedulerDriver`, or iterate over a `SchedulerClient` in
+asyncio code. For a custom executor, subclass `Executor` and run it with an `ExecutorDriver`.
+Messages are the protobuf types of the Mesos v1 API.
 
-Names are loaded when they are used: what needs only an error or an amount does not
-load gRPC.
+Exports are imported lazily, so code that only needs errors or `Resources` does not load gRPC.
 
-gRPC's support for `fork` is switched off (GRPC_ENABLE_FORK_SUPPORT, unless it is set): it
-starts threads in the child, which abort there when descriptors are closed before the `exec`
-(seen in 3 of 100 starts by subprocess with `preexec_fn`).  A child that goes on in Python
-must make its own channels either way.
+Importing this package sets GRPC_ENABLE_FORK_SUPPORT=0 unless the variable is already set. gRPC's
+fork support starts threads in the child process, which can abort when descriptors are closed before
+`exec` (for example with the `preexec_fn` of subprocess). A forked child that continues in Python
+must open its own channels in either case.
 """
 
 from __future__ import annotations
@@ -128,7 +127,7 @@ __version__ = version.VERSION
 
 moved.install()
 
-# Before anything of ours loads gRPC, which reads it once.
+# gRPC reads this variable once, on import.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 _HOMES = {

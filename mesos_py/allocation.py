@@ -1,29 +1,25 @@
-"""The allocator interface: who is offered what.
+"""The allocator plug-in interface, which decides which framework is offered which resources.
 
-An allocator is pure: it is told what happened, looks at what is free through a
-`ClusterView`, and answers with grants.  It reads no clock, starts nothing and
-keeps no second account of amounts: the ledger behind the view is the only one.
+An allocator performs no I/O. It receives events, reads free resources through a `ClusterView` and
+returns grants. It does not read a clock or keep its own resource accounting: the ledger behind the
+view is the only source of truth.
 
-The master calls it like this:
+The master calls it as follows:
 
-1. `tell(event)` for each change, at once, in order.  Cheap: it only notes.
-2. `allocate(view, now_s)` when the coalescing window of the first change has
-   passed.  Every grant is turned into an offer before anything else happens; a
-   grant that the ledger refuses (it never should) is dropped, counted and
-   logged, and its agent is told as changed again.
-3. `next_wake_s()` after each cycle: when to allocate again although nothing
-   happened, since a filter expires.
-4. `revocations(view, now_s)` after each cycle: what is to be taken back from whom, and
-   `called_off()`: what is not, after all.  The master asks, waits and kills; the
-   allocator keeps what becomes free for whom it was taken.
-5. `explain(framework_id, view, now_s)` when somebody asks why a framework gets
-   nothing; `standings`, `guarantees` and `waiting` tell where everybody stands.  May
-   be slow; must not change anything.
+- `tell(event)` for each change, immediately and in order. This must be cheap.
+- `allocate(view, now_s)` once the coalescing window of the first change has passed. Every grant
+  becomes an offer before anything else happens. If the ledger rejects a grant, which indicates a
+  bug, the grant is dropped, counted and logged, and its agent is reported as changed.
+- `next_wake_s()` after each cycle, to schedule a cycle for when a filter expires.
+- `revocations(view, now_s)` and `called_off()` after each cycle, to start and cancel revocations.
+  The master notifies the framework, waits and kills tasks. The allocator holds the freed resources
+  for the beneficiary.
+- `explain`, `standings`, `guarantees` and `waiting` for operator queries. These may be slow, but
+  must not change state.
 
-`mesos_py.testing.allocator_contract` is the test suite that every allocator,
-built in or not, must pass.  Others are found by the entry-point group
-`mesos_py.allocators`: a factory called with `AllocatorOptions`.  All that such an
-allocator needs is in this module, so that it depends on nothing of the master.
+Register a third-party allocator in the entry-point group `mesos_py.allocators`, as a factory that
+takes `AllocatorOptions`. It needs no imports from the master. Every allocator must pass the test
+suite in `mesos_py.testing.allocator_contract`.
 """
 
 from __future__ import annotations
@@ -38,15 +34,19 @@ from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
-# ---- What the allocator is told ----------------------------------------------
+# --- Events --------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class AgentRow:
-    """What an allocator may know of an agent.
+    """The allocator's view of an agent.
 
-    `active`: may be offered; `why_inactive` says in words why not, for explanations, and
-    `reachable` whether it answers at all.
+    Attributes:
+        host: Host name and attributes, for offer constraints.
+        total: All resources of the agent.
+        active: Whether the agent's resources may be offered.
+        why_inactive: Human-readable reason when `active` is false.
+        reachable: Whether the agent responds to the master.
     """
 
     agent_id: str
@@ -59,12 +59,17 @@ class AgentRow:
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """Part of what a framework needs to hold in all: `count` times `resources`, each on
-    one agent (`agent_id`: on that one; empty: on any that its role may use).
+    """One part of a framework's total demand, including resources that it already holds.
 
-    Whoever changes what he needs in a role is asked there anew, whatever he refused.
-    `mandatory`: the framework is of no use with less.  Amounts that it holds already
-    count; `role` is one of its roles.
+    When a framework changes its needs in a role, its earlier refusals in that role no longer apply.
+
+    Attributes:
+        role: One of the framework's roles.
+        resources: Size of one unit, which must fit on a single agent.
+        count: Number of units.
+        agent_id: Required agent, or empty for any agent that the role may use.
+        mandatory: Whether the framework is unable to run with less.
+        name: Display name.
     """
 
     role: str
@@ -77,18 +82,22 @@ class Need:
 
 @dataclass(frozen=True, slots=True)
 class FrameworkRow:
-    """What an allocator may know of a framework.
+    """The allocator's view of a framework.
 
-    `active`: connected and to be offered to.  `min_free[role]` lists alternatives:
-    an agent is offered only if one of them fits what is free there (OfferFilters
-    of Mesos; no entry: the default of AllocatorOptions; an empty list: anything).
-    `constraints[role]` is the role's offer constraint (none: every agent).
-    `priority` is among the frameworks of one role; the highest comes first.  `silent`: it
-    left offers unanswered, and is not `active` until it says something or has been left
-    alone for a while; its refusals stand meanwhile.  `needs` are those that the operator
-    allows; of a framework that is not active they protect what it holds, and are no reason
-    to take anything from others.  `refines`: it may be offered what is reserved for a role
-    and, of that, for one below it.
+    Attributes:
+        suppressed: Roles in which the framework wants no offers.
+        active: Whether the framework is connected and may receive offers.
+        gpu_capable: Whether the framework has the GPU_RESOURCES capability.
+        min_free: Minimum offer sizes by role (OfferFilters in Mesos). An agent is offered only if
+            one of them fits its free resources. A missing role uses the default from
+            `AllocatorOptions`; an empty list means no minimum.
+        constraints: Offer constraints by role. A missing role accepts every agent.
+        priority: Rank among the frameworks of a role, highest first.
+        needs: Declared demand, as far as the operator allows it. The needs of an inactive framework
+            protect its resources but do not trigger revocations.
+        silent: Whether the framework left offers unanswered. If so, it is inactive until it sends a
+            call or a backoff period ends. Its refusals stay in effect.
+        refines: Whether the framework may be offered refined reservations.
     """
 
     framework_id: str
@@ -107,7 +116,7 @@ class FrameworkRow:
 
 @dataclass(frozen=True, slots=True)
 class AgentChanged:
-    """An agent is new, or its row differs from the one told before."""
+    """An agent was added or updated."""
 
     agent: AgentRow
     attributes_changed: bool = False
@@ -115,41 +124,44 @@ class AgentChanged:
 
 @dataclass(frozen=True, slots=True)
 class AgentRemoved:
+    """An agent was removed from the cluster."""
+
     agent_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class FrameworkChanged:
-    """A framework is new, or its row differs from the one told before."""
+    """A framework was added or updated."""
 
     framework: FrameworkRow
 
 
 @dataclass(frozen=True, slots=True)
 class FrameworkRemoved:
+    """A framework was removed from the cluster."""
+
     framework_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class Freed:
-    """Something became free on the agent (a task ended, an offer came back)."""
+    """Resources became free on an agent, for example because a task or an offer ended."""
 
     agent_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The framework does not want `resources` of this agent until `until_s`.
+    """A decline filter: the framework does not want `resources` on this agent until `until_s`.
 
-    Blocks an offer only while what would be offered is contained in `resources`:
-    a bigger bundle passes.  Several may be in force for one framework, role and
-    agent.  Told also when `until_s` is not in the future (declined without a
-    filter, an offer that expired unanswered): it blocks nothing then, but says
-    that this framework did not take what others may be waiting for.  Blocks nothing that
-    the framework lacks of its needs once tasks of its own have ended since.
+    The filter blocks only offers contained in `resources`; a larger offer passes. Several filters
+    may apply to the same framework, role and agent. Once tasks of the framework have ended, the
+    filter no longer blocks its unmet needs. If `max_task_s` is set, only offers with that task
+    duration limit are blocked.
 
-    `max_task_s`: it was offered for tasks of at most that length (None: any); then
-    only such offers are blocked.
+    The event is also sent with `until_s` not in the future, after a decline without a filter or an
+    expired offer. It then blocks nothing, but shows that the framework passed on resources that
+    others may be waiting for.
     """
 
     framework_id: str
@@ -162,7 +174,7 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class Revived:
-    """Forget the framework's refusals for these roles and look at all agents again."""
+    """A framework revived offers: clear its filters in these roles and reconsider all agents."""
 
     framework_id: str
     roles: tuple[str, ...]
@@ -170,7 +182,7 @@ class Revived:
 
 @dataclass(frozen=True, slots=True)
 class PolicyChanged:
-    """All that operators now say of the role; RolePolicy() where they say nothing."""
+    """The policy of a role was replaced. An empty `RolePolicy()` means that it has none."""
 
     role: str
     policy: RolePolicy
@@ -178,8 +190,7 @@ class PolicyChanged:
 
 @dataclass(frozen=True, slots=True)
 class RevocationEnded:
-    """Nothing more is taken back of this: it is done, or was called off by the master
-    (`freed`: whether the resources became free)."""
+    """A revocation completed or was cancelled. `freed` is true if the resources were released."""
 
     revocation: Revocation
     freed: bool
@@ -197,17 +208,18 @@ Event: TypeAlias = (
     | RevocationEnded
 )
 
-# ---- What it sees and answers ------------------------------------------------
+# --- Cluster view and results --------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Tenant:
-    """A task that runs on an agent, as a candidate for revocation.
+    """A running task that is a candidate for revocation.
 
-    `resources`: what becomes free when it ends, by itself (its executor's are not
-    among them).  `since_s`: when it was launched, on the monotonic clock (-inf: its
-    agent did not say).  `cost`: what the framework says its end costs; None: nothing said.
-    `short`: it is on what is kept for short tasks.
+    Attributes:
+        resources: Resources released when the task ends, excluding those of its executor.
+        since_s: Launch time on the monotonic clock, or -inf if the agent did not report it.
+        cost: Cost of killing the task, if the framework declared one.
+        short: Whether the task uses capacity set aside for short tasks.
     """
 
     framework_id: str
@@ -220,48 +232,53 @@ class Tenant:
 
 
 class ClusterView(Protocol):
-    """The ledger, for reading.  Every method is O(1) and cheap."""
+    """Read-only view of the resource ledger.
+
+    Methods are O(1) unless noted. Mappings hold scalar quantities in thousandths, by resource name.
+    """
 
     def free(self, agent_id: str) -> Resources:
-        """What is neither offered nor allocated there; EMPTY for unknown agents."""
+        """Return the agent's unoffered, unallocated resources (EMPTY if the agent is unknown)."""
         ...
 
     def held(self, framework_id: str, role: str) -> Mapping[str, int]:
-        """Scalars, in thousandths, that the framework holds under the role on all
-        agents: offered and allocated together."""
+        """Return the total offered and allocated to a framework in one role."""
         ...
 
     def held_by_role(self, role: str) -> Mapping[str, int]:
-        """The same, summed over the role's frameworks (also those that left it)."""
+        """Return the total held in a role, including by frameworks that have left the role."""
         ...
 
     def held_under(self, role: str) -> Mapping[str, int]:
-        """As held_by_role, the roles below it included: of "a" also "a/b" and "a/b/c"."""
+        """Return the total held in a role and its descendants ("a" includes "a/b")."""
         ...
 
     def held_for_long(self, agent_id: str) -> Mapping[str, int]:
-        """Scalars, in thousandths, that are offered or allocated there but those of
-        grants for short tasks."""
+        """Return the total offered or allocated on an agent, excluding short-task grants."""
         ...
 
     def tenants(self, agent_id: str) -> Sequence[Tenant]:
-        """The tasks that run there and may be ended.  As long as there are tasks on
-        the agent; asked for revocations only."""
+        """Return the revocable tasks on an agent. O(tasks); used only for revocation."""
         ...
 
     def on_offer(self, agent_id: str) -> Sequence[Tenant]:
-        """What is on offer there and not taken: each with an empty task id, and since
-        when.  As long as there are offers of the agent; asked for revocations only."""
+        """Return the outstanding offers of an agent. O(offers); used only for revocation.
+
+        Each entry has an empty `task_id`, and `since_s` is the time of the offer.
+        """
         ...
 
     def cluster_total(self) -> Mapping[str, int]:
-        """Scalars, in thousandths, of all registered agents."""
+        """Return the total capacity of all registered agents."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """`max_task_s`: it is kept for tasks that run no longer than this (None: any)."""
+    """A decision to offer resources on one agent to a framework.
+
+    If `max_task_s` is set, the resources are only for tasks that run at most that many seconds.
+    """
 
     framework_id: str
     role: str
@@ -272,11 +289,11 @@ class Grant:
 
 @dataclass(frozen=True, slots=True)
 class Revocation:
-    """Take `resources` back from the framework on that agent, for `beneficiary`.
+    """A decision to reclaim a framework's resources on one agent for `beneficiary`.
 
-    `task_ids` are the tasks whose end frees them; the framework may end others there
-    instead.  None: it has them on offer, and these offers are to be rescinded at once.
-    One revocation names one agent; several may be in progress.
+    `task_ids` lists the tasks to kill; the framework may end other tasks on the agent instead. If
+    it is empty, the resources are on offer and those offers are rescinded immediately. Several
+    revocations may be in progress at once.
     """
 
     framework_id: str
@@ -290,12 +307,17 @@ class Revocation:
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """Where a role, or a framework in one of its roles, stands in the order.
+    """The share and rank of a role, or of a framework within a role.
 
-    `framework_id` empty: the role with those below it.  `position` counts from 1 among
-    `contenders` that stand beside it (the frameworks of the role; the roles with one
-    parent, and as one more the parent's own frameworks); equals may share one; 0: not in
-    the order.  Amounts are scalars in thousandths.
+    Resource quantities are scalars in thousandths.
+
+    Attributes:
+        framework_id: Empty for an entry that describes a role and its descendants.
+        position: Rank among siblings, starting at 1, or 0 if unranked. Ties may share a rank.
+        contenders: Number of siblings: the frameworks of the role, or the roles with the same
+            parent plus one entry for the parent's own frameworks.
+        held: Offered and allocated resources.
+        lacking: Unmet demand.
     """
 
     role: str
@@ -314,34 +336,33 @@ class Standing:
 
 SKIP_CODES: Final = frozenset(
     {
-        "suppressed",  # the framework asked not to be offered anything in this role
-        "inactive",  # the framework is not connected, or the agent may not be offered
-        "filtered",  # the framework declined this itself a while ago
-        "constraint",  # the framework's own offer constraint excludes the agent
-        "too-small",  # less is free than the framework or the operator wants offered
-        "nothing-free",  # others, or the framework itself, hold all of it
+        "suppressed",  # the framework suppressed offers in this role
+        "inactive",  # the framework is disconnected or the agent is deactivated
+        "filtered",  # a decline filter is in effect
+        "constraint",  # an offer constraint excludes the agent
+        "too-small",  # free resources are below the minimum offer size
+        "nothing-free",  # all resources are offered or allocated
         "gpu-only",  # the agent has gpus and the framework is not GPU capable
-        "outranked",  # another framework comes first
+        "outranked",  # another framework ranks higher
         "no-agents",  # no agent is registered
-        "reserved",  # the agent is kept for another role
-        "quota",  # what is free there is promised to others by their guarantees
-        "limit",  # the role, or one above it, may not have more
-        "held",  # what is free there was taken back for another framework
-        "short-only",  # what is free there is kept for short tasks
+        "reserved",  # the agent is reserved for another role
+        "quota",  # free resources are needed for the guarantees of other roles
+        "limit",  # the role or an ancestor has reached its limit
+        "held",  # free resources were revoked for another framework
+        "short-only",  # free resources are set aside for short tasks
         "not-admitted",  # the framework's mandatory needs cannot be met
-        "unreachable",  # the agent does not answer
-        "silent",  # the framework left offers unanswered and waits to be asked again
-        "error",  # something is wrong with the framework's record
+        "unreachable",  # the agent is not responding
+        "silent",  # the framework is in backoff after leaving offers unanswered
+        "error",  # evaluating the framework raised an exception
     }
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Skip:
-    """Why a framework was passed over: once per distinct reason and agent.
+    """One reason why a framework receives no offer, reported once per reason and agent.
 
-    `code` is one of SKIP_CODES.  `agent_id` is empty where the reason holds for
-    several agents, or for none in particular.
+    `code` is one of SKIP_CODES. `agent_id` is empty if the reason is not specific to one agent.
     """
 
     code: str
@@ -351,8 +372,11 @@ class Skip:
 
 @dataclass(frozen=True, slots=True)
 class PassedOver:
-    """How often it was a framework's turn on some agent, and it was passed over for this
-    reason (`code`: one of SKIP_CODES): when and where last.  Monotonic seconds."""
+    """A count of how often a framework was skipped for one reason.
+
+    `code` is one of SKIP_CODES. `last_s` (monotonic seconds) and `agent_id` describe the most
+    recent occurrence.
+    """
 
     role: str
     code: str
@@ -363,8 +387,10 @@ class PassedOver:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Exceptions met while one framework (or agent) was looked at, which was then
-    passed over: how many since the allocator was made, and the last one's text."""
+    """Exceptions that made the allocator skip a framework or an agent.
+
+    `count` is the total since the allocator was created, and `reason` is the latest message.
+    """
 
     count: int
     reason: str
@@ -372,30 +398,32 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class AllocatorOptions:
-    """What the operator chose, for every allocator.
+    """Operator settings passed to every allocator.
 
-    `min_offer` lists alternatives: an agent with less free than each of them is
-    not offered (default of Mesos: 0.01 cpu or 32 MB); `min_offer_share`: nor one with
-    less free than this part of its cpus, or of its mem (0 to 1), as far as nobody has
-    reserved them: what is reserved for a role is offered to it in any case.  `max_offer`: at most
-    so much of an agent is in one grant (scalars that it names; EMPTY: all that is free);
-    who got a part gets no more of that agent in the same cycle, but may in the next, unless
-    he lacks more than that of needs that he has stated.
-    `unfair` names scarce scalars, which do not count towards the dominant share.
-
-    `short_share`: this part of each agent's scalars is kept for tasks of at most
-    `short_max_s` (0: nothing is); it is granted by itself, beside what is for any task.
-    `fair_guarantee`: whoever has no guarantee from an operator is guaranteed a fair share
-    of what is left (else nothing).
-
-    `victims`: how what is to be taken back is chosen, by name ("youngest", "most-over",
-    "cost", of the entry points `mesos_py.victims`; "off": nothing is ever taken back);
-    `victim_policy`: the function of that name (`mesos_py.victims.VictimPolicy`), which
-    ours need only where the name is none of the built-in ones.
-    A framework must have lacked its needs for `revocation_patience_s`; then one round
-    each `revocation_interval_s` takes back at most `revocation_cap` of the cluster, and
-    what was freed is kept for `revocation_hold_s`.  `preempt`: an allocator that knows
-    priorities takes back from lower ones what a higher one needs.
+    Attributes:
+        policies: Initial policies by role.
+        min_offer: Minimum offer sizes. An agent is offered only if one of them fits its free
+            resources. The default matches Mesos: 0.01 CPUs or 32 MB.
+        min_offer_share: Fraction (0 to 1) of an agent's unreserved CPUs and memory that must be
+            free for an offer. Reserved resources are always offered to their role.
+        max_offer: Cap on the named scalars in one grant, or EMPTY for no cap. A framework gets one
+            capped grant per agent and cycle, unless its unmet needs are larger.
+        unfair: Scarce scalars that are excluded from the dominant share.
+        short_share: Fraction of each agent's scalars that is set aside for short tasks and granted
+            separately. 0 disables this.
+        short_max_s: Maximum duration of a short task.
+        fair_guarantee: Whether a fair share of the remaining resources is guaranteed where the
+            operator has set no guarantee.
+        victims: Victim policy: "youngest", "most-over", "cost", a name from the entry-point group
+            `mesos_py.victims`, or "off" to disable revocation.
+        victim_policy: The `mesos_py.victims.VictimPolicy` named by `victims`. The built-in
+            allocators need it only for third-party policies.
+        revocation_patience_s: How long needs must stay unmet before revocation starts.
+        revocation_interval_s: Time between revocation rounds.
+        revocation_cap: Maximum fraction of the cluster revoked per round.
+        revocation_hold_s: How long freed resources are held for the beneficiary.
+        preempt: Whether a priority-aware allocator revokes from lower-priority frameworks.
+        seed: Seed for random choices.
     """
 
     policies: Mapping[str, RolePolicy] = field(default_factory=dict)
@@ -417,39 +445,47 @@ class AllocatorOptions:
 
 
 class Allocator(ABC):
-    """See the module's docstring for who calls what and when."""
+    """Base class of allocators. The module docstring describes the call sequence."""
 
     @abstractmethod
     def tell(self, event: Event) -> None:
-        """Note a change.  Unknown ids are ignored: messages may cross.
+        """Record a change in the cluster.
 
-        Raises InvalidValue for a policy that RolePolicy.check refuses, and nothing
-        else."""
+        Unknown ids are ignored, because events can race with removals.
+
+        Raises:
+            InvalidValue: A policy fails `RolePolicy.check`. No other exception is allowed.
+        """
 
     @abstractmethod
     def allocate(self, view: ClusterView, now_s: float) -> list[Grant]:
-        """Decide who gets what is free, after each grant on the new shares.
+        """Run one allocation cycle, re-ranking frameworks after each grant.
 
-        At most one grant per (framework, role, agent, max_task_s); all grants of an
-        agent together fit what `view.free` says; none to an inactive framework or
-        agent.  The work grows with what changed since the last call.
+        There is at most one grant per (framework, role, agent, max_task_s). The grants for an agent
+        must together fit `view.free`, and none may involve an inactive framework or agent. The cost
+        should be proportional to the changes since the last call.
         """
 
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
-        """What to take back for those who are owed it, beside what is in progress.
+        """Return new revocations to start, excluding those in progress (default: none).
 
-        Each is answered by one RevocationEnded, sooner or later.  None by default."""
+        The master eventually sends one `RevocationEnded` for each.
+        """
         return []
 
     def called_off(self) -> list[Revocation]:
-        """Of those in progress, what is needed no more: no further stage of it is to be
-        carried out.  Each is told once, and is answered by RevocationEnded as before.
-        Asked for after each `revocations`.  None by default."""
+        """Return the revocations in progress that should be cancelled (default: none).
+
+        The master calls this after each `revocations`. Return each revocation once; the master
+        still sends its `RevocationEnded`.
+        """
         return []
 
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
-        """What each framework is guaranteed now: scalars, in thousandths, by framework
-        id.  Never is anything taken back below it.  Nobody anything by default."""
+        """Return the guaranteed scalars, in thousandths, by framework id (default: empty).
+
+        Revocation never takes a framework below its guarantee.
+        """
         return {}
 
     def may_want(self, framework_id: str, offered: Grant, view: ClusterView, now_s: float) -> bool:
@@ -460,45 +496,51 @@ class Allocator(ABC):
         return True
 
     def waiting(self) -> Mapping[str, str]:
-        """Frameworks that are not admitted, each with the reason in words.  Nobody by
-        default."""
+        """Return the reason for each framework that is not admitted, by id (default: empty)."""
         return {}
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:
-        """Where every role and every framework in each of its roles stands.  Changes
-        nothing.  Nothing by default."""
+        """Return the share and rank of every role and of every framework in each of its roles.
+
+        Must not change state. The default is empty.
+        """
         return ()
 
     def next_wake_s(self) -> float | None:
-        """The monotonic second of the next expiry that may allow a grant.
+        """Return the monotonic time of the next expiry that may allow a grant.
 
-        None: nothing can change without an event.  Asked after each `allocate`."""
+        The master calls this after each `allocate`. None means that only an event can allow one.
+        """
         return None
 
     def failures(self) -> Mapping[str, Failure]:
-        """By framework or agent id: whose records raised something.  For metrics
-        and logs; ids that were removed are forgotten.  None by default."""
+        """Return exception counts by framework or agent id, for metrics and logs.
+
+        Removed ids are omitted. The default is empty.
+        """
         return {}
 
     def passed_over(self, framework_id: str) -> Sequence[PassedOver]:
-        """Why the framework was passed over since it came, by role and reason, counted.
-        Nothing by default."""
+        """Return the framework's cumulative skip counts by role and reason (default: empty)."""
         return ()
 
     @abstractmethod
     def explain(self, framework_id: str, view: ClusterView, now_s: float) -> list[Skip]:
-        """Why the framework would get nothing now, agent by agent; [] if it would.
+        """Return the reasons why the framework would get no offer now, per agent.
 
-        Changes nothing.  Unknown frameworks: []."""
+        The list is empty if the framework would get an offer or is unknown. Must not change state.
+        """
 
     @abstractmethod
     def shares(self, view: ClusterView) -> Mapping[str, float]:
-        """The share of each role that has a framework or a policy: the dominant
-        share divided by the weight, unless the allocator's own documentation says
-        otherwise.  Roles of inactive and suppressed frameworks are among them."""
+        """Return the share of each role that has a framework or a policy.
+
+        This is the dominant share divided by the weight, unless the allocator documents another
+        measure. Roles of inactive and suppressed frameworks are included.
+        """
 
 
 def fits_any(free: Resources, alternatives: Iterable[Resources]) -> bool:
-    """Whether `free` contains one of the alternatives; true if there are none."""
+    """Return whether `free` contains one of the alternatives, or there are no alternatives."""
     listed = list(alternatives)
     return not listed or any(free.contains(wanted) for wanted in listed)

@@ -1,8 +1,8 @@
-"""Offer constraints: which agents a framework wants to be offered at all.
+"""Offer constraints, which restrict the agents that are offered to a framework.
 
-The form is that of Mesos 1.11 (scheduler.proto, OfferConstraints): per role a list
-of groups; an agent passes if all constraints of one group hold.  Attributes that
-are not texts pass the text predicates, as in Mesos.
+The format is OfferConstraints from Mesos 1.11. Each role has a list of groups, and an agent matches
+if it satisfies every constraint in some group. As in Mesos, non-text attributes satisfy all text
+predicates.
 """
 
 from __future__ import annotations
@@ -32,8 +32,10 @@ _PSEUDO: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """What constraints look at.  `texts` holds text attributes by name, `others`
-    the names of attributes of another type."""
+    """The agent properties that constraints are evaluated against.
+
+    `texts` holds the text attributes by name, and `others` the names of all other attributes.
+    """
 
     hostname: str
     texts: Mapping[str, str]
@@ -44,7 +46,7 @@ class Host:
 
 @dataclass(frozen=True, slots=True)
 class Term:
-    """One predicate on one attribute.  `pattern` is a compiled RE2 or None."""
+    """A predicate on one attribute. `pattern` is the compiled RE2 of a regex predicate."""
 
     pseudo: str | None
     attribute: str | None
@@ -53,6 +55,7 @@ class Term:
     pattern: re2._Regexp | None = None
 
     def holds(self, host: Host) -> bool:
+        """Return whether `host` satisfies the predicate."""
         if self.attribute is not None and self.attribute in host.others:
             return self.predicate != "not_exists"
         value = self._value(host)
@@ -90,11 +93,12 @@ class Term:
 
 @dataclass(frozen=True, slots=True)
 class Constraint:
-    """Groups of terms: an agent passes if every term of some group holds."""
+    """The offer constraint of one role: an OR of groups, each of which is an AND of terms."""
 
     groups: tuple[tuple[Term, ...], ...]
 
     def allows(self, host: Host) -> bool:
+        """Return whether `host` satisfies every term of at least one group."""
         return any(all(term.holds(host) for term in group) for group in self.groups)
 
     def __str__(self) -> str:
@@ -102,7 +106,7 @@ class Constraint:
 
 
 def hosts_only(hostnames: list[str]) -> pb.OfferConstraints.RoleConstraints:
-    """The wire form of "only these hosts"."""
+    """Build role constraints that match only the given host names."""
     selector = pb.AttributeConstraint.Selector(
         pseudoattribute_type=pb.AttributeConstraint.Selector.HOSTNAME
     )
@@ -125,10 +129,10 @@ def hosts_only(hostnames: list[str]) -> pb.OfferConstraints.RoleConstraints:
 def from_proto(
     field: str, message: pb.OfferConstraints, roles: tuple[str, ...]
 ) -> dict[str, Constraint]:
-    """Checked constraints by role.
+    """Validate and compile offer constraints, and return them by role.
 
-    Raises InvalidValue for a role that the framework does not have, for no or
-    empty groups, a missing selector or predicate, and a pattern that RE2 refuses.
+    Raises InvalidValue for a role that is not in `roles`, missing or empty groups, a missing
+    selector or predicate, or an invalid RE2 pattern.
     """
     result: dict[str, Constraint] = {}
     for role, constraints in message.role_constraints.items():
@@ -168,19 +172,21 @@ def _term(where: str, item: pb.AttributeConstraint) -> Term:
 
 def _compiled(where: str, text: str) -> re2._Regexp:
     if len(text) > MAX_PATTERN_CHARS:
-        raise InvalidValue(where, text, f"a pattern has at most {MAX_PATTERN_CHARS} characters")
+        raise InvalidValue(
+            where, text, f"a pattern must have at most {MAX_PATTERN_CHARS} characters"
+        )
     options = re2.Options()
     options.log_errors = False
     options.max_mem = 1 << 16
     try:
         return re2.compile(text, options)
     except re2.error as error:
-        raise InvalidValue(where, text, f"is no usable pattern: {error}") from None
+        raise InvalidValue(where, text, f"is not a valid pattern: {error}") from None
 
 
 def host_of(info: types_pb2.AgentInfo) -> Host:
-    """What constraints see of an agent."""
-    # Of attributes with the same name, the first counts.
+    """Extract the host name, attributes and fault domain from an `AgentInfo`."""
+    # The first attribute wins if names repeat.
     first = {a.name: a for a in reversed(info.attributes)}.values()
     texts = {a.name: a.text.value for a in first if a.type == types_pb2.Value.TEXT}
     others = frozenset(a.name for a in first if a.type != types_pb2.Value.TEXT)

@@ -1,35 +1,37 @@
-"""The error tree of the project.
+"""The exception hierarchy.
 
-::
+```text
+MesosPyError
+├── InvalidValue
+│   └── InvalidResources
+├── NotFound
+├── Conflict
+│   ├── AlreadyExists
+│   └── InsufficientResources
+├── Refused
+│   ├── UnsupportedProtocol
+│   └── Superseded
+├── NotLeader
+├── Unavailable
+│   └── MasterUnreachable
+├── TooLarge
+├── PortInUse
+└── InternalError
+```
 
-    MesosPyError                 anything that we raise on purpose
-    ├── InvalidValue             an input is wrong: names the field and the value
-    │   └── InvalidResources     an amount, a range or a resources text is wrong
-    ├── NotFound                 an id that nobody here knows
-    ├── Conflict                 the request clashes with what is already there
-    │   ├── AlreadyExists        an id is taken
-    │   └── InsufficientResources  more is asked for than there is
-    ├── Refused                  understood and not done, for the reason given
-    │   ├── UnsupportedProtocol  the peer speaks a version that we do not
-    │   └── Superseded           another leadership has begun since
-    ├── NotLeader                this master does not lead; names who does
-    ├── Unavailable              a peer could not be reached or went away
-    │   └── MasterUnreachable    no master answered at any address given
-    ├── TooLarge                 a message or value is over its limit
-    ├── PortInUse                an address cannot be bound
-    └── InternalError            a rule of ours was broken: a bug
-
-Errors carry fields, so that whoever shows them can show the parts; the text is
-complete without them.  `rpc.py` holds the one table from these to gRPC codes.
+`mesos_py.transport.rpc` maps these exceptions to gRPC status codes.
 """
 
 from __future__ import annotations
 
 
 class MesosPyError(Exception):
-    """Base of all errors of this project.
+    """Base class of all mesos-py exceptions.
 
-    `code` is a stable word for programs; `fields` holds the parts of the text.
+    Attributes:
+        code: Stable, machine-readable identifier of the error type.
+        message: Complete human-readable description.
+        fields: Structured details that also appear in the message.
     """
 
     code = "error"
@@ -40,7 +42,7 @@ class MesosPyError(Exception):
         self.fields = fields
 
     def __reduce__(self) -> tuple[object, ...]:
-        # Exceptions with keyword arguments do not survive pickling by themselves.
+        # Default exception pickling does not support keyword arguments.
         return (_rebuild, (type(self), self.message, self.fields))
 
     def __repr__(self) -> str:
@@ -55,18 +57,24 @@ def _rebuild(cls: type[MesosPyError], message: str, fields: dict[str, object]) -
 
 
 def shown(value: object, limit: int = 200) -> str:
-    """`value` as it may stand in an error text: quoted, on one line, shortened."""
+    """Format `value` for an error message, quoting strings and truncating to `limit`."""
     return shortened(repr(value) if isinstance(value, (str, bytes)) else value, limit)
 
 
 def shortened(value: object, limit: int = 500) -> str:
-    """`value` as text of at most `limit` characters: for what goes back to a peer."""
+    """Return `str(value)` truncated to at most `limit` characters."""
     text = str(value)
     return text if len(text) <= limit else text[: limit - 1] + "…"
 
 
 class InvalidValue(MesosPyError):
-    """An input is wrong.  `field` is its path, `value` what was given."""
+    """An input failed validation.
+
+    Attributes:
+        field: Name or dotted path of the input.
+        value: The rejected value.
+        reason: The rule that the value violates.
+    """
 
     code = "invalid-value"
 
@@ -82,16 +90,18 @@ class InvalidValue(MesosPyError):
         return (type(self), (self.field, self.value, self.reason))
 
     def under(self, prefix: str) -> InvalidValue:
-        """The same error, its field named as a part of `prefix`."""
+        """Return a copy of this error with `prefix` prepended to the field path."""
         return type(self)(f"{prefix}.{self.field}", self.value, self.reason)
 
 
 class InvalidResources(InvalidValue):
+    """A resource quantity, range or specification is invalid."""
+
     code = "invalid-resources"
 
 
 class NotFound(MesosPyError):
-    """`kind` is what was looked for ("task", "agent"), `name` the id given."""
+    """An object does not exist. `kind` is its type, such as "task", and `name` is its id."""
 
     code = "not-found"
 
@@ -106,33 +116,43 @@ class NotFound(MesosPyError):
 
 
 class Conflict(MesosPyError):
+    """The request conflicts with the current state."""
+
     code = "conflict"
 
 
 class AlreadyExists(Conflict):
+    """The id is already in use."""
+
     code = "already-exists"
 
 
 class InsufficientResources(Conflict):
+    """More resources were requested than are available."""
+
     code = "insufficient-resources"
 
 
 class Refused(MesosPyError):
+    """A well-formed request was rejected. The message gives the reason."""
+
     code = "refused"
 
 
 class UnsupportedProtocol(Refused):
+    """The peer uses an unsupported protocol version."""
+
     code = "unsupported-protocol"
 
 
 class Superseded(Refused):
-    """What leads with `epoch` may not write any more; `newer` is the epoch that may."""
+    """The leader of `epoch` may no longer write, because the epoch `newer` has begun."""
 
     code = "superseded"
 
     def __init__(self, epoch: int, newer: int) -> None:
         super().__init__(
-            f"the leadership of epoch {epoch} is over: epoch {newer} has begun",
+            f"leader epoch {epoch} was superseded by epoch {newer}",
             epoch=epoch,
             newer=newer,
         )
@@ -144,13 +164,13 @@ class Superseded(Refused):
 
 
 class NotLeader(MesosPyError):
-    """`leader` is the address of the master that leads, or None."""
+    """The contacted master is not the leader. `leader` is the leader's address, if known."""
 
     code = "not-leader"
 
     def __init__(self, leader: str | None) -> None:
         super().__init__(
-            f"this master does not lead; the leader is {leader or 'not known'}", leader=leader
+            f"this master is not the leader; the leader is {leader or 'not known'}", leader=leader
         )
         self.leader = leader
 
@@ -159,20 +179,30 @@ class NotLeader(MesosPyError):
 
 
 class Unavailable(MesosPyError):
+    """A peer could not be reached, or the connection was lost."""
+
     code = "unavailable"
 
 
 class MasterUnreachable(Unavailable):
+    """No leading master responded at any of the given addresses."""
+
     code = "master-unreachable"
 
 
 class TooLarge(MesosPyError):
+    """A message or value exceeds its size limit."""
+
     code = "too-large"
 
 
 class PortInUse(MesosPyError):
+    """A listening address could not be bound."""
+
     code = "port-in-use"
 
 
 class InternalError(MesosPyError):
+    """An internal invariant was violated, which indicates a bug in mesos-py."""
+
     code = "internal"

@@ -1,13 +1,13 @@
-"""The operator's side of the master: a synchronous client of `OperatorService`.
+"""A synchronous client for the master's operator API.
 
-::
+```python
+with OperatorClient("127.0.0.1:5060") as master:
+    for task in master.tasks():
+        print(task.task_id.value)
+```
 
-    with OperatorClient("127.0.0.1:5060") as master:
-        for task in master.tasks():
-            print(task.task_id.value)
-
-Every method raises MasterUnreachable when no master of the list answers in time,
-and otherwise the error that the master raised (errors.py).
+Requests raise MasterUnreachable if no leader responds in time. Errors from the master are raised as
+the matching class of `mesos_py.errors`.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 T = TypeVar("T")
 
 DEFAULT_MASTER: Final = "127.0.0.1:5060"
-# A log that is being followed survives a master or agent that is away this long.
+# How long `read_log` retries during a master or agent outage when following a log.
 FOLLOW_PATIENCE_S: Final = 30.0
 _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 2.0
@@ -52,19 +52,22 @@ _QUIET_STREAM_S: Final = 25.0
 
 
 class LogPart(NamedTuple):
-    """Bytes of a file and where in it they stand."""
+    """A chunk of a log file and its byte offset."""
 
     offset: int
     data: bytes
 
 
 class OperatorClient:
-    """The master that leads: among `host:port[,host:port...]`, or by `zk://.../path`.
+    """A blocking client that sends operator calls to the leading master.
 
-    `timeout_s` is for each call as a whole, whatever it takes to find the leader.
-    `election_timeout_s` is extra time for an election that is in progress: ZooKeeper names
-    a leader that does not respond, or only masters that do not lead respond.
-    Not thread-safe; `close` it, or use it in a `with`.
+    Not thread-safe. Use it as a context manager or call `close`.
+
+    Args:
+        master: `host:port[,host:port...]` or `zk://host:port[,...]/path`.
+        timeout_s: Timeout for each call, including finding the leader.
+        election_timeout_s: Extra time to wait if an election is in progress, that is, if the leader
+            in ZooKeeper does not respond or only standby masters do.
     """
 
     def __init__(
@@ -94,27 +97,29 @@ class OperatorClient:
         self.close()
 
     def close(self) -> None:
-        """Let go of the connections.  Idempotent."""
+        """Close all connections. Idempotent."""
         for channel in self._channels.values():
             channel.close()
         self._channels.clear()
 
-    # ---- Questions -------------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     def version(self) -> types_pb2.VersionInfo:
+        """Return the master's version information."""
         return self.execute(pb.Call(type=pb.Call.GET_VERSION)).get_version.version_info
 
     def agents(self) -> list[pb.Response.GetAgents.Agent]:
+        """Return the registered agents and their resources."""
         return list(self.execute(pb.Call(type=pb.Call.GET_AGENTS)).get_agents.agents)
 
     def frameworks(self) -> pb.Response.GetFrameworks:
-        """Those that are there and those that are not any more, each with its offers."""
+        """Return the current and completed frameworks, with their outstanding offers."""
         return self.execute(pb.Call(type=pb.Call.GET_FRAMEWORKS)).get_frameworks
 
     def tasks(
         self, framework_id: str | None = None, task_id: str | None = None
     ) -> list[types_pb2.Task]:
-        """Tasks of all three kinds: active, unreachable and ended ones, in this order."""
+        """Return active, unreachable and completed tasks in that order, filtered by any ids."""
         call = pb.Call(type=pb.Call.GET_TASKS)
         if framework_id is not None:
             call.get_tasks.framework_id.value = framework_id
@@ -124,12 +129,13 @@ class OperatorClient:
         return [*answer.tasks, *answer.unreachable_tasks, *answer.completed_tasks]
 
     def roles(self) -> list[types_pb2.Role]:
+        """Return the roles known to the master."""
         return list(self.execute(pb.Call(type=pb.Call.GET_ROLES)).get_roles.roles)
 
     def explain(
         self, framework_id: str | None = None, task_id: str | None = None
     ) -> list[pb.Response.Explain.Framework]:
-        """Why a framework gets what it gets; without ids: all that are connected."""
+        """Explain the allocation of a framework or task, by default of all connected frameworks."""
         call = pb.Call(type=pb.Call.EXPLAIN, explain=pb.Call.Explain())
         if framework_id is not None:
             call.explain.framework_id.value = framework_id
@@ -138,7 +144,7 @@ class OperatorClient:
         return list(self.execute(call).explain.frameworks)
 
     def explain_role(self, role: str) -> pb.Response.Explain.Role:
-        """Where a role stands, and what its frameworks wait for.  Raises NotFound."""
+        """Return a role's share and rank and its frameworks' unmet demand. Raises NotFound."""
         if not role:
             raise InvalidValue("role", role, "must not be empty")
         call = pb.Call(type=pb.Call.EXPLAIN, explain=pb.Call.Explain(role=role))
@@ -151,9 +157,9 @@ class OperatorClient:
         *,
         agents_s: float | None = None,
     ) -> pb.Response.GetUsage:
-        """What containers use: all, or those of one framework or on one agent.
+        """Return the resource usage of containers, optionally for one framework or agent.
 
-        Agents that do not answer within `agents_s` (None: 2) are named in `missing`.
+        Agents that do not respond within `agents_s` seconds (default 2) are listed in `missing`.
         """
         call = pb.Call(type=pb.Call.GET_USAGE, get_usage=pb.Call.GetUsage())
         if framework_id is not None:
@@ -164,10 +170,13 @@ class OperatorClient:
             call.get_usage.timeout_seconds = agents_s
         return self.execute(call).get_usage
 
-    # ---- Orders ----------------------------------------------------------
+    # --- Commands --------------------------------------------------------------------------------
 
     def kill_task(self, framework_id: str, task_id: str, *, grace_s: float | None = None) -> None:
-        """Ask for the task's end; returns when the master has taken the order."""
+        """Kill a task, without waiting for it to exit.
+
+        `grace_s` overrides the task's grace period between SIGTERM and SIGKILL.
+        """
         call = pb.Call(type=pb.Call.KILL_TASK)
         call.kill_task.framework_id.value = framework_id
         call.kill_task.task_id.value = task_id
@@ -177,7 +186,7 @@ class OperatorClient:
         self.execute(call)
 
     def teardown(self, framework_id: str) -> None:
-        """End the framework and all its tasks."""
+        """Remove a framework and kill all of its tasks."""
         call = pb.Call(type=pb.Call.TEARDOWN)
         call.teardown.framework_id.value = framework_id
         self.execute(call)
@@ -185,12 +194,18 @@ class OperatorClient:
     def reserve_resources(
         self, agent_id: str, resources: Resources, source: Resources = EMPTY
     ) -> None:
-        """Reserve a part of an agent: `resources` as they are to be (`mesos_py.reserved_for`).
+        """Reserve resources on an agent, rescinding offers that contain them.
 
-        source: how they are reserved now, if that is not the same without the last
-            reservation.
-        Offers of what it takes are rescinded.  Raises NotFound, InvalidValue, and Conflict
-        where there is not as much that nobody uses.
+        Args:
+            agent_id: Id of the agent.
+            resources: The desired result, built with `mesos_py.reserved_for`.
+            source: The resources as currently reserved. Defaults to `resources` without their last
+                reservation.
+
+        Raises:
+            NotFound: The agent is unknown.
+            InvalidValue: The resources are invalid.
+            Conflict: The agent does not have enough unused resources.
         """
         call = pb.Call(type=pb.Call.RESERVE_RESOURCES)
         call.reserve_resources.agent_id.value = agent_id
@@ -199,9 +214,9 @@ class OperatorClient:
         self.execute(call)
 
     def unreserve_resources(self, agent_id: str, resources: Resources) -> None:
-        """Take their last reservation from `resources`, which was made while the agent ran.
+        """Remove the last dynamic reservation from `resources`.
 
-        Raises as `reserve_resources`.
+        Raises the same errors as `reserve_resources`.
         """
         call = pb.Call(type=pb.Call.UNRESERVE_RESOURCES)
         call.unreserve_resources.agent_id.value = agent_id
@@ -209,9 +224,9 @@ class OperatorClient:
         self.execute(call)
 
     def create_volumes(self, agent_id: str, volumes: Resources) -> None:
-        """Make persistent volumes of reserved disk (`mesos_py.volume_on`).
+        """Create persistent volumes, built with `mesos_py.volume_on`, from reserved disk.
 
-        Raises as `reserve_resources`.
+        Raises the same errors as `reserve_resources`.
         """
         call = pb.Call(type=pb.Call.CREATE_VOLUMES)
         call.create_volumes.agent_id.value = agent_id
@@ -219,9 +234,9 @@ class OperatorClient:
         self.execute(call)
 
     def destroy_volumes(self, agent_id: str, volumes: Resources) -> None:
-        """Erase volumes that nobody uses, as the agent has them; their disk stays reserved.
+        """Delete unused volumes and their data. The disk stays reserved.
 
-        Raises as `reserve_resources`.
+        Pass `volumes` as the agent lists them. Raises the same errors as `reserve_resources`.
         """
         call = pb.Call(type=pb.Call.DESTROY_VOLUMES)
         call.destroy_volumes.agent_id.value = agent_id
@@ -229,9 +244,9 @@ class OperatorClient:
         self.execute(call)
 
     def grow_volume(self, agent_id: str, volume: Resources, addition: Resources) -> None:
-        """Make a volume that nobody uses larger by disk that is reserved in the same way.
+        """Grow an unused volume by `addition`, which is disk with the same reservation.
 
-        Raises as `reserve_resources`.
+        Raises the same errors as `reserve_resources`.
         """
         asked = volumes.grow_volume(volume, addition).grow_volume
         call = pb.Call(type=pb.Call.GROW_VOLUME)
@@ -241,9 +256,9 @@ class OperatorClient:
         self.execute(call)
 
     def shrink_volume(self, agent_id: str, volume: Resources, subtract_mb: float) -> None:
-        """Make a volume that nobody uses smaller by so much, which is reserved disk then.
+        """Shrink an unused volume by `subtract_mb`, which becomes reserved disk again.
 
-        Raises as `reserve_resources`.
+        Raises the same errors as `reserve_resources`.
         """
         asked = volumes.shrink_volume(volume, subtract_mb).shrink_volume
         call = pb.Call(type=pb.Call.SHRINK_VOLUME)
@@ -260,26 +275,32 @@ class OperatorClient:
         *,
         force: bool = False,
     ) -> None:
-        """Say what the role may have, under the names of `policy` in `fields` (none: all).
+        """Update a role's policy, and return once the change is stored and in effect.
 
-        Returns when that is stored and in effect.  `force`: take guarantees that the
-        agents of now cannot keep together.
+        Args:
+            role: Role name.
+            policy: New values.
+            fields: Names of the `policy` fields to update. Defaults to all fields.
+            force: Accept guarantees whose sum exceeds the current cluster capacity.
         """
         call = pb.Call(type=pb.Call.UPDATE_ROLES)
         call.update_roles.changes.add(role=role, policy=policy, fields=fields)
         call.update_roles.force = force
         self.execute(call)
 
-    # ---- Agents out of service and back ------------------------------------
+    # --- Agent draining and removal --------------------------------------------------------------
 
     def drain_agent(
         self, agent_id: str, *, max_grace_s: float | None = None, mark_gone: bool = False
     ) -> None:
-        """Have all tasks on the agent end; nothing is offered there any more.
+        """Stop offering an agent and kill all of its tasks.
 
-        Returns when that is stored; `agents` says when the agent is drained.
-        `max_grace_s` replaces a grace of a task that is longer, or that it does not have.
-        With `mark_gone` the agent can never come back once it is drained.
+        Returns once the request is stored. Poll `agents` to see when draining is complete.
+
+        Args:
+            agent_id: Id of the agent.
+            max_grace_s: Cap on kill grace periods, also used for tasks that have none.
+            mark_gone: Remove the agent permanently once it is drained.
         """
         call = pb.Call(type=pb.Call.DRAIN_AGENT)
         call.drain_agent.agent_id.value = agent_id
@@ -291,48 +312,49 @@ class OperatorClient:
         self.execute(call)
 
     def deactivate_agent(self, agent_id: str) -> None:
-        """Offer nothing of the agent any more; its tasks go on."""
+        """Stop offering an agent's resources. Its tasks keep running."""
         call = pb.Call(type=pb.Call.DEACTIVATE_AGENT)
         call.deactivate_agent.agent_id.value = agent_id
         self.execute(call)
 
     def reactivate_agent(self, agent_id: str) -> None:
-        """Offer the agent again, which was deactivated or has been drained."""
+        """Resume offers from a deactivated or drained agent."""
         call = pb.Call(type=pb.Call.REACTIVATE_AGENT)
         call.reactivate_agent.agent_id.value = agent_id
         self.execute(call)
 
     def mark_agent_gone(self, agent_id: str) -> None:
-        """The agent never comes back: it is told to end, and its tasks count as ended."""
+        """Remove an agent permanently. It is shut down and its tasks become terminal."""
         call = pb.Call(type=pb.Call.MARK_AGENT_GONE)
         call.mark_agent_gone.agent_id.value = agent_id
         self.execute(call)
 
-    # ---- Machines that are to be absent ------------------------------------
+    # --- Maintenance -----------------------------------------------------------------------------
 
     def maintenance_schedule(self) -> maintenance_pb2.Schedule:
+        """Return the cluster's maintenance schedule."""
         answer = self.execute(pb.Call(type=pb.Call.GET_MAINTENANCE_SCHEDULE))
         return answer.get_maintenance_schedule.schedule
 
     def maintenance_status(self) -> maintenance_pb2.ClusterStatus:
-        """Machines that are to go, with what frameworks say to that, and those that are down."""
+        """Return the draining machines, with inverse offer responses, and the down machines."""
         answer = self.execute(pb.Call(type=pb.Call.GET_MAINTENANCE_STATUS))
         return answer.get_maintenance_status.status
 
     def update_maintenance_schedule(self, schedule: maintenance_pb2.Schedule) -> None:
-        """Replace the whole schedule."""
+        """Replace the entire maintenance schedule."""
         call = pb.Call(type=pb.Call.UPDATE_MAINTENANCE_SCHEDULE)
         call.update_maintenance_schedule.schedule.CopyFrom(schedule)
         self.execute(call)
 
     def start_maintenance(self, machines: Iterable[types_pb2.MachineID]) -> None:
-        """Take these machines away, which are in the schedule: their tasks are lost."""
+        """Mark scheduled machines as down. Their tasks are lost."""
         call = pb.Call(type=pb.Call.START_MAINTENANCE)
         call.start_maintenance.machines.extend(machines)
         self.execute(call)
 
     def stop_maintenance(self, machines: Iterable[types_pb2.MachineID]) -> None:
-        """These machines are back; they are in the schedule no more."""
+        """Mark machines as up again and remove them from the schedule."""
         call = pb.Call(type=pb.Call.STOP_MAINTENANCE)
         call.stop_maintenance.machines.extend(machines)
         self.execute(call)
@@ -349,19 +371,27 @@ class OperatorClient:
         length: int = 0,
         follow: bool = False,
     ) -> Iterator[LogPart]:
-        """Yield the file as it is and, with `follow`, as it grows until the task ends.
+        """Yield chunks of a file in a task's sandbox, resuming after connection failures.
 
-        `offset` below zero counts from the end; `length` 0 is all there is.  When the
-        link breaks it goes on where it was; raises Unavailable when that does not
-        succeed within `timeout_s`, or FOLLOW_PATIENCE_S with `follow`.
+        Args:
+            framework_id: Id of the task's framework.
+            task_id: Id of the task.
+            path: File path relative to the sandbox.
+            offset: First byte to read. A negative value counts from the end.
+            length: Maximum number of bytes, or 0 for no limit.
+            follow: Keep reading appended data until the task ends.
+
+        Raises:
+            NotFound: The task or file does not exist.
+            Unavailable: Reading could not resume within `timeout_s` (30 s with `follow`).
         """
         request = agent_pb2.ReadLogRequest(path=path, offset=offset, length=length, follow=follow)
         request.framework_id.value = framework_id
         request.task_id.value = task_id
         retry = _Retry(FOLLOW_PATIENCE_S if follow else self.timeout_s)
-        # Before the first byte a plain reader is better told at once.
+        # Without `follow`, fail immediately unless some data has been read.
         again = follow
-        # A master that has just started learns of the task when its agent comes back.
+        # After a failover, NotFound is temporary until the task's agent re-registers.
         known = False
         while True:
             began_s = time.monotonic()
@@ -384,9 +414,8 @@ class OperatorClient:
 
     def _chunks(self, request: agent_pb2.ReadLogRequest) -> Iterator[agent_pb2.LogChunk]:
         if self._leader is None:
-            # Whether a stream is answered shows only with its first chunk, which
-            # may take for ever: so who leads is found out beforehand,
-            # by a call that only a leader answers.
+            # A stream's first chunk can take arbitrarily long, so find the leader first with a call
+            # that only the leader serves.
             self.execute(pb.Call(type=pb.Call.GET_WEIGHTS))
         leader = cast(Address, self._leader)
         stream = self._stub(leader).ReadLog(request)
@@ -400,7 +429,7 @@ class OperatorClient:
     # ---- Finding the leader ----------------------------------------------
 
     def execute(self, call: pb.Call) -> pb.Response:
-        """One call in the form of the wire, for what has no method here."""
+        """Send a raw operator `Call` to the leader and return its response."""
         return self._at_leader(lambda stub, within_s: stub.Execute(call, timeout=within_s))
 
     def _at_leader(self, use: Callable[[OperatorServiceStub, float], T]) -> T:
@@ -430,7 +459,7 @@ class OperatorClient:
         search = new_search(self._where, self._leader, deadline)
         failures: list[str] = []
         while (address := search.next()) is not None:
-            # One address that swallows packets must leave time for the others.
+            # An unresponsive address must leave time to try the others.
             share_s = max(deadline - time.monotonic(), 0.0) / (search.others + 1)
             try:
                 answer = use(self._stub(address), share_s)
@@ -458,7 +487,7 @@ class OperatorClient:
 
 
 class _Retry:
-    """Growing pauses, for at most `patience_s` from the first failure after a reset."""
+    """Exponential backoff with a timeout that starts at the first failure after a reset."""
 
     def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
@@ -469,7 +498,7 @@ class _Retry:
         self._pause_s = _FIRST_PAUSE_S
 
     def pause(self) -> bool:
-        """Wait a little; False, at once, if there is no more time."""
+        """Sleep before the next attempt, or return False if that would exceed the timeout."""
         if self._until is None:
             self._until = time.monotonic() + self._patience_s
         if time.monotonic() + self._pause_s > self._until:
@@ -480,7 +509,7 @@ class _Retry:
 
 
 def advance(request: agent_pb2.ReadLogRequest, chunk: agent_pb2.LogChunk) -> bool:
-    """Make `request` ask for what follows `chunk`; False if that was all it wanted."""
+    """Update `request` to resume after `chunk`. Return False if nothing is left to read."""
     request.offset = chunk.offset + len(chunk.data)
     if request.length:
         request.length -= min(len(chunk.data), request.length)

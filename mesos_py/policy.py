@@ -1,4 +1,4 @@
-"""What operators say of a role: weight, priority, guarantee, limits, agents of its own."""
+"""Role policies: weight, priority, guarantee, limits and dedicated agents."""
 
 from __future__ import annotations
 
@@ -19,14 +19,17 @@ _ZERO: Final = re.compile(r"[+-]?(0+(\.0*)?|\.0+)(E[+-]?[0-9]+)?\s*([KMGTP]I?)?B
 
 @dataclass(frozen=True, slots=True)
 class RolePolicy:
-    """Amounts are scalars in thousandths; a name that is absent says nothing of it.
+    """The operator's allocation policy for one role.
 
-    `weight`: roles with one parent share in this proportion.  `priority`: the highest
-    comes first, with an allocator that knows priorities.  `guarantee`: what the role,
-    with the roles below it, gets whenever it wants it.  `limit`: what it never gets
-    more of.  `need_limit`: the most that one framework of the role may state as its
-    needs.  `agents`: host names or agent ids that are offered to this role, and those
-    below it, only.
+    Quantities are scalars in thousandths. A resource that is not listed is unconstrained.
+
+    Attributes:
+        weight: Share relative to sibling roles.
+        priority: Rank under a priority-aware allocator, highest first.
+        guarantee: Resources that the role and its descendants can always get.
+        limit: Maximum resources of the role and its descendants.
+        need_limit: Maximum needs that one framework in the role may declare.
+        agents: Host names or ids of agents dedicated to the role and its descendants.
     """
 
     weight: float = 1.0
@@ -37,10 +40,10 @@ class RolePolicy:
     agents: frozenset[str] = frozenset()
 
     def check(self, role: str) -> None:
-        """Raises InvalidValue, naming the role and the field, for what cannot be."""
+        """Raise InvalidValue if a value is out of range or a guarantee exceeds its limit."""
         check_weight(role, self.weight)
         if not -(2**31) <= self.priority < 2**31:
-            raise InvalidValue(f"roles[{role}].priority", self.priority, "must be a 32-bit number")
+            raise InvalidValue(f"roles[{role}].priority", self.priority, "must be a 32-bit integer")
         for what in ("guarantee", "limit", "need_limit"):
             for name, milli in getattr(self, what).items():
                 if not 0 <= milli <= MAX_SCALAR * MILLI:
@@ -54,7 +57,7 @@ class RolePolicy:
 
     @property
     def is_default(self) -> bool:
-        """Whether it says nothing."""
+        """Whether every field has its default value."""
         return self == DEFAULT_POLICY
 
 
@@ -62,13 +65,13 @@ DEFAULT_POLICY: Final = RolePolicy()
 
 
 def check_weight(role: str, weight: float) -> None:
-    """Raises InvalidValue for a weight that is not a finite number above zero."""
+    """Raise InvalidValue unless `weight` is positive and finite."""
     if not 0 < weight < math.inf:
         raise InvalidValue(f"weights[{role}]", weight, "must be a finite number above zero")
 
 
 def ancestors(role: str) -> tuple[str, ...]:
-    """The role itself and those above it, the nearest first: a/b/c, a/b, a."""
+    """Return the role and its ancestors, nearest first: a/b/c, a/b, a."""
     found = [role]
     while "/" in role:
         role = role.rpartition("/")[0]
@@ -77,16 +80,18 @@ def ancestors(role: str) -> tuple[str, ...]:
 
 
 def is_under(role: str, above: str) -> bool:
-    """Whether `role` is `above`, or below it in the tree of roles."""
+    """Return whether `role` is `above` or one of its descendants."""
     return role == above or role.startswith(f"{above}/")
 
 
-# ---- The wire --------------------------------------------------------------------------
+# --- Conversion ----------------------------------------------------------------------------------
 
 
 def policy_from_proto(field: str, message: pb.RolePolicy) -> RolePolicy:
-    """From the wire.  Raises InvalidValue, naming a part of `field`, for names and amounts
-    that are none; what does not go together is for RolePolicy.check."""
+    """Convert a protobuf policy. Raises InvalidValue for invalid names or quantities.
+
+    Call `RolePolicy.check` on the result to verify that its fields are consistent.
+    """
     for host in message.agents:
         odd = any(char.isspace() or not char.isprintable() for char in host)
         if not host or odd or len(host) > _MAX_HOST_CHARS:
@@ -94,7 +99,7 @@ def policy_from_proto(field: str, message: pb.RolePolicy) -> RolePolicy:
     return RolePolicy(
         weight=message.weight if message.HasField("weight") else DEFAULT_POLICY.weight,
         priority=message.priority,
-        # A guarantee of nothing says nothing; a limit of nothing says a lot.
+        # A zero guarantee has no effect, unlike a zero limit.
         guarantee={
             name: milli
             for name, milli in _amounts(f"{field}.guarantees", message.guarantees).items()
@@ -110,7 +115,7 @@ def _amounts(field: str, scalars: Mapping[str, pb.Value.Scalar]) -> dict[str, in
     found: dict[str, int] = {}
     for name in sorted(scalars):
         value = scalars[name].value
-        # Resources know what is a name and an amount, and leave out what is nothing.
+        # Reuse the validation in `Resources`. It drops zeros, so substitute 1 for them.
         sample = pb.Value.Scalar(value=value or 1.0)
         item = pb.Resource(name=name, type=pb.Value.SCALAR, scalar=sample)
         milli = Resources.from_proto(field, [item]).scalars.get(name, 0)
@@ -121,7 +126,7 @@ def _amounts(field: str, scalars: Mapping[str, pb.Value.Scalar]) -> dict[str, in
 
 
 def policy_to_proto(policy: RolePolicy) -> pb.RolePolicy:
-    """For the wire; the weight and the priority are always said."""
+    """Convert a policy to protobuf, always setting the weight and priority."""
     message = pb.RolePolicy(
         weight=policy.weight, priority=policy.priority, agents=sorted(policy.agents)
     )
@@ -136,9 +141,10 @@ def policy_to_proto(policy: RolePolicy) -> pb.RolePolicy:
 
 
 def parse_amounts(field: str, text: str) -> dict[str, int]:
-    """Scalars, in thousandths, from a text such as "cpus:10;mem:2048"; zero is an amount.
+    """Parse "cpus:10;mem:2048" into thousandths by name, preserving zeros.
 
-    Raises InvalidResources naming the item."""
+    Raises InvalidResources naming the invalid item.
+    """
     found: dict[str, int] = {}
     for item in filter(None, (part.strip() for part in text.split(";"))):
         name, _, value = (part.strip() for part in item.partition(":"))

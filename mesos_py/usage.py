@@ -1,7 +1,6 @@
-"""What containers use, as rates between two looks, by container, framework or agent.
+"""Resource usage tables computed from two `OperatorClient.usage` samples.
 
-Pure.  Two answers of `OperatorClient.usage` go in, rows come out; each container's own
-timestamps count, so that answers that were long on their way do no harm.
+Rates use each container's own timestamps, so network delays do not distort them.
 """
 
 from __future__ import annotations
@@ -19,11 +18,11 @@ from mesos_py.v1.types_pb2 import ResourceStatistics
 Container = Response.GetContainers.Container
 Row = dict[str, Any]
 
-# Rows of one kind can be summed up over what is named here.
+# Groupings that `summed` accepts.
 CONTAINER: Final = "container"
 GROUPS: Final = (CONTAINER, "framework", "agent")
 
-# Per second, from numbers that only grow.
+# Columns computed as per-second rates of counters.
 _RATES: Final = {
     "io_read": ("io_read_bytes",),
     "io_write": ("io_write_bytes",),
@@ -31,7 +30,7 @@ _RATES: Final = {
     "net_tx": ("net_tx_bytes",),
 }
 _CPU: Final = ("cpus_user_time_secs", "cpus_system_time_secs")
-# As they are at this moment.
+# Columns copied from gauges.
 _AMOUNTS: Final = {
     "memory": "mem_total_bytes",
     "memory_rss": "mem_rss_bytes",
@@ -42,7 +41,7 @@ _AMOUNTS: Final = {
     "disk": "disk_used_bytes",
 }
 SUMMED: Final = ("cpu", "cpus", "mem", *_RATES, *_AMOUNTS)
-# What rows can be ordered by: the largest first, names from the beginning.
+# Sort key -> column.
 ORDERS: Final[Mapping[str, str]] = {
     "cpu": "cpu",
     "mem": "memory",
@@ -60,18 +59,24 @@ ORDERS: Final[Mapping[str, str]] = {
 
 @dataclass(frozen=True)
 class Names:
-    """Who is who: framework names by id."""
+    """Display names of frameworks, by id."""
 
     frameworks: Mapping[str, str]
 
     def framework(self, framework_id: str) -> str:
+        """Return the framework's name, or its id if the name is unknown."""
         return self.frameworks.get(framework_id) or framework_id
 
 
 def rows(
     before: pb.Response.GetUsage | None, after: pb.Response.GetUsage, names: Names
 ) -> list[Row]:
-    """One row per container of `after`; without a look before there are no rates."""
+    """Return one row (a dict) for each container in the sample `after`.
+
+    `cpus` and `mem` are the allocation in cores and MB. `cpu` is the usage in cores, `memory*` and
+    `disk` are in bytes, and `io_*` and `net_*` are in bytes per second. Unknown values are None,
+    including all rates if the container is not in the earlier sample `before`.
+    """
     earlier = {
         each.container_id.value: each.resource_statistics
         for agent in (before.agents if before is not None else ())
@@ -104,7 +109,7 @@ def _row(
         "agent_id": agent.agent_id.value,
         "hostname": agent.hostname,
         "containers": 1,
-        # What it was given: cores, and MB.
+        # Allocated cores and MB.
         "cpus": given.scalar("cpus"),
         "mem": given.scalar("mem"),
         "cpu": rate(before, after, _CPU),
@@ -121,15 +126,14 @@ def _row(
 def rate(
     before: ResourceStatistics | None, after: ResourceStatistics, fields: Sequence[str]
 ) -> float | None:
-    """By how much their sum has grown in a second; None if that cannot be told.
+    """Return the per-second growth of the sum of counter `fields`, or None if unknown.
 
-    Never below zero: a sum that has shrunk was counted anew, or lost a part (a process
-    that has ended), and has grown by nobody knows how much.
+    A decrease, caused by a counter reset or an exited process, counts as zero.
     """
     growth = _growth(before, after, fields)
     if growth is None or before is None:
         return None
-    # _growth has seen to it that time has passed.
+    # _growth guarantees a positive interval.
     return growth / (after.timestamp - before.timestamp)
 
 
@@ -160,9 +164,9 @@ def _share(part: float | None, whole: float | None) -> float | None:
 
 
 def summed(listed: Iterable[Row], group: str) -> list[Row]:
-    """Rows summed up by "framework" or "agent"; by "container" as they are.
+    """Aggregate rows by "framework" or "agent". Grouping by "container" changes nothing.
 
-    A sum is that of the rows that know the number, and None where none does.
+    Sums skip unknown values, and are None if all values are unknown.
     """
     if group not in GROUPS:
         raise InvalidValue("by", group, f"must be one of {', '.join(GROUPS)}")
@@ -188,7 +192,10 @@ def _sum(found: Sequence[Row], group: str) -> Row:
 
 
 def ordered(listed: Iterable[Row], order: str) -> list[Row]:
-    """By a column: the largest first, and what is not known last; equal ones by name."""
+    """Sort rows by a key of ORDERS: descending, with unknown values last and ties by name.
+
+    The key "name" sorts in ascending order.
+    """
     if order not in ORDERS:
         raise InvalidValue("sort", order, f"must be one of {', '.join(ORDERS)}")
     by_name = sorted(listed, key=lambda row: (row["name"], row.get("container_id", "")))

@@ -1,13 +1,11 @@
-"""Who has to go first when something is taken back: victim policies.
+"""Victim policies, which choose the tasks to kill when resources are revoked.
 
-A policy is a pure function that says what the end of one task would cost now.  Of the
-tasks that may be ended at all, an allocator of ours takes the cheapest, one after the
-other, until what is needed fits; between agents it compares the sums.  Who may be a
-victim is no question for a policy: nobody is taken below what he is guaranteed.
+A policy is a pure function that returns the cost of killing one task. The built-in allocators pick
+the cheapest tasks until the demand fits, and compare total costs between agents. The allocator
+decides which tasks are eligible, and never takes a framework below its guarantee.
 
-Others are found by the entry-point group `mesos_py.victims`: the name is what an
-operator gives for `--revocation`, the function is called as ours are.
-`mesos_py.testing.victims_contract` is the suite that each must pass.
+Register a third-party policy in the entry-point group `mesos_py.victims` and select it with
+`--revocation`. It must pass `mesos_py.testing.victims_contract`.
 """
 
 from __future__ import annotations
@@ -18,17 +16,20 @@ from typing import Final, TypeAlias
 
 from mesos_py.allocation import Tenant
 
-# What no policy is asked for: nothing is ever taken back.
+# The policy name that disables revocation.
 OFF: Final = "off"
 
 
 @dataclass(frozen=True, slots=True)
 class Victim:
-    """A task that may be ended.
+    """A candidate task for a victim policy to score.
 
-    `ran_s`: seconds since it was launched; inf: its agent did not say.  `share`:
-    the largest part of any one resource of the cluster that it holds.  `over`: how far
-    its framework is above what it is guaranteed, as such a part, before this task goes.
+    Attributes:
+        tenant: The task.
+        ran_s: Seconds since launch, or infinity if unknown.
+        share: The task's dominant share of the cluster.
+        over: Share of the cluster by which the framework exceeds its guarantee, including this
+            task.
     """
 
     tenant: Tenant
@@ -37,24 +38,23 @@ class Victim:
     over: float
 
 
-# A number from 0 to inf.  It may only grow while `over` falls.  Called for each candidate
-# of a plan, so it has to be quick; one that raises spares the task.
+# Returns a cost from 0 to infinity that must not decrease when `over` decreases. It is called for
+# every candidate, so it must be fast. If it raises, the task is spared.
 VictimPolicy: TypeAlias = Callable[[Victim], float]
 
 
 def youngest(victim: Victim) -> float:
-    """The seconds for which it has run: the least work is lost."""
+    """Prefer the most recently launched tasks, which loses the least work."""
     return victim.ran_s
 
 
 def most_over(victim: Victim) -> float:
-    """One after the other from whoever is then the furthest above its guarantee."""
+    """Prefer tasks of the framework that is furthest above its guarantee."""
     return max(1.0 - victim.over, 0.0)
 
 
 def cost(victim: Victim) -> float:
-    """What its framework says (TaskInfo.revocation_cost); else the seconds for which it
-    has run."""
+    """Use `TaskInfo.revocation_cost`, or the task's running time in seconds if that is unset."""
     said = victim.tenant.cost
     return victim.ran_s if said is None else said
 

@@ -1,0 +1,1 @@
+"""Small utilities shared by the SDK, the daemons and the frameworks."""

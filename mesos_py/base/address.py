@@ -1,4 +1,4 @@
-"""`host:port` as a value."""
+"""Parsing and formatting of `host:port` addresses."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def has_password(argument: str) -> bool:
 
 
 class Address(NamedTuple):
-    """Where a daemon can be reached.  `str()` is the text that `parse_address` reads."""
+    """The network address of a daemon. `str()` gives the form that `parse_address` accepts."""
 
     host: str
     port: int
@@ -35,25 +35,24 @@ class Address(NamedTuple):
 
 
 class MasterAddress(Address):
-    """Where a master can be reached by our own peers; `http`, if it is known, is where by
-    clients of HTTP.  Equal to the same address without that."""
+    """The gRPC address of a master, with its HTTP address if known. Equality ignores `http`."""
 
     http: Address | None = None
 
 
 def parse_address(text: str, field: str = "address") -> Address:
-    """Read `host:port`, `1.2.3.4:port` or `[v6]:port`.
+    """Parse `host:port`, `1.2.3.4:port` or `[v6]:port`.
 
-    Raises InvalidValue naming `field`.  Port 0 is refused: nobody can be reached
-    there (what to bind is a different thing, see the port flag of the daemons).
+    Raises InvalidValue naming `field`. Port 0 is rejected because this is an address to connect to,
+    not to bind.
     """
     host, colon, port = text.strip().rpartition(":")
     if not text.strip():
-        raise InvalidValue(field, text, "must not be empty; give host:port")
+        raise InvalidValue(field, text, "must not be empty; expected host:port")
     if "://" in text:
         raise InvalidValue(field, text, "must be host:port, without a scheme")
     if not colon or host.endswith(":") or (host.startswith("[") and not host.endswith("]")):
-        raise InvalidValue(field, text, "has no port; give host:port, or [v6]:port")
+        raise InvalidValue(field, text, "has no port; expected host:port or [v6]:port")
     if host.startswith("["):
         host = host[1:-1]
         try:
@@ -61,7 +60,7 @@ def parse_address(text: str, field: str = "address") -> Address:
         except ValueError as error:
             raise InvalidValue(field, text, f"{host!r} is not an IPv6 address") from error
     elif not _HOST.fullmatch(host):
-        reason = "an IPv6 address needs brackets" if ":" in host else "that is not a host name"
+        reason = "an IPv6 address needs brackets" if ":" in host else "not a valid host name"
         raise InvalidValue(field, text, f"{host!r}: {reason}")
     if not _PORT.fullmatch(port) or not 1 <= int(port) <= 65535:
         raise InvalidValue(field, text, f"port {port!r} is not a number from 1 to 65535")

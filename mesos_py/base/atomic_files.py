@@ -1,4 +1,4 @@
-"""Files that say something to other processes: all or nothing, and whose."""
+"""Atomic file writes and exclusive directory locks."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from mesos_py.errors import Conflict, InvalidValue
 
 
 def write_atomically(path: Path, text: str) -> None:
-    """Put `text` at `path` so that a reader sees all of it or nothing.
+    """Replace the file at `path` so that readers never see partial content.
 
-    The parent folder is made if it is missing.  Raises OSError.
+    Creates missing parent directories. Does not fsync. Raises OSError.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
@@ -24,18 +24,17 @@ def write_atomically(path: Path, text: str) -> None:
 
 
 class DirectoryLock:
-    """Holds a directory for one process, by flock: it ends with the process, however.
+    """An exclusive flock on a directory, released automatically when the process exits.
 
-    The lock file keeps the pid of its holder, for the error that others get.
+    The lock file contains the holder's pid, for error messages.
     """
 
     NAME = "lock"
 
     def __init__(self, directory: Path) -> None:
-        """Makes the directory if it is missing.
+        """Acquire the lock, creating the directory if necessary.
 
-        Raises Conflict naming the directory and the pid of its holder, InvalidValue
-        if the directory cannot be used.
+        Raises Conflict if another process holds it, or InvalidValue if the directory is unusable.
         """
         self.directory = directory
         try:
@@ -59,7 +58,7 @@ class DirectoryLock:
         os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0)
 
     def release(self) -> None:
-        """Give the directory up.  The file stays: removing it would race with a successor."""
+        """Release the lock. The file stays, because deleting it would race with the next holder."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1

@@ -1,4 +1,4 @@
-"""A memory of the newest keys, of bounded size."""
+"""A bounded mapping of recently added keys."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ V = TypeVar("V")
 
 
 class Recent(Generic[K, V]):
-    """A mapping that forgets its oldest entry when it has more than `size`."""
+    """A mapping that evicts its oldest entry when it exceeds `size` entries."""
 
     __slots__ = ("_entries", "_size")
 
@@ -28,7 +28,7 @@ class Recent(Generic[K, V]):
         return self._entries.get(key)
 
     def add(self, key: K, value: V) -> None:
-        """Note `key`; one that is there already keeps its age."""
+        """Insert or update `key`. An update does not change the eviction order."""
         self._entries[key] = value
         if len(self._entries) > self._size:
             del self._entries[next(iter(self._entries))]

@@ -1,8 +1,7 @@
-"""Time as a value that is handed in.
+"""Injectable clocks.
 
-The cores never read a clock.  Two clocks matter: durations and time-outs are
-measured on the monotonic one, which no clock step can disturb; what people read
-(`TaskStatus.timestamp`, "last offer at") is wall-clock time.
+The cores receive the time as an argument. Durations and timeouts use the monotonic clock, which is
+unaffected by clock adjustments. Displayed timestamps use the wall clock.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 
 class Now(NamedTuple):
-    """One moment on both clocks, in seconds."""
+    """A reading of the monotonic clock and the wall clock, in seconds."""
 
     monotonic_s: float
     wall_s: float
@@ -23,14 +22,14 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The clocks of this machine."""
+    """The operating system's clocks."""
 
     def now(self) -> Now:
         return Now(time.monotonic(), time.time())
 
 
 class ManualClock:
-    """A clock that stands still until it is told to move; for tests and simulations."""
+    """A clock that only moves when `advance` is called, for tests and simulations."""
 
     def __init__(self, monotonic_s: float = 1000.0, wall_s: float = 1_700_000_000.0) -> None:
         self.monotonic_s = monotonic_s
@@ -40,7 +39,7 @@ class ManualClock:
         return Now(self.monotonic_s, self.wall_s)
 
     def advance(self, seconds: float) -> Now:
-        """Move both clocks on by `seconds` and return the new moment."""
+        """Advance both clocks by `seconds` and return the new time."""
         self.monotonic_s += seconds
         self.wall_s += seconds
         return self.now()

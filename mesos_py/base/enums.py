@@ -1,4 +1,4 @@
-"""Names of enum values from the wire, where a newer peer may send numbers unknown here."""
+"""Protobuf enum names, tolerating unknown values from newer peers."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from typing import Any, Protocol
 
 
 class Names(Protocol):
-    """An enum of a generated module, such as `types_pb2.TaskState`."""
+    """A generated protobuf enum, such as `types_pb2.TaskState`."""
 
     def Name(self, number: Any) -> str: ...
 
 
 def name_of(names: Names, number: int) -> str:
-    """The name of `number`, or the number itself as text if it has none here."""
+    """Return the name of an enum value, or the number as a string if it is unknown."""
     try:
         return names.Name(number)
     except ValueError:

@@ -1,20 +1,17 @@
-"""The garbage collector of a process that runs for months."""
+"""Garbage collector settings for long-running daemons."""
 
 from __future__ import annotations
 
 import gc
 from typing import Final
 
-# Reference counts free nearly everything at once; what the collector looks for is rare
-# here.  Python's defaults (700, 10, 10) have it look through all young objects every few
-# messages and through everything every few seconds, which stops the world for a tenth of
-# a second in a large cluster.
+# Reference cycles are rare here. Python's defaults (700, 10, 10) trigger a full collection every
+# few seconds, which pauses the master of a large cluster for about 0.1 s.
 THRESHOLDS: Final = (50_000, 20, 100)
 
 
 def settle() -> None:
-    """To be called once a daemon is ready: what there is now stays, and is not looked at
-    again; what comes is looked at seldom."""
+    """Freeze existing objects and make collections less frequent. Call this after start-up."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(*THRESHOLDS)

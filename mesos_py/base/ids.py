@@ -1,6 +1,6 @@
-"""Ids: which texts may be one, and who makes new ones.
+"""Validation and generation of ids.
 
-The core never makes up an id by itself: it is given an `IdSource`.
+The cores get new ids from an injected `IdSource`, which keeps them deterministic.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from mesos_py.errors import InvalidValue
 
 MAX_ID_BYTES = 255  # NAME_MAX: ids name directories on the agents
 UUID_BYTES = 16
-# Nearly all ids; whatever is not one of these is looked at closely.
+# Fast path that matches nearly all valid ids.
 _PLAIN_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,254}", re.ASCII)
 
 
 def check_id(field: str, value: str) -> str:
-    """Return `value` if it may be an id, else raise InvalidValue naming `field`.
+    """Return `value` if it is a valid id, or raise InvalidValue naming `field`.
 
-    The rule is that of Mesos (src/common/validation.cpp): not empty, at most 255
-    bytes, not "." or "..", no control character, no slash or backslash.
+    As in Mesos (src/common/validation.cpp), an id has 1 to 255 bytes, is not "." or "..", and
+    contains no control characters, slashes or backslashes.
     """
     if _PLAIN_ID.fullmatch(value):
         return value
@@ -40,24 +40,23 @@ def check_id(field: str, value: str) -> str:
 
 
 def check_text(field: str, value: object) -> str:
-    """Return `value` if it is text that a message can have, else raise InvalidValue."""
+    """Return `value` if it is a string that can be encoded as UTF-8, or raise InvalidValue."""
     if not isinstance(value, str):
-        raise InvalidValue(field, value, "must be text")
+        raise InvalidValue(field, value, "must be a string")
     try:
         value.encode()
     except UnicodeEncodeError as error:
-        reason = f"has {value[error.start]!a}, which is no character"
+        reason = f"contains {value[error.start]!a}, which is not a valid character"
         raise InvalidValue(field, value, reason) from None
     return value
 
 
 def check_role(field: str, value: str) -> str:
-    """Return `value` if it may be a role name, else raise InvalidValue.
+    """Return `value` if it is a valid role name, or raise InvalidValue.
 
-    The rule is that of Mesos (src/common/roles.cpp): "*", or components between
-    single slashes, none empty, ".", ".." or "*", none starting with "-", no white
-    space, slash at the ends or delete character.  Ours: not longer than an id, since
-    each level is a node in the tree of roles, whose share changes with each grant.
+    As in Mesos (src/common/roles.cpp), a role is "*" or a slash-separated path without whitespace
+    or control characters. No component may be empty, ".", ".." or "*", or start with "-". Unlike in
+    Mesos, the length is limited to 255 bytes, because every grant updates each level of the path.
     """
     if value == "*":
         return value
@@ -69,7 +68,7 @@ def check_role(field: str, value: str) -> str:
         raise InvalidValue(field, value, f"is longer than {MAX_ID_BYTES} bytes")
     for part in value.split("/"):
         if not part:
-            raise InvalidValue(field, value, "must not start or end with a slash or double one")
+            raise InvalidValue(field, value, "must not have a leading, trailing or repeated slash")
         if part in (".", "..", "*"):
             raise InvalidValue(field, value, f"must not have {part!r} as a component")
         if part.startswith("-"):
@@ -78,7 +77,7 @@ def check_role(field: str, value: str) -> str:
 
 
 class IdSource(Protocol):
-    """Where new ids come from; the shell's is unique over all time."""
+    """A generator of ids. Production implementations never repeat an id, even across restarts."""
 
     def framework_id(self) -> str: ...
 
@@ -87,15 +86,15 @@ class IdSource(Protocol):
     def offer_id(self) -> str: ...
 
     def uuid(self) -> bytes:
-        """16 bytes of an RFC 4122 UUID: names one status update."""
+        """Return a 16-byte RFC 4122 UUID that identifies a status update."""
         ...
 
 
 class MasterIds:
-    """Ids in the form of Mesos: `<master>-NNNN`, `<master>-S<n>`, `<master>-O<n>`.
+    """Generator of Mesos-style ids: `<master>-NNNN`, `<master>-S<n>` and `<master>-O<n>`.
 
-    `master_id` must be unique for each run of a master; `make_uuid` returns 16
-    random bytes with the version bits of RFC 4122 set.
+    `master_id` must be unique for each run of a master. `make_uuid` returns 16 random bytes with
+    the RFC 4122 version bits set.
     """
 
     def __init__(self, master_id: str, make_uuid: Callable[[], bytes]) -> None:

@@ -1,7 +1,6 @@
-"""Parts that can be chosen by name: ours first, then other distributions' entry points.
+"""Lookup of plug-ins by name: built-ins first, then entry points.
 
-A built-in is named by the text "module:attribute", so that what is not chosen is
-not imported.
+Built-ins are given as "module:attribute" strings, so that unused ones are never imported.
 """
 
 from __future__ import annotations
@@ -17,26 +16,25 @@ Factory = Callable[..., Any]
 
 
 def names(group: str, builtins: Mapping[str, str]) -> list[str]:
-    """All names that `resolve` knows, sorted."""
+    """Return the sorted names of all built-in and installed plug-ins in `group`."""
     return sorted({*builtins, *(entry.name for entry in entry_points(group=group))})
 
 
 def resolve(
     group: str, builtins: Mapping[str, str], name: str, field: str | None = None
 ) -> Factory:
-    """The factory called `name`: a class or function that makes the part.
+    """Import and return the class or factory function of the plug-in `name`.
 
-    A built-in cannot be replaced by an entry point of the same name.  `field` is where
-    the name was given, if not by the group's own.  Raises InvalidValue for an unknown
-    name (listing the known ones) and for a plugin
-    that cannot be loaded or is not unique (naming the distribution).
+    Built-ins take precedence over entry points. Raises InvalidValue if the name is unknown, is
+    provided by several distributions, or fails to load. The error for an unknown name refers to
+    `field`, which defaults to `group`.
     """
     if name in builtins:
         return _load(group, name, builtins[name], "mesos-py")
     found = _distinct(entry for entry in entry_points(group=group) if entry.name == name)
     if not found:
         known = ", ".join(names(group, builtins)) or "none"
-        raise InvalidValue(field or group, name, f"is not known; known are: {known}")
+        raise InvalidValue(field or group, name, f"is unknown; available: {known}")
     if len(found) > 1:
         owners = " and ".join(sorted(_owner(entry) for entry in found))
         raise InvalidValue(group, name, f"is provided by more than one distribution: {owners}")
@@ -44,7 +42,7 @@ def resolve(
 
 
 def _distinct(entries: Any) -> list[EntryPoint]:
-    # A distribution that is found twice on sys.path is still one.
+    # The same distribution can appear twice on sys.path.
     return list({(_owner(entry), entry.value): entry for entry in entries}.values())
 
 
@@ -60,7 +58,7 @@ def _load(group: str, name: str, value: str, owner: str) -> Factory:
         for part in attribute.partition("[")[0].strip().split("."):
             found = getattr(found, part)
     except Exception as error:
-        # Importing runs foreign code: it can fail in any way.
+        # Third-party code can raise anything on import.
         reason = f"{value} of {owner} cannot be loaded: {type(error).__name__}: {error}"
         raise InvalidValue(group, name, reason) from error
     if not callable(found):

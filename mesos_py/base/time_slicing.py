@@ -1,4 +1,4 @@
-"""Long work of the event loop, a little at a time."""
+"""Time slicing that keeps long computations from blocking the event loop."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
-# A quarter of a round of the master (master.api.turns).
+# A quarter of one scheduling round in master.api.runtime.fair_queue.
 SLICE_S: Final = 0.005
-# While others have little to do: what arrives then takes several rounds of the loop to its
-# answer, and waits for a slice in each.
+# Slice length on an idle loop. It is short because a request takes several loop iterations and
+# waits for one slice in each.
 LEAST_S: Final = 0.0005
 SHARE: Final = 0.25
 
@@ -18,11 +18,10 @@ M = TypeVar("M")
 
 
 class Pace:
-    """Gives others their turn in work that is done in steps.
+    """A time budget that makes a long computation yield to the event loop periodically.
 
-    A slice is a part (SHARE) of what they have just taken: whoever is busy shall not wait for
-    much longer than he works, and long work shall end beside him, too.  It lasts LEAST_S at
-    least, and `slice_s` at most.
+    Each slice is the fraction SHARE of the time that other tasks just used, clamped between LEAST_S
+    and `slice_s`. This bounds their delay and still guarantees progress on a busy loop.
     """
 
     def __init__(self, slice_s: float = SLICE_S) -> None:
@@ -31,7 +30,7 @@ class Pace:
         self._until_s = self._loop.time() + min(LEAST_S, slice_s)
 
     async def step(self) -> None:
-        """A step is done: whoever waits is let in if it is their turn."""
+        """Yield to the event loop if the current slice is used up."""
         now_s = self._loop.time()
         if now_s >= self._until_s:
             await asyncio.sleep(0)
@@ -43,10 +42,9 @@ class Pace:
 async def sliced(
     convert: Callable[[T], M | None], items: Iterable[T], slices: float | Pace
 ) -> list[M]:
-    """What `convert` makes of each, without the Nones; others have their turn meanwhile.
+    """Map `convert` over `items`, dropping None results and yielding to the loop periodically.
 
-    `slices`: how long one lasts at most, in seconds; or the pace of the work that this is a
-    part of, since many short parts are a long work, too.
+    `slices` is the maximum slice length in seconds, or a `Pace` shared by several calls.
     """
     pace = slices if isinstance(slices, Pace) else Pace(slices)
     found: list[M] = []

@@ -1,0 +1,1 @@
+"""Helpers that build task, container and offer operation messages."""

@@ -1,4 +1,4 @@
-"""Containers that tasks run in, from few words."""
+"""Builders for `ContainerInfo`: Docker containers and containers without an image."""
 
 from __future__ import annotations
 
@@ -26,24 +26,29 @@ def docker_container(
     privileged: bool = False,
     force_pull: bool = False,
 ) -> ContainerInfo:
-    """A docker container: of an agent that runs such (`--containerizers posix,docker`).
+    """Build a Docker container for `command_task` or `custom_executor`.
 
-    image: as docker names it.
-    network: host, bridge, none, or the name of a network that docker has there.
-    volumes: as `docker run -v` takes them: SOURCE:TARGET, and :ro for reading only.
-    ports: from ports of the container to those of the task that lead to them; the task
-        must ask for these. For bridge and named networks.
-    parameters: options of `docker run`, without dashes; agents refuse those that would
-        take what the task was not given.
-    privileged: agents must allow it.
-    force_pull: pull it even if the agent has an image of this name.
+    The agent must run with `--containerizers posix,docker`.
 
-    Raises InvalidValue for an empty image, a malformed volume and an empty network.
+    Args:
+        image: Docker image name.
+        network: "host", "bridge", "none" or the name of a Docker network on the agent.
+        volumes: Mounts as for `docker run -v`: `SOURCE:TARGET`, with `:ro` for read-only.
+        ports: Map from container port to host port, for bridge and named networks. The host ports
+            must be among the task's resources.
+        parameters: `docker run` options as (name, value) pairs, without dashes. Agents reject
+            options that would give the task more than it was allocated.
+        hostname: Host name inside the container.
+        privileged: Run in privileged mode, which the agent must allow.
+        force_pull: Pull the image even if the agent already has it.
+
+    Raises:
+        InvalidValue: The image or network is empty, or a volume is malformed.
     """
     if not image:
         raise InvalidValue("image", image, "must not be empty")
     if not network:
-        raise InvalidValue("network", network, "must be host, bridge, none or a network's name")
+        raise InvalidValue("network", network, "must be host, bridge, none or a network name")
     docker = ContainerInfo.DockerInfo(
         image=image,
         network=_NETWORKS.get(network, ContainerInfo.DockerInfo.USER),
@@ -65,24 +70,25 @@ def docker_container(
 
 
 def volume(text: str) -> Volume:
-    """SOURCE:TARGET or SOURCE:TARGET:MODE, where the mode is ro or rw.
+    """Parse a mount of the form `SOURCE:TARGET[:ro|:rw]`.
 
-    A source without a slash at its beginning is a directory in the sandbox.
+    A relative source is a directory in the sandbox.
     """
     source, _, rest = text.partition(":")
     target, _, mode = rest.partition(":")
     if not source or not target or mode not in ("", "ro", "rw"):
-        raise InvalidValue("volumes", text, "must be SOURCE:TARGET, and :ro or :rw")
+        raise InvalidValue(
+            "volumes", text, "must be SOURCE:TARGET, optionally followed by :ro or :rw"
+        )
     return Volume(
         host_path=source, container_path=target, mode=Volume.RO if mode == "ro" else Volume.RW
     )
 
 
 def fit(command: CommandInfo, container: ContainerInfo) -> None:
-    """Make of a command for a machine one for the container.
+    """Remove `argv[0]` from `command.arguments` if the command runs in a Docker container.
 
-    For docker `arguments` are what comes after the program (Mesos), for all else they
-    begin with its name.
+    In Mesos, `arguments` excludes the program name for Docker and includes it everywhere else.
     """
     if container.type != ContainerInfo.DOCKER or command.shell or not command.HasField("shell"):
         return

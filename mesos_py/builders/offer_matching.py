@@ -1,14 +1,13 @@
-"""What fits on which offer.
+"""Helpers that place pending work on offers.
 
-::
+```python
+placed, waiting = match_offers(offers, jobs, lambda job: Resources.of(cpus=1, mem=64))
+for offer, chosen in placed:
+    driver.launch_tasks(offer, [task_of(job, offer) for job in chosen])
+```
 
-    placed, waiting = match_offers(offers, jobs, lambda job: Resources.of(cpus=1, mem=64))
-    for offer, chosen in placed:
-        driver.launch_tasks(offer, [task_of(job, offer) for job in chosen])
-
-A need is met by what has its names: what is reserved has names of its own (`reserved_for`),
-and so has a persistent volume, which is told by its id, whatever path a need has for it.
-`Room.take_any` takes amounts by their plain names, reserved or not.
+Resources are matched by key. Reserved resources have their own keys (see `reserved_for`), and
+persistent volumes match by id regardless of mount path. `Room.take_any` ignores reservations.
 """
 
 from __future__ import annotations
@@ -29,19 +28,26 @@ T = TypeVar("T")
 
 
 def resources_of(offer: Offer) -> Resources:
-    """What an offer holds."""
+    """Return the contents of an offer as `Resources`."""
     return Resources.from_proto("offer.resources", offer.resources)
 
 
 class Room:
-    """An offer while tasks are put on it; `left` is what they leave."""
+    """The remaining capacity of an offer while tasks are being placed on it.
+
+    Attributes:
+        offer: The offer.
+        left: Resources that have not been taken yet.
+    """
 
     def __init__(self, offer: Offer) -> None:
         self.offer = offer
         self.left = resources_of(offer)
 
     def take(self, wanted: Resources) -> bool:
-        """Take `wanted` away; False, and nothing is taken, if it is not there."""
+        """Subtract `wanted` and return True, or return False and take nothing if it does not
+        fit.
+        """
         wanted = with_volumes_as(self.left, wanted)
         if not self.left.contains(wanted):
             return False
@@ -49,11 +55,14 @@ class Room:
         return True
 
     def take_any(self, wanted: Resources) -> Resources | None:
-        """Take amounts by their plain names: what is reserved first, the narrowest
-        reservation before the wider ones, then what is not.  Volumes stay.
+        """Take the quantities in `wanted` from reserved and unreserved resources alike.
 
-        Returns what was taken, under the names by which a task has to ask for it, or None,
-        and nothing is taken, if there is not as much.
+        The most refined reservations are used first and unreserved resources last. Persistent
+        volumes are never taken. `wanted` itself must be unreserved.
+
+        Returns:
+            The exact resources for the task to request, or None (taking nothing) if too few are
+                left.
         """
         missing = wanted.require_unreserved("wanted")
         names = [name for name in self.left.names() if not is_volume(name)]
@@ -69,9 +78,10 @@ class Room:
         return taken
 
     def take_some(self, *, ports: int = 0, **amounts: float | Decimal) -> Resources | None:
-        """Take amounts and any `ports` ports; what was taken, or None if it is not there.
+        """Take scalar quantities and a number of arbitrary ports.
 
-        Which ports they are is in the result: `taken.pick("ports", n)`.
+        Returns the resources taken, or None if they do not fit. Use `taken.pick("ports", n)` to get
+        the port numbers.
         """
         wanted = Resources.of(None, **amounts)
         if ports:
@@ -90,20 +100,26 @@ def match_offers(
     *,
     reserved: bool = False,
 ) -> tuple[list[tuple[Offer, list[T]]], list[T]]:
-    """Put as much of `waiting` as fits on `offers`, in order, spread over them in turn.
+    """Place pending items on offers in round-robin order.
 
-    Returns every offer with what goes there (nothing: a launch of no tasks declines it),
-    and what is left waiting, in order.  Nothing goes on offers with a `max_task_duration`:
-    tasks there are ended in the middle of their work, unless one knows how long they run.
+    Offers with a `max_task_duration` are not used, because a task of unknown duration could be
+    killed there before it finishes.
 
-    reserved: needs have plain names, and what of an offer is reserved counts as well.  Under
-        which names a task has to ask for it, `Room(offer).take_any(need)` says, for one
-        after the other of those that were put there.
+    Args:
+        offers: Offers to fill.
+        waiting: Items to place, in order of priority.
+        needs: Function that returns the resources an item requires.
+        reserved: Let reserved resources satisfy unreserved requirements. To get the exact resources
+            of each task, create one `Room(offer)` and call `take_any` for each item in order.
+
+    Returns:
+        placed: Every offer, paired with its items. Launching an empty list declines the offer.
+        waiting: The items that did not fit, in their original order.
     """
     rooms = [Room(offer) for offer in offers]
     chosen: list[list[T]] = [[] for _ in rooms]
     left: list[T] = []
-    # What did not fit anywhere does not fit later either: rooms only get smaller.
+    # Capacity only shrinks, so a size that failed once need not be tried again.
     hopeless: set[Resources] = set()
     turn = 0
     for item in waiting:
@@ -130,7 +146,7 @@ def _next_fit(rooms: list[Room], need: Resources, start: int, reserved: bool) ->
 
 
 def _part(there: Resources, key: str, wanted: Resources) -> Resources:
-    """What there is under `key` of what is wanted under its plain name."""
+    """Return as much of the resource `key` as `wanted` requests under its unreserved name."""
     name = plain_name(key)
     if key in there.scalars:
         milli = min(there.scalars[key], wanted.scalars.get(name, 0))

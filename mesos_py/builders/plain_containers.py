@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import ContainerInfo, NetworkInfo, RLimitInfo
 
-# A soft limit and a hard one, one number for both, or None: no limit.
+# (soft, hard), one value for both, or None for unlimited.
 Limit: TypeAlias = int | tuple[int, int] | None
 
 _MAX: Final = 2**63 - 1
@@ -30,17 +30,23 @@ def plain_container(
     ingress: str | None = None,
     rlimits: Mapping[str, Limit] | None = None,
 ) -> ContainerInfo:
-    """A container for `command_task` and `custom_executor` that is no docker container.
+    """Build a container without an image for `command_task` or `custom_executor`.
 
-    network: "mesos-py" for a network of its own at the agent's bridge, "none" for one
-        with nothing but loopback, "host" or None for the machine's.
-    ports: from ports of the container to those of the task that lead to them; the task
-        must ask for these.  None: each port of the task to the same number.
-    egress, ingress: how much may go out and come in, such as "10mbit"; None: no limit.
-    rlimits: by their names of setrlimit, such as nofile; (soft, hard), one number for
-        both, or None for no limit.
+    The agent must run with `--isolation rlimits,network`; otherwise it rejects the task.
 
-    Ports and rates mean "mesos-py" unless a network is named.  Raises InvalidValue.
+    Args:
+        network: "mesos-py" for a private network namespace on the agent's bridge, "none" for
+            loopback only, or "host". Defaults to "mesos-py" if ports or rates are given, and to the
+            host network otherwise.
+        ports: Map from container port to host port. The host ports must be among the task's
+            resources. By default, each port of the task maps to the same number.
+        egress: Outbound bandwidth limit, such as "10mbit". Unlimited by default.
+        ingress: Inbound bandwidth limit. Unlimited by default.
+        rlimits: Limits by setrlimit name, such as "nofile". Each is (soft, hard), one value for
+            both, or None for unlimited.
+
+    Raises:
+        InvalidValue: A port or an rlimit is invalid.
     """
     container = ContainerInfo(type=ContainerInfo.MESOS)
     if rlimits:
@@ -51,12 +57,12 @@ def plain_container(
 
 
 def rlimit_info(limits: Mapping[str, Limit]) -> RLimitInfo:
-    """Limits in the form of the wire.  Raises InvalidValue for what is no limit."""
+    """Convert limits to an `RLimitInfo`. Raises InvalidValue for an invalid name or value."""
     info = RLimitInfo()
     for name, limit in limits.items():
         number = _TYPES.get(name.lower())
         if number is None:
-            reason = f"is no limit; there are: {', '.join(_TYPES)}"
+            reason = f"is not a known rlimit; available: {', '.join(_TYPES)}"
             raise InvalidValue("rlimits", name, reason)
         made = info.rlimits.add(type=number)
         if limit is not None:
@@ -68,10 +74,7 @@ def rlimit_info(limits: Mapping[str, Limit]) -> RLimitInfo:
 
 
 def parse_rlimit(text: str) -> tuple[str, Limit]:
-    """A limit from "nofile=1024", "nofile=1024:2048" or "core=unlimited".
-
-    Raises InvalidValue.
-    """
+    """Parse "nofile=1024", "nofile=1024:2048" or "core=unlimited". Raises InvalidValue."""
     name, equals, value = text.partition("=")
     soft, colon, hard = value.partition(":")
     if not equals or not name:
@@ -81,9 +84,7 @@ def parse_rlimit(text: str) -> tuple[str, Limit]:
     if not all(part.isascii() and part.isdigit() for part in (soft, hard or soft)) or (
         colon and not hard
     ):
-        raise InvalidValue(
-            "rlimit", text, "must have numbers SOFT:HARD, one for both, or unlimited"
-        )
+        raise InvalidValue("rlimit", text, "the limit must be a number, SOFT:HARD or unlimited")
     return name, (int(soft), int(hard or soft))
 
 

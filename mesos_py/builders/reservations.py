@@ -1,4 +1,4 @@
-"""Operations of frameworks on reservations, for `accept_offers`."""
+"""Builders for dynamic reservation operations, for use with `accept_offers`."""
 
 from __future__ import annotations
 
@@ -27,18 +27,23 @@ def reserve(
     labels: Mapping[str, str | None] | None = None,
     operation_id: str | None = None,
 ) -> Offer.Operation:
-    """Reserve a part of what is offered for `role`, the role of the offer.
+    """Build a RESERVE operation.
 
-    resources: as they are offered; what is reserved already is reserved once more, for a
-        role below.
-    principal: the framework's own, if it has one.
-    labels: kept with the reservation, and a part of what it is: whoever unreserves names the
-        same.
-    operation_id: what becomes of it is told (`Scheduler.operation_update`).
+    A task in the same `accept_offers` call can use the result by requesting
+    `reserved_for(resources, role, ...)`.
 
-    After it, `reserved_for(resources, role, ...)` is what a task of the same call asks for.
-    Raises InvalidValue for a role, a text or an id that cannot be, InvalidResources for no
-    resources.
+    Args:
+        resources: Part of the offer. Resources that are already reserved get a refined reservation
+            for a child role.
+        role: Role of the offer.
+        principal: The framework's principal, if it has one.
+        labels: Labels to store. They are part of the reservation's identity, so unreserving
+            requires the same labels.
+        operation_id: If set, the result is reported to `Scheduler.operation_update`.
+
+    Raises:
+        InvalidValue: The role, principal, labels or operation id are invalid.
+        InvalidResources: `resources` is empty.
     """
     made = reserved_for(resources, role, principal=principal, labels=labels)
     operation = Offer.Operation(type=Offer.Operation.RESERVE)
@@ -47,10 +52,15 @@ def reserve(
 
 
 def unreserve(resources: Resources, *, operation_id: str | None = None) -> Offer.Operation:
-    """Give back what was reserved while its agent ran: `resources` as they are offered.
+    """Build an UNRESERVE operation.
 
-    Raises InvalidValue for an id that cannot be, InvalidResources where something is not
-    reserved, or was by the agent's operator.
+    Args:
+        resources: Dynamically reserved resources, as they appear in the offer.
+        operation_id: If set, the result is reported to `Scheduler.operation_update`.
+
+    Raises:
+        InvalidValue: The operation id is invalid.
+        InvalidResources: A resource is unreserved or statically reserved.
     """
     operation = Offer.Operation(type=Offer.Operation.UNRESERVE)
     operation.unreserve.resources.extend(resources.to_proto())
@@ -64,10 +74,10 @@ def reserved_for(
     principal: str | None = None,
     labels: Mapping[str, str | None] | None = None,
 ) -> Resources:
-    """The same amounts, reserved so; see `reserve`."""
+    """Return `resources` as they will appear after `reserve` with the same arguments."""
     check_role("role", check_text("role", role))
     if role == "*":
-        raise InvalidResources("role", role, "nothing can be reserved for all roles")
+        raise InvalidResources("role", role, "cannot reserve resources for the role '*'")
     _check_optional("principal", principal)
     for key, value in (labels or {}).items():
         check_text("labels", key)
@@ -85,10 +95,9 @@ def _check_optional(field: str, value: str | None) -> None:
 def reserved_in(
     resources: Resources, role: str, *, labels: Mapping[str, str | None] | None = None
 ) -> Resources:
-    """What of it, for example of an offer, was reserved for `role` while the agent ran;
-    volumes, which are no longer free for anything else, are not among it.
+    """Return the part of `resources` that is dynamically reserved for `role`, excluding volumes.
 
-    labels: only what has these among its labels.
+    If `labels` is given, only reservations that have all of these labels are included.
     """
     signed = set((labels or {}).items())
 
@@ -102,7 +111,7 @@ def reserved_in(
 
 
 def checked(operation: Offer.Operation, operation_id: str | None) -> Offer.Operation:
-    """The operation with that id: nothing is sent that a master could only refuse."""
+    """Validate `operation` before it is sent to the master, set its id, and return it."""
     conversion_of(operation)
     if operation_id is not None:
         operation.id.value = check_id("operation_id", check_text("operation_id", operation_id))

@@ -1,6 +1,6 @@
-"""Tasks, executors and statuses from few words.
+"""Builders for tasks, executors, health checks and status updates.
 
-These only build messages; whatever they do not cover is set on the message itself.
+Each returns a protobuf message. Set fields that a builder does not cover on the result.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ from mesos_py.v1.types_pb2 import (
     TaskStatus,
 )
 
-# Where a task is to run: the offer that it uses, or the agent.
+# The offer or agent on which a task runs.
 Place: TypeAlias = Offer | AgentID | str
-# A text for `sh -c`, or the whole argv of a program.
+# A shell command for `sh -c`, or a complete argv.
 Command: TypeAlias = str | Sequence[str]
-# What is to be in the sandbox before the command starts: see `uri`.
+# A file to fetch into the sandbox; see `uri`.
 Uri: TypeAlias = CommandInfo.URI | str
 
 
@@ -59,20 +59,27 @@ def command_task(
     health: HealthCheck | None = None,
     check: CheckInfo | None = None,
 ) -> TaskInfo:
-    """A task that is a command.
+    """Build a task that runs a command.
 
-    command: a text for the shell, or a list that is executed as it is.
-    cpus, mem (MB), resources: what it needs; they add up (`resources` for ports, disk).
-    env: added to what the agent sets.
-    user: who runs it (None: the framework's user).
-    kill_grace_s: from SIGTERM to SIGKILL (None: the agent's default).
-    uris: what the agent fetches into the sandbox first; a text is `uri(text)`.
-    container: what it runs in, see `docker_container` (None: nothing but its sandbox).
-    health: when it counts as healthy, and when it is killed (`health_http` and so on).
-    check: what else the agent is to look at and report, in the form of the wire.
+    Args:
+        name: Display name.
+        task_id: Id that is unique within the framework.
+        offer: Offer to launch on, or the id of its agent.
+        command: Shell command, or an argv list to execute without a shell.
+        cpus: Number of CPUs.
+        mem: Memory in MB.
+        resources: Further resources, such as ports or disk, added to `cpus` and `mem`.
+        env: Environment variables to add to those that the agent sets.
+        user: Unix user to run as. Defaults to the framework's user.
+        kill_grace_s: Seconds between SIGTERM and SIGKILL. Defaults to the agent's setting.
+        labels: Key-value labels for the task.
+        uris: Files to fetch into the sandbox first. Strings are passed to `uri`.
+        container: Container from `docker_container` or `plain_container`.
+        health: Health check from `health_command`, `health_http` or `health_tcp`.
+        check: General check whose results the agent reports.
 
-    Raises InvalidValue for an unusable id, no resources at all, wrong amounts and an
-    empty command.
+    Raises:
+        InvalidValue: An id or quantity is invalid, or the command or resources are empty.
     """
     task = _task(name, task_id, offer, cpus, mem, resources)
     task.command.CopyFrom(command_info(command, env=env, user=user, uris=uris))
@@ -101,9 +108,10 @@ def executor_task(
     resources: Resources | None = None,
     labels: Mapping[str, str] | None = None,
 ) -> TaskInfo:
-    """A task for a custom executor, which gets `data` with it.
+    """Build a task that runs in a custom executor.
 
-    All tasks with an equal `executor` on one agent go to the same executor process.
+    Tasks with an equal `executor` on the same agent share one executor process, which receives
+    `data` as `TaskInfo.data`. The other arguments are as for `command_task`.
     """
     task = _task(name, task_id, offer, cpus, mem, resources)
     task.executor.CopyFrom(executor)
@@ -128,7 +136,25 @@ def custom_executor(
     uris: Iterable[Uri] = (),
     container: ContainerInfo | None = None,
 ) -> ExecutorInfo:
-    """An executor: what starts it, and what it needs beside its tasks."""
+    """Build the description of a custom executor for `executor_task`.
+
+    Args:
+        executor_id: Id of the executor within the framework.
+        command: Shell command or argv list that starts the executor.
+        name: Display name. Defaults to `executor_id`.
+        cpus: CPUs for the executor itself, in addition to those of its tasks.
+        mem: Memory in MB for the executor itself.
+        resources: Further resources, added to `cpus` and `mem`.
+        env: Environment variables to add to those that the agent sets.
+        user: Unix user to run as. Defaults to the framework's user.
+        data: Payload that the executor receives as `ExecutorInfo.data`.
+        shutdown_grace_s: Seconds that the executor may take to shut down before it is killed.
+        uris: Files to fetch into the sandbox first.
+        container: Container from `docker_container` or `plain_container`.
+
+    Raises:
+        InvalidValue: The id or a quantity is invalid, or the command or resources are empty.
+    """
     executor = ExecutorInfo(
         executor_id=ExecutorID(value=check_id("executor_id", executor_id)),
         type=ExecutorInfo.CUSTOM,
@@ -155,10 +181,17 @@ def default_executor(
     disk: float | None = 32,
     shutdown_grace_s: float | None = None,
 ) -> ExecutorInfo:
-    """The agent's own executor, for `launch_group`: each task is a command in a directory of
-    its own, `tasks/ID` in the sandbox that they share; cgroups and network they share, too.
+    """Build the description of the agent's built-in executor for `launch_group`.
 
-    cpus, mem (MB), disk (MB): what it needs beside its tasks, all of it more than nothing.
+    Each task runs its command in `tasks/ID` under a shared sandbox. The tasks also share cgroups
+    and the network.
+
+    Args:
+        executor_id: Id of the executor within the framework.
+        cpus: CPUs for the executor itself, in addition to those of its tasks. Must be positive.
+        mem: Memory in MB for the executor itself. Must be positive.
+        disk: Disk in MB for the executor itself. Must be positive.
+        shutdown_grace_s: Seconds that the executor may take to shut down before it is killed.
     """
     stored = None if disk is None else Resources.of(disk=disk)
     executor = ExecutorInfo(
@@ -179,6 +212,11 @@ def command_info(
     user: str | None = None,
     uris: Iterable[Uri] = (),
 ) -> CommandInfo:
+    """Build a `CommandInfo` from a shell command or an argv list.
+
+    The arguments are as for `command_task`. Raises InvalidValue if the command is empty, an
+    environment value is not a string, or `uris` is a single string.
+    """
     if isinstance(command, str):
         info = CommandInfo(value=command, shell=True)
     else:
@@ -188,12 +226,12 @@ def command_info(
         raise InvalidValue("command", command, "must not be empty")
     for variable, value in (env or {}).items():
         if not isinstance(value, str):
-            raise InvalidValue(f"env.{variable}", value, "must be a text")
+            raise InvalidValue(f"env.{variable}", value, "must be a string")
         info.environment.variables.append(Environment.Variable(name=variable, value=value))
     if user is not None:
         info.user = user
     if isinstance(uris, str):
-        raise InvalidValue("uris", uris, "must be a list of URIs, not a text")
+        raise InvalidValue("uris", uris, "must be a list of URIs, not a string")
     info.uris.extend(uri(each) if isinstance(each, str) else each for each in uris)
     return info
 
@@ -207,17 +245,19 @@ def uri(
     output_file: str | None = None,
     sha256: str | None = None,
 ) -> CommandInfo.URI:
-    """Something that the agent puts into the sandbox before the command starts.
+    """Describe a file for the agent to fetch into the sandbox before the command starts.
 
-    value: http, https, ftp or file, what extras of the agent add (s3, hdfs ...), or a
-    path on the agent.
-    executable: the task may run it; it is not unpacked then.
-    extract: unpack it if its name says that it is an archive (.tar.gz, .zip, .gz ...).
-    cache: the agent keeps it for other tasks of the same user, and asks nobody again.
-    output_file: what to call it in the sandbox (None: what stands after the last slash).
-    sha256: hexadecimal digits that its content must have, else the task fails.
+    Args:
+        value: An http, https, ftp or file URL, or a path on the agent. Optional packages on the
+            agent add schemes such as s3 and hdfs.
+        executable: Make the file executable. Executable files are not extracted.
+        extract: Extract the file if it has an archive suffix, such as .tar.gz, .zip or .gz.
+        cache: Reuse the download for other tasks of the same user, without revalidation.
+        output_file: File name in the sandbox. Defaults to the last path component.
+        sha256: Expected hex digest. The task fails if the content does not match.
 
-    Raises InvalidValue for an empty value and for digits that are none.
+    Raises:
+        InvalidValue: `value` is empty or `sha256` is malformed.
     """
     if not value:
         raise InvalidValue("uri", value, "must not be empty")
@@ -240,18 +280,23 @@ def health_command(
     grace_s: float | None = None,
     failures: int | None = None,
 ) -> HealthCheck:
-    """A health check: the task is healthy while `command`, run in its container, exits
-    with 0.
+    """Build a health check that passes when `command` exits with status 0.
 
-    delay_s: pause before the first one (None: 15).
-    interval_s: pause after each one (None: 10).
-    timeout_s: one that takes longer has failed (None: 20; 0: no limit).
-    grace_s: failures before the first success do not count so long (None: 10).
-    failures: after so many in a row the task is killed, KILLED with healthy=False
-        (None: 3).
+    Every failure, the first success and each recovery is reported as a TASK_RUNNING update with the
+    `healthy` field set.
 
-    Each failure, the first success, and the first one after failures are told by a
-    RUNNING status with `healthy`.  Raises InvalidValue.
+    Args:
+        command: Shell command or argv list to run in the task's container.
+        env: Additional environment variables.
+        delay_s: Seconds before the first check (default 15).
+        interval_s: Seconds between checks (default 10).
+        timeout_s: Seconds after which a check fails (default 20; 0 for no timeout).
+        grace_s: Seconds during which failures before the first success are ignored (default 10).
+        failures: Number of consecutive failures after which the task is killed (default 3). It ends
+            as TASK_KILLED with `healthy=False`.
+
+    Raises:
+        InvalidValue: The command is empty or a number is out of range.
     """
     health = HealthCheck(type=HealthCheck.COMMAND, command=command_info(command, env=env))
     return _timed(health, delay_s, interval_s, timeout_s, grace_s, failures)
@@ -269,11 +314,11 @@ def health_http(
     grace_s: float | None = None,
     failures: int | None = None,
 ) -> HealthCheck:
-    """A health check: the task is healthy while GET of `path` at its own loopback
-    address, redirects followed, is answered with 200 to 399.
+    """Build a health check that passes when an HTTP GET returns a status from 200 to 399.
 
-    scheme: "http", or "https" (any certificate will do).
-    The others are those of `health_command`.
+    The request goes to `port` and `path` on the task's loopback address (`::1` with `ipv6`) and
+    follows redirects. `scheme` is "http" or "https"; certificates are not verified. The other
+    arguments are as for `health_command`.
     """
     http = HealthCheck.HTTPCheckInfo(port=_port(port), path=path, scheme=scheme)
     if ipv6:
@@ -292,8 +337,11 @@ def health_tcp(
     grace_s: float | None = None,
     failures: int | None = None,
 ) -> HealthCheck:
-    """A health check: the task is healthy while `port` at its own loopback address can be
-    connected to.  The others are those of `health_command`."""
+    """Build a health check that passes when a TCP connection to `port` succeeds.
+
+    The check connects to the task's loopback address (`::1` with `ipv6`). The other arguments are
+    as for `health_command`.
+    """
     tcp = HealthCheck.TCPCheckInfo(port=_port(port))
     if ipv6:
         tcp.protocol = NetworkInfo.IPv6
@@ -302,7 +350,7 @@ def health_tcp(
 
 
 def launch(tasks: TaskInfo | Iterable[TaskInfo]) -> Offer.Operation:
-    """The operation that launches tasks, for `accept_offers`."""
+    """Build a LAUNCH operation for `accept_offers` from one or more tasks."""
     listed = [tasks] if isinstance(tasks, TaskInfo) else list(tasks)
     return Offer.Operation(
         type=Offer.Operation.LAUNCH, launch=Offer.Operation.Launch(task_infos=listed)
@@ -318,7 +366,18 @@ def task_status(
     reason: TaskStatus.Reason.ValueType | None = None,
     healthy: bool | None = None,
 ) -> TaskStatus:
-    """What an executor reports of a task; the driver completes it."""
+    """Build a status update for `ExecutorDriver.send_status`.
+
+    The driver fills in the UUID, timestamp, source and remaining ids.
+
+    Args:
+        task: The task or its id.
+        state: New state, such as TASK_RUNNING.
+        message: Human-readable detail.
+        data: Payload for the scheduler.
+        reason: Machine-readable cause of the update.
+        healthy: Result of the executor's own health check, if any.
+    """
     if isinstance(task, TaskInfo):
         task_id = task.task_id.value
     else:
@@ -358,7 +417,7 @@ def _needs(cpus: float | None, mem: float | None, resources: Resources | None) -
     amounts = {name: amount for name, amount in given.items() if amount is not None}
     needs = Resources.of(None, **amounts) + (resources or EMPTY)
     if not needs:
-        raise InvalidValue("resources", "", "must ask for something, such as cpus and mem")
+        raise InvalidValue("resources", "", "must not be empty; set cpus or mem, for example")
     return needs
 
 
@@ -380,7 +439,7 @@ def _timed(
             setattr(health, f"{field}_seconds", seconds)
     if failures is not None:
         if type(failures) is not int or not 0 < failures < 2**32:
-            raise InvalidValue("failures", failures, "must be a whole number above zero")
+            raise InvalidValue("failures", failures, "must be a positive integer")
         health.consecutive_failures = failures
     health_plan("health", health)
     return health

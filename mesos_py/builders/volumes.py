@@ -1,8 +1,8 @@
-"""Operations of frameworks on persistent volumes, for `accept_offers`.
+"""Builders for persistent volume operations, for use with `accept_offers`.
 
-A volume is made of disk that is reserved for the framework's role, and is kept by its agent
-until it is destroyed, whichever tasks have used it.  It is in the offers of its role; a task
-that has it among its resources finds it in its sandbox.
+A volume is created from disk reserved for the framework's role and stays on its agent until it is
+destroyed. It is offered to that role, and appears in the sandbox of any task that includes it in
+its resources.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from mesos_py.resources.vector import to_milli
 from mesos_py.resources.volume_info import RESOURCE, Volume
 from mesos_py.v1.types_pb2 import Offer
 
-# What is called so in the messages is an argument here.
+# Protobuf field name -> argument name, for error messages.
 _ARGUMENTS: Final = {
     "id": "volume_id",
     "container_path": "container_path",
@@ -42,15 +42,20 @@ def create_volume(
     principal: str | None = None,
     operation_id: str | None = None,
 ) -> Offer.Operation:
-    """Make a volume of `disk`, MB that are reserved for the role of the offer.
+    """Build a CREATE operation for a persistent volume.
 
-    volume_id: one of its own among the role's volumes on that agent.
-    container_path: where a task sees it, below its sandbox.
-    principal: the framework's own, if it has one.
-    operation_id: what becomes of it is told (`Scheduler.operation_update`).
+    A task in the same `accept_offers` call can use the volume by requesting `volume_on(disk,
+    volume_id, ...)`.
 
-    After it, `volume_on(disk, volume_id, ...)` is what a task of the same call asks for.
-    Raises InvalidResources for what is no reserved disk, or a volume that cannot be.
+    Args:
+        disk: Disk that is reserved for the role of the offer.
+        volume_id: Id that is unique among the role's volumes on the agent.
+        container_path: Mount path, relative to the task's sandbox.
+        principal: The framework's principal, if it has one.
+        operation_id: If set, the result is reported to `Scheduler.operation_update`.
+
+    Raises:
+        InvalidResources: `disk` is not reserved disk, or the id, path or principal is invalid.
     """
     made = volume_on(disk, volume_id, container_path, principal=principal)
     operation = Offer.Operation(type=Offer.Operation.CREATE)
@@ -59,8 +64,11 @@ def create_volume(
 
 
 def destroy_volume(volume: Resources, *, operation_id: str | None = None) -> Offer.Operation:
-    """Erase what is in it and give its disk back, which stays reserved.  `volume` as it is
-    offered.  Raises InvalidResources where it is none."""
+    """Build a DESTROY operation, which deletes a volume and its data. The disk stays reserved.
+
+    Pass `volume` as it appears in the offer. `operation_id` is as for `create_volume`. Raises
+    InvalidResources if `volume` is not a persistent volume.
+    """
     operation = Offer.Operation(type=Offer.Operation.DESTROY)
     operation.destroy.volumes.extend(volume.to_proto())
     return checked(operation, operation_id)
@@ -69,9 +77,12 @@ def destroy_volume(volume: Resources, *, operation_id: str | None = None) -> Off
 def grow_volume(
     volume: Resources, addition: Resources, *, operation_id: str | None = None
 ) -> Offer.Operation:
-    """Make a volume larger by `addition`, disk that is reserved in the same way; both as they
-    are offered.  After it, `resized_volume` is what a task of the same call asks for.  Raises
-    InvalidResources for what cannot be."""
+    """Build a GROW_VOLUME operation that adds the disk `addition` to `volume`.
+
+    Pass both as they appear in the offer. A task in the same call requests the result with
+    `resized_volume`. `operation_id` is as for `create_volume`. Raises InvalidResources unless
+    `volume` is a volume and `addition` is disk with the same reservation.
+    """
     operation = Offer.Operation(type=Offer.Operation.GROW_VOLUME)
     operation.grow_volume.volume.CopyFrom(_only(volume).to_proto()[0])
     operation.grow_volume.addition.CopyFrom(_only(addition).to_proto()[0])
@@ -81,8 +92,11 @@ def grow_volume(
 def shrink_volume(
     volume: Resources, subtract_mb: float, *, operation_id: str | None = None
 ) -> Offer.Operation:
-    """Make a volume smaller by `subtract_mb`, which are reserved disk then.  What is in it
-    stays.  Raises InvalidResources for an amount that cannot be."""
+    """Build a SHRINK_VOLUME operation that turns `subtract_mb` back into reserved disk.
+
+    The volume's data is preserved. `operation_id` is as for `create_volume`. Raises
+    InvalidResources if the volume or size is invalid.
+    """
     operation = Offer.Operation(type=Offer.Operation.SHRINK_VOLUME)
     operation.shrink_volume.volume.CopyFrom(_only(volume).to_proto()[0])
     try:
@@ -95,42 +109,51 @@ def shrink_volume(
 def volume_on(
     disk: Resources, volume_id: str, container_path: str, *, principal: str | None = None
 ) -> Resources:
-    """The volume that `create_volume` makes, which says what is wrong with it."""
+    """Return the volume that `create_volume` creates from the same arguments.
+
+    Raises InvalidResources in the same cases as `create_volume`.
+    """
     (key,) = _only(disk).names()
     if key != key_of(RESOURCE, stack_of(key)) or not is_reserved(key):
-        raise InvalidResources("disk", key, "must be disk that is reserved, and no volume yet")
+        raise InvalidResources("disk", key, "must be reserved disk that is not already a volume")
     return _checked(disk, Volume(volume_id, container_path, principal))
 
 
 def volume_at(volume: Resources, container_path: str, *, read_only: bool = False) -> Resources:
-    """The same volume, for a task that is to see it at another place than the one that was
-    said when it was made; in a docker container also at an absolute path, or not to write
-    to it.  Other tasks with such a one are refused (TASK_ERROR)."""
+    """Return `volume` with a different mount path, for use in a task's resources.
+
+    Absolute paths and `read_only` require a Docker container; other tasks fail with TASK_ERROR.
+    """
     found = _volume(volume)
     used = found._replace(container_path=container_path, read_only=read_only)
     return _checked(volume, used)
 
 
 def resized_volume(volume: Resources, disk_mb: float) -> Resources:
-    """The same volume with so many MB: what it is after `grow_volume` or `shrink_volume`, for
-    a task of the same call."""
+    """Return `volume` with a total size of `disk_mb`.
+
+    Use this for a task launched in the same call as `grow_volume` or `shrink_volume`.
+    """
     found = _volume(volume)
     (key,) = volume.names()
     return _checked(Resources({disk_of(key): to_milli(RESOURCE, disk_mb)}), found)
 
 
 def disk_of_volume(volume: Resources) -> Resources:
-    """The reserved disk that it is made of, and which there is again when it is destroyed: to
-    be unreserved in the same call.  Raises InvalidResources for what is no volume."""
+    """Return the reserved disk that backs a volume.
+
+    Use this to unreserve the disk in the same call as `destroy_volume`. Raises InvalidResources if
+    `volume` is not a persistent volume.
+    """
     _volume(volume)
     return volume.renamed(disk_of)
 
 
 def volumes_in(resources: Resources, role: str | None = None) -> dict[str, Resources]:
-    """The persistent volumes among `resources`, for example of an offer, by their ids.
+    """Return the persistent volumes in `resources`, keyed by volume id.
 
-    role: those of this role only.  Without it, an id that both the role of an offer and one
-        above it have there is that of the narrower role.
+    If `role` is given, only its volumes are returned. Otherwise, when a role and its ancestor use
+    the same id, the volume of the more specific role wins.
     """
     found: dict[str, Resources] = {}
     for key in sorted(resources.scalars, key=lambda key: role_of(key).count("/")):
@@ -144,7 +167,7 @@ def _volume(resources: Resources) -> Volume:
     (key,) = _only(resources).names()
     found = volume_of(key)
     if found is None:
-        raise InvalidResources("volume", key, "is no persistent volume")
+        raise InvalidResources("volume", key, "is not a persistent volume")
     return found
 
 
@@ -171,7 +194,7 @@ def _check_text(argument: str, value: object) -> None:
 
 def _only(resources: Resources) -> Resources:
     if len(resources.names()) != 1:
-        raise InvalidResources("resources", str(resources), "must be one amount of disk")
+        raise InvalidResources("resources", str(resources), "must be a single disk resource")
     return resources
 
 

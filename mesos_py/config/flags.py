@@ -1,16 +1,15 @@
-"""Flags, each declared once: type and unit, default, help and check.
+"""Declarative flags for the command line, the environment and TOML files.
 
-::
+```python
+@dataclass(frozen=True)
+class MasterFlags:
+    port: int = flag(5050, kind=port_number, help="Port to listen on", group="Network")
+    offer_timeout_s: float = flag(30.0, kind=duration_s, check=at_least(0), help="...")
+```
 
-    @dataclass(frozen=True)
-    class MasterFlags:
-        port: int = flag(5050, kind=port_number, help="Where to listen; 0 picks a port")
-        offer_timeout_s: float = flag(30.0, kind=duration_s, check=at_least(0), help="...")
-
-From such a class come the options of the command line (`click_options`), the
-names in the environment (MESOS_PY_MASTER_OFFER_TIMEOUT) and in the TOML file
-(`offer-timeout` in the table [master]), and the reference (`reference_table`).  The
-precedence is: command line, environment, file, default.
+One class defines the command-line options (`click_options`), the environment variables
+(MESOS_PY_MASTER_OFFER_TIMEOUT), the TOML keys (`offer-timeout` under [master]) and the reference
+documentation (`reference_table`). The precedence is command line, environment, file, default.
 """
 
 from __future__ import annotations
@@ -57,20 +56,20 @@ Check = Callable[[Any], None]
 Warn = Callable[[str], None]
 
 _METADATA: Final = "mesos_py.flag"
-# Units that a field's name ends with and a flag's text holds.
+# Unit suffixes that are stripped from field names, because flag values carry their own unit.
 _UNITS: Final = {"duration_s": "_s", "size_bytes": "_bytes"}
-# Never the name of a flag: the option that names the file.
+# Reserved for the --config option.
 CONFIG: Final = "config"
 DEFAULT_GROUP: Final = "Options"
 # Commands that may share one configuration file.
 _TABLES: Final = ("master", "agent", "mapreduce-tracker", "torque", "webfarm")
-# `mesos-py local` sets this for clients; it only looks like a flag of the master.
+# `mesos-py local` sets this for clients. It has the master's prefix but is not a flag.
 _CLIENT_VARIABLE: Final = "MESOS_PY_MASTER_HTTP"
 
 
 @dataclass(frozen=True)
 class Flag(Generic[T]):
-    """One declared flag.  `name` is its text form, such as "offer-timeout"."""
+    """A declared flag. `name` is the command-line spelling, such as "offer-timeout"."""
 
     name: str
     field: str
@@ -93,7 +92,7 @@ class Flag(Generic[T]):
 
 @dataclass(frozen=True)
 class _Declared:
-    """What `flag` was told, until the field's name is known."""
+    """The arguments of `flag()`, stored as field metadata until the field name is known."""
 
     name: str | None
     kind: Kind[Any]
@@ -104,7 +103,7 @@ class _Declared:
 
 
 class _Required:
-    """The default of a flag that must be given."""
+    """Sentinel default of a required flag."""
 
 
 REQUIRED: Final = _Required()
@@ -153,22 +152,27 @@ def flag(
     secret: bool = False,
     group: str = DEFAULT_GROUP,
 ) -> Any:
-    """Declare a flag as the default of a dataclass field.
+    """Declare a dataclass field as a flag.
 
-    `name` is derived from the field's when absent: `offer_timeout_s` of kind
-    `duration_s` is "offer-timeout".  `check` raises ValueError or InvalidValue, saying
-    what must hold.  Default None: the flag may be left out, and an empty text
-    means that it is.  Default REQUIRED: it may not.  A `secret` is never shown.
+    Args:
+        default: Default value, or REQUIRED. With None, an empty string also means "not set".
+        kind: Value type.
+        help: Help text.
+        name: Flag name. By default, the field `offer_timeout_s` of kind `duration_s` becomes
+            "offer-timeout".
+        check: Validator that raises ValueError or InvalidValue.
+        secret: Mask the value in all output.
+        group: Heading under which a `GroupedCommand` lists the flag in --help.
     """
     metadata = {_METADATA: _Declared(name, kind, help, check, secret, group)}
     if isinstance(default, _Required):
-        # Keyword-only: it may then follow fields that have defaults.
+        # Keyword-only, so that the field can follow fields with defaults.
         return dataclasses.field(kw_only=True, metadata=metadata)
     return dataclasses.field(default=default, metadata=metadata)
 
 
 def flags_of(cls: type[Any]) -> list[Flag[Any]]:
-    """The flags that `cls` declares, in order; those that it inherits come last."""
+    """Return the flags of `cls` in declaration order, with inherited flags last."""
     found: list[Flag[Any]] = []
     homes = [set(inspect.get_annotations(each)) for each in cls.__mro__]
     fields = sorted(
@@ -221,18 +225,24 @@ def load(
     file_uris: bool = False,
     warn: Warn = print_warning,
 ) -> C:
-    """Make a `cls` from what was given, the first of these that has a flag winning:
-    `command_line` (flag names, with - or _; None is "not given"), `environ`
-    (`env_prefix` and the name in upper case), `config_text` (TOML), the default.
+    """Build a `cls` from the command line, environment, TOML file and defaults, in that order.
 
-    The table of the file is named by the prefix: MESOS_PY_MASTER_ -> [master].
-    Raises InvalidValue naming the flag, the value, where it was given and what is
-    allowed.  All of the file is checked: a bad value in it does not wait for the
-    day that an option is left out.  Of the environment only what counts is: programs
-    set variables that nobody asked for, and an option must be able to help.
+    The file's table is validated in full, so that an overridden bad value is found early.
+    Overridden environment variables are not validated, so that an option can work around a variable
+    that another program sets.
 
-    With `file_uris`, file://PATH stands for the content of that file, as in Mesos.
-    `warn` is called for tables that no command reads.
+    Args:
+        cls: Dataclass of flags.
+        env_prefix: Variable prefix, which also selects the table: MESOS_PY_MASTER_ reads [master].
+        command_line: Values by flag name, spelled with - or _. None means "not given".
+        environ: Environment variables.
+        config_text: Content of the TOML file.
+        config_name: File name for error messages.
+        file_uris: Replace file://PATH values with the file's content, as Mesos does.
+        warn: Called for unknown or missing tables.
+
+    Raises:
+        InvalidValue: A flag is unknown, missing or invalid. The message names the value's source.
     """
     flags = [_with_file_uris(each) if file_uris else each for each in flags_of(cls)]
     in_file = _from_file(flags, table_of(env_prefix), config_text, config_name, warn)
@@ -277,10 +287,9 @@ class GroupedCommand(click.Command):
 
 
 def click_options(cls: type[Any], env_prefix: str = "") -> Callable[[F], F]:
-    """A decorator that adds an option for each flag of `cls`, and --config FILE.
+    """Return a decorator that adds --config FILE and a click option for each flag of `cls`.
 
-    The options arrive as texts (booleans as bool), None when not given; hand the
-    command's keyword arguments to `from_command`.
+    Values arrive as strings or booleans, or None if omitted. Pass them to `from_command`.
     """
 
     def decorate(function: F) -> F:
@@ -288,7 +297,9 @@ def click_options(cls: type[Any], env_prefix: str = "") -> Callable[[F], F]:
         for each in reversed(flags_of(cls)):
             function = _option(each, env_prefix)(function)
         return click.option(
-            f"--{CONFIG}", metavar="FILE", help="Read flags from this TOML file first."
+            f"--{CONFIG}",
+            metavar="FILE",
+            help=("Read flags from this TOML file. Options and environment variables override it."),
         )(function)
 
     return decorate
@@ -303,8 +314,9 @@ def from_command(
     file_uris: bool = False,
     warn: Warn = print_warning,
 ) -> C:
-    """`load` for a command with `click_options`: reads the file that --config (or the
-    variable `<env_prefix>CONFIG`) names.  Other options among `options` are left alone.
+    """Load flags for a command decorated with `click_options`.
+
+    Reads the file named by --config or `<env_prefix>CONFIG`. Ignores options that are not flags.
     """
     given = options.get(CONFIG) or environ.get(f"{env_prefix}CONFIG") or None
     config_text = None
@@ -327,10 +339,7 @@ def from_command(
 
 
 def as_texts(flags: object) -> dict[str, str]:
-    """The values of `flags` by flag name, as texts that could be given again.
-
-    Secrets are hidden; a flag that has no value is left out.
-    """
+    """Return flag values by name as parseable strings, masking secrets and omitting None."""
     texts: dict[str, str] = {}
     for each in flags_of(type(flags)):
         value = getattr(flags, each.field)
@@ -340,9 +349,9 @@ def as_texts(flags: object) -> dict[str, str]:
 
 
 def unknown_variables(cls: type[Any], env_prefix: str, environ: Mapping[str, str]) -> list[str]:
-    """Variables with our prefix that name no flag: worth a warning, probably misspelt.
+    """Return the environment variables that have the prefix but match no flag.
 
-    Not an error: Kubernetes sets `<SERVICE>_PORT_5050_TCP` and the like by itself.
+    These only merit a warning, because Kubernetes sets names like `<SERVICE>_PORT_5050_TCP`.
     """
     known = {variable_of(env_prefix, each.name) for each in flags_of(cls)}
     known.update((f"{env_prefix}CONFIG", _CLIENT_VARIABLE))
@@ -350,8 +359,8 @@ def unknown_variables(cls: type[Any], env_prefix: str, environ: Mapping[str, str
 
 
 def reference_table(cls: type[Any], env_prefix: str = "", *, group: str | None = None) -> str:
-    """The flags as a Markdown table, for the documentation."""
-    heads = ["flag", *(["environment"] if env_prefix else []), "value", "default", "what it does"]
+    """Render the flags of `cls`, or only those in `group`, as a Markdown table."""
+    heads = ["flag", *(["environment"] if env_prefix else []), "value", "default", "description"]
     rows = [heads, ["---"] * len(heads)]
     for each in flags_of(cls):
         if group is not None and each.group != group:
@@ -368,12 +377,12 @@ def reference_table(cls: type[Any], env_prefix: str = "", *, group: str | None =
 
 
 def variable_of(env_prefix: str, name: str) -> str:
-    """MESOS_PY_MASTER_ and offer-timeout -> MESOS_PY_MASTER_OFFER_TIMEOUT."""
+    """Return the environment variable of a flag, such as MESOS_PY_MASTER_OFFER_TIMEOUT."""
     return env_prefix + name.upper().replace("-", "_")
 
 
 def table_of(env_prefix: str) -> str:
-    """MESOS_PY_MASTER_ -> master."""
+    """Return the TOML table name for a variable prefix: "master" for MESOS_PY_MASTER_."""
     return env_prefix.removeprefix("MESOS_PY_").strip("_").lower().replace("_", "-")
 
 
@@ -390,7 +399,7 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
             cls=_GroupedOption,
             group=each.group,
         )
-    # Texts, parsed by us: so a bad value reads the same wherever it was given.
+    # Values are parsed in `load`, so that errors are the same for every source.
     return click.option(
         f"--{each.name}",
         metavar=each.kind.metavar,
@@ -453,9 +462,7 @@ def _from_file(
 def _check_tables(content: Mapping[str, object], table: str, config_name: str, warn: Warn) -> None:
     for key, value in content.items():
         if not isinstance(value, dict):
-            raise InvalidValue(
-                key, config_name, f"stands outside of a table; put it under [{table}]"
-            )
+            raise InvalidValue(key, config_name, f"is outside any table; put it under [{table}]")
         if key == table or key in _TABLES:
             continue
         name = key.lower().replace("slave", "agent")
@@ -494,9 +501,7 @@ def _unknown(name: str, known: Iterable[str], where: str) -> InvalidValue:
     return InvalidValue(
         name,
         name,
-        f"is not a flag, {where}; the nearest is {near[0]!r}"
-        if near
-        else f"is not a flag, {where}",
+        f"unknown flag {where}; did you mean {near[0]!r}?" if near else f"unknown flag {where}",
     )
 
 

@@ -38,7 +38,7 @@ COMMON: Final = (
         "log_dir external_log_file logbufsecs quiet initialize_driver_logging",
         "logs go to stderr; see --log-level",
     ),
-    *ignored("hostname_lookup", "the host name is --hostname, or the machine's"),
+    *ignored("hostname_lookup", "set --hostname to override the machine's host name"),
     *ignored("memory_profiling", "there is no memory profiler"),
     *refused(
         "acls firewall_rules authenticate_http_readonly authenticate_http_readwrite", NOT_ENFORCED

@@ -1,10 +1,10 @@
-"""Flags as mesos-master and mesos-agent have them, for who moves a cluster here.
+"""Translation of mesos-master and mesos-agent flags, for migration from Apache Mesos.
 
-A daemon declares one table of them, by what becomes of each: it is ours under a name of ours,
-it has no use here (which is told, and no more), or it asks for something that is not there, and
-to go on without it would be worse than to stop.  The table is also the page in the documentation.
+Each daemon declares a table in which a Mesos flag is mapped to a mesos-py flag, ignored with a
+warning, or refused because running without the feature would be unsafe. The migration documentation
+is generated from the same table.
 
-Mesos takes `--name=value`, `--name`, `--no-name`, and MESOS_NAME in the environment.
+Mesos accepts `--name=value`, `--name`, `--no-name` and the environment variable MESOS_NAME.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _LIBPROCESS_PROTECTION: Final = re.compile(
     r"|LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
     re.IGNORECASE,
 )
-# Forms that Mesos accepts besides ours: ".5", "5.", "1e-1", ".5secs".
+# Additional number formats that Mesos accepts: ".5", "5.", "1e-1", ".5secs".
 _LOOSE_NUMBER: Final = re.compile(
     r"((?:\d{1,40}\.?\d{0,40}|\.\d{1,40})(?:[eE][+-]?\d{1,2})?)([a-z%]*)", re.ASCII
 )
@@ -55,12 +55,16 @@ C = TypeVar("C")
 
 @dataclass(frozen=True, slots=True)
 class MesosFlag:
-    """One flag of Apache Mesos.
+    """The translation rule for one Apache Mesos flag.
 
-    `ours`: the flag here that it is; None: it has no use, and `note` says why.  `refused`: a
-    daemon that was told this does not start; `note` says why.  `convert` makes our value of
-    theirs.  `env_only`: on the command line the name is one of ours already, with a meaning of
-    its own, so only the variable is taken.  `unless`: the value that a refused flag may have.
+    Attributes:
+        ours: Equivalent mesos-py flag, or None if there is none.
+        note: Explanation for warnings, errors and documentation.
+        refused: Whether the daemon refuses to start when the flag is set.
+        convert: Function that converts the Mesos value.
+        env_only: Translate only the environment variable, because the option has a different
+            meaning in mesos-py.
+        unless: The one value that is accepted for a refused flag.
     """
 
     name: str
@@ -83,17 +87,17 @@ def refused(names: str, note: str, *, unless: str = "false") -> list[MesosFlag]:
 
 
 def path_of(value: str) -> str:
-    """A path, which Mesos also takes as file:///path."""
+    """Strip the optional file:// prefix that Mesos accepts on paths."""
     return value.removeprefix("file://")
 
 
 def as_texts(flags: object) -> dict[str, str]:
-    """The values of all our flags as texts, under names as Mesos writes them (work_dir)."""
+    """Return flag values as strings, keyed by Mesos-style names such as work_dir."""
     return {name.replace("-", "_"): text for name, text in config.as_texts(flags).items()}
 
 
 class Table:
-    """What becomes of the flags of one of Mesos' daemons in ours."""
+    """The flag translation rules of one daemon."""
 
     def __init__(self, flags_class: type[Any], env_prefix: str, flags: Sequence[MesosFlag]) -> None:
         self.flags = tuple(flags)
@@ -104,15 +108,17 @@ class Table:
         unknown = [each.ours for each in flags if each.ours and each.ours not in kinds]
         hidden = [each.name for each in flags if not each.ours and each.name in kinds]
         if unknown or hidden or len(self._by_name) != len(self.flags):
-            raise TypeError(f"not ours: {unknown}; ours: {hidden}; or one of them is there twice")
+            raise TypeError(
+                f"invalid flag table: unknown targets {unknown}, shadowed flags {hidden}, or a "
+                "duplicate name"
+            )
         self._kinds = kinds
         self._booleans = {name for name, kind in kinds.items() if kind.name == boolean.name}
 
     def arguments(self, given: Sequence[str]) -> tuple[list[str], list[MesosFlag]]:
-        """`given` with our flags for those of Mesos, and what had no use.
+        """Translate Mesos command-line arguments, and return them with the ignored flags.
 
-        Only names that are no flags of ours are looked at.  Raises InvalidValue for what is
-        refused.
+        Native flags pass through. Raises InvalidValue for a refused flag.
         """
         made: list[str] = []
         useless: list[MesosFlag] = []
@@ -150,7 +156,7 @@ class Table:
     def environment(
         self, environ: Mapping[str, str], warn: config.Warn = config.print_warning
     ) -> tuple[dict[str, str], list[MesosFlag]]:
-        """Return `environ` with our variables added for those of Mesos, and the ignored flags.
+        """Return `environ` with translations of Mesos variables added, and the ignored flags.
 
         Calls `warn` for unknown and overridden variables. Raises InvalidValue for refused ones.
         """
@@ -185,8 +191,8 @@ class Table:
                 yield variable, found, "false" if name.startswith("no-") else value
 
     def markdown(self) -> str:
-        """The table for the documentation."""
-        rows = ["| Mesos | here | |", "|---|---|---|"]
+        """Render the rules as a Markdown table."""
+        rows = ["| Mesos | mesos-py | note |", "|---|---|---|"]
         for each in sorted(self.flags, key=lambda each: each.name):
             if each.ours is not None:
                 here = f"`--{each.ours}`"
@@ -201,11 +207,11 @@ class Table:
     def _find(self, name: str) -> MesosFlag | None:
         name = name.removeprefix("no-")
         if name in self._booleans:
-            return MesosFlag(name, name)  # so that --flag=false works for ours too
+            return MesosFlag(name, name)  # so that --flag=false also works for native flags
         found = self._by_name.get(name if name in self._kinds else name.lower().replace("-", "_"))
         if found is None or found.env_only:
             return None
-        # The same word in both: it is ours already, but for a value in their form.
+        # A flag with the same name in both needs translating only if the value format differs.
         return None if found.ours == name and found.convert is None else found
 
     def _convert(self, found: MesosFlag, field: str, value: str) -> str:
@@ -241,7 +247,7 @@ def _check_refused(found: MesosFlag, field: str, value: str) -> MesosFlag:
 
 
 class MesosCommand(config.GroupedCommand):
-    """A daemon's command that knows Mesos' flags: give it a `table` after it was made."""
+    """A daemon command that also accepts Mesos flags. Assign `table` after construction."""
 
     table: Table | None = None
 
@@ -264,7 +270,7 @@ def from_command(
     environ: Mapping[str, str],
     warn: config.Warn = config.print_warning,
 ) -> tuple[C, list[MesosFlag]]:
-    """As config.from_command, with the variables of Mesos; and what had no use."""
+    """Load flags, including Mesos environment variables. Also return the ignored Mesos flags."""
     made, useless = table.environment(environ, warn)
     context = click.get_current_context(silent=True)
     meta = context.meta if context is not None else {}
@@ -293,7 +299,7 @@ def grpc_port(flags: _Ports, warn: config.Warn) -> int:
 def tell(useless: Sequence[MesosFlag], warnings: Sequence[str] = ()) -> None:
     """Log ignored flags and other warnings about settings. Call it after logging is set up."""
     for each in useless:
-        log.warning("a flag of Apache Mesos has no use here", flag=each.name, why=each.note)
+        log.warning("ignoring unsupported Apache Mesos flag", flag=each.name, why=each.note)
     for warning in warnings:
         log.warning("check the configuration", why=warning)
 

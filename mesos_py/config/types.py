@@ -1,4 +1,4 @@
-"""The kinds of values that a flag can have: how text becomes one, and back."""
+"""Flag value types, with their parsers, formatters and validators."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mesos_py.base.address import Address, parse_address
 
 T = TypeVar("T")
 
-# The range of signed 64 bits: what a message or a database can hold of it.
+# Values must fit a signed 64-bit protobuf or SQLite integer.
 MAX_INTEGER: Final = 2**63 - 1
 # Mesos keeps durations as 64-bit nanoseconds.
 MAX_DURATION_S: Final = 9_223_372_036.0
@@ -22,9 +22,10 @@ MAX_DURATION_S: Final = 9_223_372_036.0
 
 @dataclass(frozen=True)
 class Kind(Generic[T]):
-    """A kind of value.  `parse` raises ValueError (or InvalidValue) with a reason.
+    """A flag value type.
 
-    `parse(show(value)) == value` for all values.  `allowed` says in prose what is.
+    `parse` raises ValueError or InvalidValue, and `parse(show(value)) == value` for every value.
+    `allowed` describes the valid input for error messages and documentation.
     """
 
     name: str
@@ -32,11 +33,11 @@ class Kind(Generic[T]):
     allowed: str
     parse: Callable[[str], T]
     show: Callable[[T], str]
-    # Types other than text that may stand for it in TOML and on the command line.
+    # Non-string types that are accepted from TOML and click.
     native: tuple[type, ...] = ()
 
     def read(self, given: object) -> T:
-        """The value for a text, or for a TOML value of a type that fits."""
+        """Parse a string, or a TOML value of one of the `native` types."""
         if isinstance(given, str):
             return self.parse(given)
         # bool is an int to Python, but `port = true` is a mistake.
@@ -47,13 +48,13 @@ class Kind(Generic[T]):
             raise ValueError(f"must not be of type {type(given).__name__}")
         if isinstance(given, list):
             if not all(isinstance(item, str) for item in given):
-                raise ValueError("must be a list of texts")
+                raise ValueError("must be a list of strings")
             return self.parse(",".join(given))
         if isinstance(given, bool):
             return self.parse("true" if given else "false")
         if isinstance(given, float) and not math.isfinite(given):
             raise ValueError("must be finite")
-        # Never in the form with an exponent, which the parsers refuse.
+        # Use fixed-point notation, because the parsers reject exponents.
         return self.parse(f"{Decimal(str(given)):f}")
 
 
@@ -65,7 +66,7 @@ _NUMBER = re.compile(r"[+-]?[0-9]{1,40}(\.[0-9]{1,400})?", re.ASCII)
 
 def _parse_integer(given: str) -> int:
     if not _INTEGER.fullmatch(given.strip()):
-        raise ValueError("is not a whole number")
+        raise ValueError("is not an integer")
     value = int(given)
     if abs(value) > MAX_INTEGER:
         raise ValueError(f"is larger than {MAX_INTEGER}")
@@ -73,7 +74,7 @@ def _parse_integer(given: str) -> int:
 
 
 def _parse_number(given: str) -> float:
-    # No exponent, no NaN and no infinity: nothing that float() would let pass.
+    # Stricter than float(): reject exponents, NaN and infinity.
     if not _NUMBER.fullmatch(given.strip()):
         raise ValueError("is not a number")
     return float(given)
@@ -86,15 +87,15 @@ def _parse_port(given: str) -> int:
     return value
 
 
-integer: Final = Kind("integer", "N", "a whole number", _parse_integer, str, (int,))
+integer: Final = Kind("integer", "N", "an integer", _parse_integer, str, (int,))
 number: Final = Kind(
     "number", "NUMBER", "a number", _parse_number, lambda v: f"{Decimal(repr(v)):f}", (int, float)
 )
 port_number: Final = Kind("port_number", "PORT", "a port from 0 to 65535", _parse_port, str, (int,))
 
-# --- amounts with units -----------------------------------------------------
+# --- quantities with units -----------------------------------------------------------------------
 
-# Our short names, and those of Mesos (3rdparty/stout duration.hpp).
+# Short units, plus the Mesos spellings (3rdparty/stout duration.hpp).
 _DURATION_UNITS: Final = {
     "ns": Decimal("1e-9"),
     "us": Decimal("1e-6"),
@@ -116,9 +117,9 @@ _PLAIN_AMOUNT = re.compile(r"[0-9]{1,40}(\.[0-9]{1,400})?", re.ASCII)
 
 
 def parse_duration(given: str) -> float:
-    """Seconds of "10s", "1h30m", "250ms", "1.5days"; a bare number is seconds.
+    """Convert "10s", "1h30m", "250ms" or "1.5days" to seconds.
 
-    Raises ValueError.
+    A bare number is in seconds. Raises ValueError.
     """
     compact = given.strip()
     if _PLAIN_AMOUNT.fullmatch(compact):
@@ -139,11 +140,11 @@ def parse_duration(given: str) -> float:
 
 
 def duration_text(seconds: float) -> str:
-    """The shortest of our forms: 5400.0 -> "90m", 0.25 -> "250ms"."""
+    """Format a duration in the largest exact unit: 5400.0 -> "90m", 0.25 -> "250ms"."""
     exact = Decimal(repr(seconds))
     for unit in ("w", "d", "h", "m", "s", "ms", "us", "ns"):
         amount = exact / _DURATION_UNITS[unit]
-        # The division rounds to 28 digits: it must lead back to the same number.
+        # Decimal division rounds to 28 digits, so check the round trip.
         if (
             exact
             and amount == amount.to_integral_value()
@@ -153,7 +154,7 @@ def duration_text(seconds: float) -> str:
     return f"{exact:f}s" if exact else "0s"
 
 
-# Powers of 1024, as in Mesos, where "MB" and friends mean that too.
+# Powers of 1024, as in Mesos.
 _SIZE_UNITS: Final[dict[str, int]] = {
     "B": 1,
     "KB": 2**10,
@@ -168,9 +169,9 @@ _SIZE = re.compile(
 
 
 def parse_size(given: str) -> int:
-    """Bytes of "512MB" (or MiB: the same, powers of 1024); a bare number is bytes.
+    """Convert "512MB" or "512MiB" (both powers of 1024) to bytes.
 
-    Raises ValueError, also for what is not a whole number of bytes.
+    A bare number is in bytes. Raises ValueError, including for a fractional number of bytes.
     """
     compact = given.strip()
     if _PLAIN_AMOUNT.fullmatch(compact):
@@ -192,7 +193,7 @@ def parse_size(given: str) -> int:
 
 
 def size_text(size: int) -> str:
-    """The form with the largest unit that divides: 2**29 -> "512MB"."""
+    """Format a byte count in the largest exact unit: 2**29 -> "512MB"."""
     unit = next(u for u in reversed(_SIZE_UNITS) if not size % _SIZE_UNITS[u]) if size else "B"
     return f"{size // _SIZE_UNITS[unit]}{unit}"
 
@@ -247,14 +248,14 @@ megabytes: Final = Kind(
 
 @dataclass(frozen=True)
 class Rate:
-    """At most `count` of something in `per_s` seconds."""
+    """A rate limit of `count` events per `per_s` seconds."""
 
     count: int
     per_s: float
 
 
 def parse_rate(given: str) -> Rate:
-    """A `Rate` of "1/10mins", "20/1h".  Raises ValueError."""
+    """Parse a rate such as "1/10mins" or "20/1h". Raises ValueError."""
     count, slash, duration = given.partition("/")
     if not slash:
         raise ValueError("is not of the form N/DURATION")
@@ -262,7 +263,7 @@ def parse_rate(given: str) -> Rate:
     if rate.count < 1:
         raise ValueError("must allow at least 1")
     if rate.per_s <= 0:
-        raise ValueError("must be for a time above zero")
+        raise ValueError("must have a positive duration")
     return rate
 
 
@@ -276,20 +277,20 @@ def _parse_percent(given: str) -> float:
 rate: Final = Kind(
     "rate",
     "N/DURATION",
-    "a number in a time, such as 1/10m, 20/1h",
+    "a rate such as 1/10m, 20/1h",
     parse_rate,
     lambda v: f"{v.count}/{duration_text(v.per_s)}",
 )
 percent: Final = Kind(
     "percent",
     "PERCENT",
-    "a share such as 30%",
+    "a percentage such as 30%",
     _parse_percent,
     lambda v: f"{Decimal(repr(v)).normalize():f}%",
     (int, float),
 )
 
-# --- texts ------------------------------------------------------------------
+# --- strings -------------------------------------------------------------------------------------
 
 
 def _parse_text(given: str) -> str:
@@ -326,7 +327,7 @@ boolean: Final = Kind(
     "boolean", "BOOL", "true or false", _parse_boolean, lambda v: str(v).lower(), (bool,)
 )
 text_list: Final = Kind(
-    "text_list", "A,B,...", "a list separated by commas", _parse_list, ",".join, (list,)
+    "text_list", "A,B,...", "a comma-separated list", _parse_list, ",".join, (list,)
 )
 path: Final = Kind("path", "PATH", "a path", _parse_path, str)
 host_port: Final[Kind[Address]] = Kind(
@@ -335,7 +336,7 @@ host_port: Final[Kind[Address]] = Kind(
 
 
 def choice(*words: str) -> Kind[str]:
-    """One of `words`, in any case."""
+    """Return a flag type that accepts one of `words`, ignoring case."""
     listed = ", ".join(words)
 
     def parse(given: str) -> str:
@@ -351,7 +352,7 @@ def choice(*words: str) -> Kind[str]:
 
 
 def at_least(low: float) -> Callable[[Any], None]:
-    """A check that a value is `low` or more."""
+    """Return a validator that rejects values below `low`."""
 
     def check(value: Any) -> None:
         if value < low:
@@ -361,7 +362,7 @@ def at_least(low: float) -> Callable[[Any], None]:
 
 
 def at_most(high: float) -> Callable[[Any], None]:
-    """A check that a value is `high` or less."""
+    """Return a validator that rejects values above `high`."""
 
     def check(value: Any) -> None:
         if value > high:
@@ -371,7 +372,7 @@ def at_most(high: float) -> Callable[[Any], None]:
 
 
 def between(low: float, high: float) -> Callable[[Any], None]:
-    """A check that a value is from `low` to `high`."""
+    """Return a validator that requires `low <= value <= high`."""
 
     def check(value: Any) -> None:
         if not low <= value <= high:
@@ -381,6 +382,6 @@ def between(low: float, high: float) -> Callable[[Any], None]:
 
 
 def not_empty(value: Any) -> None:
-    """A check that a text or list has something in it."""
+    """Raise ValueError if a string or list is empty."""
     if not value:
         raise ValueError("must not be empty")

@@ -1,4 +1,4 @@
-"""Who leads: finding the leading master, and becoming it."""
+"""Leader election and detection."""
 
 from mesos_py.base.address import Address
 from mesos_py.election.base import (

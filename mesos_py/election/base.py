@@ -1,8 +1,7 @@
-"""Who leads: the interfaces.
+"""Interfaces for leader detection and election.
 
-A `Detector` tells clients and agents which master to talk to; a `Contender` makes
-a master the leader.  Both have a standalone twin (`standalone.py`), so that code
-written against them does not ask which one it has.
+A `Detector` finds the leading master for clients and agents. A `Contender` enters a master into the
+election. Both have standalone and ZooKeeper implementations.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from typing import Final
 from mesos_py.base.address import Address
 from mesos_py.v1 import types_pb2
 
-# All peers of a master hear of its successor at once; they come within this time.
+# All peers learn of a new leader at once, so reconnects are spread over this interval.
 NEWS_SPREAD_S: Final = 0.25
 # How long commands and frameworks wait for an election that is in progress.  A dead leader
 # is replaced when its session expires, and ZooKeeper grants at most 40 to 60 s by default.
@@ -24,130 +23,120 @@ ELECTION_TIMEOUT_S: Final = 120.0
 
 
 class Detector(ABC):
-    """Finds the master that leads.  Used from one event loop."""
+    """Interface for finding the leading master. Use an instance from one event loop only."""
 
     @abstractmethod
     async def leader(self) -> Address:
-        """The address to connect to now; waits while none is known.
+        """Return the presumed leader's address, waiting until one is known.
 
-        Call it again before each attempt: the answer changes with time, with
-        `hint` and with `failed`.  It is a belief; the master itself says
-        whether it leads.
+        Call this before each connection attempt. The result can be stale; only the master itself
+        can confirm that it leads.
         """
 
     @abstractmethod
     def watch(self) -> AsyncIterator[Address | None]:
-        """Yield the present leader as soon as one is known, then each other one.
+        """Yield the current leader as soon as it is known, then every change, indefinitely.
 
-        None: nobody is known to lead any more.  That alone is no reason to give a link
-        up that works.  Never ends by itself.  Changes that come while the caller is busy
-        are folded: it gets the newest.
+        None means that the leader is unknown, which is not a reason to close a working connection.
+        A slow consumer receives only the latest value.
         """
 
     async def news(self, left: Address) -> None:
-        """Wait until an election has named a leader after `left`, if `left` is believed to
-        lead, or else until there is one at all.
+        """Wait until a successor to `left`, the master last tried, is elected.
 
-        It ends a pause between attempts: whoever waits need not wait on.  What is only
-        tried, not known, is no news: where nobody tells of elections this never returns.
+        If `left` is not the presumed leader, wait only until some leader is known. This cuts
+        reconnect delays short. Detectors that do not observe elections never return.
         """
         await asyncio.get_running_loop().create_future()
 
-    # The two that follow do nothing by default on purpose: a detector that is
-    # told of elections needs no help from connection attempts.
+    # `hint` and `failed` are optional: a detector that observes elections does not need them.
 
     def hint(self, address: Address) -> None:  # noqa: B027
-        """A master that does not lead named `address` as the leader."""
+        """Record that a standby master redirected the caller to `address`."""
 
     def failed(self, address: Address) -> None:  # noqa: B027
-        """A connection to `address` could not be made, or was lost.
-
-        May be called for any address and any number of times.
-        """
+        """Record a failed or lost connection. Accepts any address, any number of times."""
 
     async def close(self) -> None:  # noqa: B027
-        """Let go of what the detector holds.  Idempotent."""
+        """Release the detector's resources. Idempotent."""
 
 
 class Standing(enum.Enum):
-    """How sure a contender is of its leadership."""
+    """The leadership status of an elected contender."""
 
     LEADING = "leading"
-    # Whether others lead cannot be known at the moment: hold offers and writes back,
-    # and neither go on nor step down.
+    # Leadership is unconfirmed: pause offers and writes, but do not step down.
     DOUBTFUL = "doubtful"
-    # Somebody else may lead from now on: step down at once.
+    # Another master may be elected: step down immediately.
     LOST = "lost"
 
 
 class Contender(ABC):
-    """Makes this master the leader.  Used from one event loop, for one term.
+    """Interface for a master's participation in leader election.
 
-    After LOST it is over: to stand again, make a new one.
+    An instance serves one term on one event loop. After LOST, create a new one.
     """
 
     @abstractmethod
     async def elected(self, info: types_pb2.MasterInfo) -> None:
-        """Stand for election as this master; wait until elected.  Called once.
+        """Enter the election and wait until this master wins. Call at most once.
 
-        Raises Refused when standing is not permitted.
+        Raises Refused if access is denied.
         """
 
     @abstractmethod
     def watch(self) -> AsyncIterator[Standing]:
-        """Yield the standing after `elected`, then each change; ends after LOST."""
+        """Yield the leadership status after the election, then every change until LOST."""
 
     @abstractmethod
     def certain_until_s(self) -> float:
-        """Until when nobody else can have been elected, on the monotonic clock.
+        """Return the monotonic time at which the leader lease expires.
 
-        Infinite where there is nobody else, minus infinity while this master does not
-        lead.  A write is safe if it is done before that moment, whatever `watch` has
-        said so far: a process that was stopped for a while hears late of everything.
+        No other master can be elected before then. The result is +inf for a standalone leader and
+        -inf when not leading. Check writes against this rather than `watch`, whose notifications
+        arrive late if the process was paused.
         """
 
     @abstractmethod
     async def resign(self) -> None:
-        """Give the leadership (or the wish for it) up.  Idempotent; `watch` then ends."""
+        """Step down or withdraw from the election, which ends `watch`. Idempotent."""
 
 
 class Backoff:
-    """Growing waits between attempts, with jitter so that many peers spread out.
+    """Exponential backoff with jitter.
 
-    The n-th wait lies between half and all of `first_s * 2**n`, at most `cap_s`.
-    Never less than half: an unlucky draw must not hammer a master that is coming
-    up.  `random` returns a number in [0, 1), such as `random.random`.
+    The n-th delay is 50% to 100% of `min(first_s * 2**n, cap_s)`. The lower bound protects a master
+    that is starting up. `random` returns a number in [0, 1).
     """
 
     def __init__(self, first_s: float, cap_s: float, random: Callable[[], float]) -> None:
         if not 0 < first_s <= cap_s < float("inf"):
-            raise ValueError(f"need 0 < first_s <= cap_s, not {first_s} and {cap_s}")
+            raise ValueError(f"expected 0 < first_s <= cap_s, got {first_s} and {cap_s}")
         self._first_s = first_s
         self._cap_s = cap_s
         self._random = random
         self._ceiling_s = first_s
 
     def next(self) -> float:
-        """How long to wait before the next attempt, in seconds."""
+        """Return the delay before the next attempt, in seconds."""
         ceiling_s = self._ceiling_s
         self._ceiling_s = min(self._cap_s, ceiling_s * 2)
         return ceiling_s * (0.5 + 0.5 * self._random())
 
     def part_of(self, width_s: float) -> float:
-        """Some wait of at most `width_s`."""
+        """Return a random delay of at most `width_s` seconds."""
         return width_s * self._random()
 
     def reset(self) -> None:
-        """An attempt has succeeded, and lasted: start again from `first_s`."""
+        """Restart from `first_s`. Call this once a connection has proved stable."""
         self._ceiling_s = self._first_s
 
 
 class Patience:
-    """How long to wait for the first answer on a link: longer after each time that was
-    not long enough.
+    """A timeout for the first response on a connection that doubles each time it expires.
 
-    A master that has thousands of links to answer answers all of them late.  If all came
-    again after the same time, it would be busy for ever with links that were given up.
+    A master with thousands of new connections responds late to all of them. With a fixed timeout,
+    peers would keep reconnecting and the master would only ever serve abandoned connections.
     """
 
     def __init__(self, first_s: float, cap_s: float) -> None:
@@ -159,14 +148,14 @@ class Patience:
         self.now_s = self._first_s
 
     def exhausted(self) -> None:
-        """The peer is there, and did not answer in time."""
+        """Double the timeout, up to the cap, after a connected peer failed to respond in time."""
         self.now_s = min(self._cap_s, 2 * self.now_s)
 
 
 async def rest(detector: Detector, left: Address, pause_s: float, backoff: Backoff) -> None:
-    """Wait for the next attempt after one with `left`: so long, or until there is news.
+    """Sleep for `pause_s` before reconnecting, or until a successor to `left` is elected.
 
-    With news the attempts begin anew, the first one without such a pause.
+    A new leader also resets the backoff.
     """
     if not pause_s:
         return

@@ -1,4 +1,4 @@
-"""What `--master` and `--zk` say, as detectors and contenders."""
+"""Construction of detectors and contenders from `--master` and `--zk` values."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from mesos_py.election.standalone import StandaloneContender, StandaloneDetector
 from mesos_py.election.zookeeper.url import ZooKeeperUrl, is_zookeeper, parse_url
 from mesos_py.errors import InvalidValue
 
-# That of Mesos.
+# The Mesos default.
 SESSION_TIMEOUT_S: Final = 10.0
 
 
 def parse_where(text: str, field: str = "master") -> ZooKeeperUrl | list[Address]:
-    """Where masters are found: `zk://h1:p1,h2:p2/path`, `h:p`, or `h1:p1,h2:p2`.
+    """Parse a master location: `zk://h1:p1,h2:p2/path`, `h:p` or `h1:p1,h2:p2`.
 
-    Raises InvalidValue naming `field`; credentials are not in its text.
+    Raises InvalidValue naming `field`, with credentials masked.
     """
     if is_zookeeper(text):
         return parse_url(text, field)
     if not text.strip():
-        reason = "must not be empty; give host:port, h1:p1,h2:p2 or zk://h1:p1,h2:p2/path"
+        reason = "must not be empty; expected host:port, h1:p1,h2:p2 or zk://h1:p1,h2:p2/path"
         raise InvalidValue(field, text, reason)
     addresses: list[Address] = []
     for part in text.strip().split(","):
@@ -36,13 +36,13 @@ def parse_where(text: str, field: str = "master") -> ZooKeeperUrl | list[Address
 def parse_master(
     text: str, field: str = "master", session_timeout_s: float = SESSION_TIMEOUT_S
 ) -> Detector:
-    """The detector for what `parse_where` reads.
+    """Create a detector for a master location in the format of `parse_where`.
 
-    `session_timeout_s` is what ZooKeeper is asked for.  Raises InvalidValue.
+    `session_timeout_s` is the requested ZooKeeper session timeout. Raises InvalidValue.
     """
     where = parse_where(text, field)
     if isinstance(where, ZooKeeperUrl):
-        # Only who uses ZooKeeper pays for loading its client.
+        # Import kazoo only when it is needed.
         from mesos_py.election.zookeeper.detector import ZooKeeperDetector
 
         return ZooKeeperDetector(where, session_timeout_s)
@@ -52,7 +52,7 @@ def parse_master(
 def parse_contender(
     text: str | None, field: str = "zk", session_timeout_s: float = SESSION_TIMEOUT_S
 ) -> Contender:
-    """The contender for a `zk://...` text; without one, a master that always leads.
+    """Create a ZooKeeper contender for a `zk://` URL, or a standalone one for None.
 
     Raises InvalidValue.
     """

@@ -1,4 +1,4 @@
-"""Whom to ask, one after the other, for code without an event loop."""
+"""Blocking leader search, for clients without an event loop."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ _MAX_PAUSE_S: Final = 1.0
 
 
 class Search(ABC):
-    """For the leader, in one call to it."""
+    """The sequence of master addresses to try for one request."""
 
     def __init__(self) -> None:
-        # Why addresses could not even be found.
+        # Errors from looking up addresses.
         self.failures: list[str] = []
 
     @abstractmethod
     def next(self) -> Address | None:
-        """The address to try now, if the one before did not lead; None: there is no more."""
+        """Return the next address to try, or None if there are no more."""
 
     @property
     @abstractmethod
     def others(self) -> int:
-        """For how many attempts after this one there should be time."""
+        """The number of later attempts to reserve time for."""
 
     @abstractmethod
     def redirected(self, leader: Address) -> None:
-        """The address that was tried named another one as the leader."""
+        """Record a redirect to `leader` from the address just tried."""
 
 
 class ListSearch(Search):
-    """Each of the addresses once, and whom they name."""
+    """A search that tries each configured address once and follows redirects."""
 
     def __init__(self, addresses: list[Address], last: Address | None) -> None:
         super().__init__()
@@ -61,7 +61,7 @@ class ListSearch(Search):
 
 
 class ZooKeeperSearch(Search):
-    """Who led last, and then whom ZooKeeper names, until the time is over."""
+    """A search that tries the last known leader, then polls ZooKeeper until the deadline."""
 
     def __init__(self, url: ZooKeeperUrl, last: Address | None, deadline_s: float) -> None:
         super().__init__()
@@ -71,7 +71,7 @@ class ZooKeeperSearch(Search):
         self._pause_s = 0.0
 
     def next(self) -> Address | None:
-        # Only who uses ZooKeeper pays for loading its client.
+        # Import kazoo only when it is needed.
         from mesos_py.election.zookeeper.detector import find_leader
 
         last, self._last = self._last, None
@@ -79,7 +79,7 @@ class ZooKeeperSearch(Search):
             return last
         if time.monotonic() + self._pause_s >= self._deadline_s:
             return None
-        # A master that has died is named until its session has expired.
+        # ZooKeeper lists a dead master until its session expires.
         time.sleep(self._pause_s)
         self._pause_s = min(self._pause_s * 2, _MAX_PAUSE_S) or _FIRST_PAUSE_S
         try:
@@ -93,13 +93,13 @@ class ZooKeeperSearch(Search):
         return 1
 
     def redirected(self, leader: Address) -> None:
-        """ZooKeeper is asked anyway, and knows better."""
+        """Ignore the redirect, because ZooKeeper is authoritative."""
 
 
 def new_search(
     where: ZooKeeperUrl | list[Address], last: Address | None, deadline_s: float
 ) -> Search:
-    """`last` is whom the call before this one has found to lead."""
+    """Create a search that starts with `last`, the leader found by the previous request."""
     if isinstance(where, ZooKeeperUrl):
         return ZooKeeperSearch(where, last, deadline_s)
     return ListSearch(where, last)

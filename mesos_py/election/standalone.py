@@ -1,4 +1,4 @@
-"""Election without a coordinator: addresses that were given, a master that leads."""
+"""Leader detection and election without ZooKeeper."""
 
 from __future__ import annotations
 
@@ -13,10 +13,9 @@ from mesos_py.v1 import types_pb2
 
 
 class StandaloneDetector(Detector):
-    """Tries given addresses in order, over and over.
+    """A detector that cycles through a fixed list of addresses.
 
-    A hint comes first next time.  When the present address fails, the next one of
-    the list is tried; a hint from outside the list is forgotten then.
+    A hinted address is tried next. On failure, the hint is dropped and the detector moves on.
     """
 
     def __init__(self, addresses: Sequence[Address]) -> None:
@@ -35,7 +34,6 @@ class StandaloneDetector(Detector):
         return self.current
 
     async def watch(self) -> AsyncIterator[Address]:
-        # The set is emptied of this watcher when its generator is closed.
         changed = asyncio.Event()
         self._watchers.add(changed)
         try:
@@ -59,10 +57,10 @@ class StandaloneDetector(Detector):
         self._wake()
 
     def failed(self, address: Address) -> None:
-        # Late news of an address that is not tried any more changes nothing.
+        # Ignore late failures of earlier addresses.
         if address != self.current:
             return
-        # Also after a failed hint: who gave it may give the same one for long.
+        # Advance even after a failed hint, because its source may keep repeating it.
         self._hinted = None
         self._index = (self._index + 1) % len(self._addresses)
         self._wake()
@@ -73,7 +71,7 @@ class StandaloneDetector(Detector):
 
 
 class StandaloneContender(Contender):
-    """Always leads, in epoch 1: there is nobody to lose to."""
+    """A contender for a single master, which always leads in epoch 1."""
 
     EPOCH = 1
 

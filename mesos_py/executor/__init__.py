@@ -1,4 +1,4 @@
-"""For custom executors: what to implement, the driver that runs it, the asyncio client."""
+"""The custom executor API: callback interface, driver and asyncio client."""
 
 from mesos_py.executor.aio import ExecutorClient
 from mesos_py.executor.api import Executor

@@ -1,4 +1,4 @@
-"""The executor's client for asyncio code; the callback driver is built on it."""
+"""The asyncio executor client, on which `ExecutorDriver` is built."""
 
 from __future__ import annotations
 
@@ -25,23 +25,22 @@ log = logs.get("executor")
 
 
 class ExecutorClient:
-    """The link to the agent as an asynchronous iterator of events.
+    """An executor's connection to its agent, as an asynchronous iterator of events.
 
-    ::
+    ```python
+    async with ExecutorClient() as client:
+        async for event in client:
+            if event.type == Event.LAUNCH:
+                client.send_status(task_status(event.launch.task, TASK_RUNNING))
+    ```
 
-        async with ExecutorClient() as client:
-            async for event in client:
-                if event.type == Event.LAUNCH:
-                    client.send_status(status(event.launch.task.task_id, TASK_RUNNING))
+    Events are the messages of executor.proto in the order sent, except HEARTBEAT, ACKNOWLEDGED and
+    ERROR. A task group arrives as one LAUNCH_GROUP. Iteration ends after `stop` or SHUTDOWN, which
+    is also generated when the agent is permanently lost. It raises Refused if the agent rejects the
+    executor, or Unavailable if the agent was never reached.
 
-    Events are the messages of executor.proto, in the order of the agent, without
-    HEARTBEAT, ACKNOWLEDGED and ERROR; the tasks of a group come in one LAUNCH_GROUP.  The
-    iteration ends after SHUTDOWN, which also comes when the agent is gone for good, and
-    after `stop`.  It raises what ends the link: Refused by the agent, Unavailable when the
-    agent was never there.
-
-    Leaving the block waits until all statuses are acknowledged, at most for the shutdown
-    grace.  The calls may be made from any thread.
+    Leaving the block waits for all status updates to be acknowledged, for at most the shutdown
+    grace period. Calls are thread-safe.
     """
 
     def __init__(
@@ -51,7 +50,16 @@ class ExecutorClient:
         timeouts: LinkTimeouts = LINK_TIMEOUTS,
         clock: Clock | None = None,
     ) -> None:
-        """environment: None reads that of the process; InvalidValue if it is incomplete."""
+        """Create a client, which connects on entering `async with`.
+
+        Args:
+            environment: Settings from the agent. Read from `os.environ` by default.
+            timeouts: Connection timeouts.
+            clock: Source of status timestamps. Defaults to the system clock.
+
+        Raises:
+            InvalidValue: A required environment variable is missing or malformed.
+        """
         self.environment = environment or ExecutorEnvironment.read(os.environ)
         self._session = ExecutorSession(
             self.environment.framework_id,
@@ -66,18 +74,21 @@ class ExecutorClient:
         self._link: ExecutorLink | None = None
         self._running: asyncio.Task[None] | None = None
         self._stop: Stop | None = None
-        # Why calls cannot be made any more.
+        # Once set, calls raise Unavailable.
         self.failure: BaseException | None = None
 
     # ---- Calls ---------------------------------------------------------------
 
     def send_status(self, status: TaskStatus) -> None:
-        """Report a task's state.
+        """Send a task status update. Does nothing after `abort`.
 
-        A copy is completed (uuid, time, source, ids) and kept until the agent has it for
-        good; it is sent again after a lost link.  Raises InvalidValue for a task that this
-        executor never got and for TASK_STAGING, TooLarge for more than fits into a message,
-        Unavailable after a failure.  Ignored after `abort`.
+        The client copies `status`, fills in the UUID, timestamp, source and ids, and resends the
+        update after each reconnect until it is acknowledged.
+
+        Raises:
+            InvalidValue: The task is unknown to this executor, or the state is TASK_STAGING.
+            TooLarge: The update exceeds the message size limit.
+            Unavailable: The executor has failed.
         """
         self._raise_failure()
         if self._stop is Stop.ABORT:
@@ -87,41 +98,41 @@ class ExecutorClient:
         self._bell.ring()
 
     def send_framework_message(self, data: bytes) -> None:
-        """Send `data` to the scheduler.  Best effort: without a link it is lost (and logged)."""
+        """Send `data` to the scheduler. While disconnected, it is dropped with a warning."""
         self._raise_failure()
         with self._lock:
             sent = self._session.message(data)
         if not sent:
-            log.warning("message to the scheduler lost: no link to the agent", bytes=len(data))
+            log.warning("dropping framework message: not connected to the agent", bytes=len(data))
         self._bell.ring()
 
     @property
     def unacknowledged(self) -> int:
-        """How many statuses the agent may not have yet."""
+        """The number of status updates that the agent has not acknowledged."""
         return self._session.unacknowledged
 
     def kill_grace_s(self, kill: Event.Kill) -> float | None:
-        """How long the task of a KILL may take to end; None: nobody has said."""
+        """Return the grace period in seconds for a KILL event, or None if none is specified."""
         with self._lock:
             return self._session.kill_grace_s(kill)
 
     def stop(self) -> None:
-        """End once all statuses are acknowledged, at the latest after the shutdown grace."""
+        """Disconnect once all updates are acknowledged or the shutdown grace period expires."""
         self._end(Stop.FLUSH)
 
     def abort(self) -> None:
-        """End at once; what was not acknowledged is lost."""
+        """Disconnect immediately, discarding unacknowledged updates."""
         self._end(Stop.ABORT)
 
     def _raise_failure(self) -> None:
         if self.failure is not None:
             raise Unavailable(f"the executor has ended: {self.failure}") from self.failure
 
-    # ---- Life ----------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     async def __aenter__(self) -> ExecutorClient:
         if self._running is not None:
-            raise RuntimeError("a client is used once")
+            raise RuntimeError("a client can only be used once")
         self._link = ExecutorLink(
             self._session,
             self._lock,
@@ -164,7 +175,7 @@ class ExecutorClient:
         try:
             await link.run()
         except Exception as error:
-            failure = error  # the iteration raises it
+            failure = error  # re-raised by the event iterator
         finally:
             self._inbox.end(failure)
 
@@ -182,9 +193,9 @@ class ExecutorClient:
                     return
 
     async def batches(self) -> AsyncIterator[list[Item]]:
-        """The events in the batches in which they came, and Disconnected between them.
+        """Yield batches of events as received, including `Disconnected` markers.
 
-        For those who build on the client; else iterate over it.
+        This is for building drivers. Most code should iterate over the client instead.
         """
         if self._running is None:
             raise RuntimeError("not started: use `async with`")

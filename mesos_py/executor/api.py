@@ -13,15 +13,13 @@ if TYPE_CHECKING:
 
 
 class Executor:
-    """Override what you need; everything does nothing by default.
+    """Base class of custom executors. Override the callbacks that you need.
 
-    All methods are called on one thread, the driver's callback thread, one at a time
-    and in the order in which the agent sent things.  While one runs, no other does: a
-    `launch_task` that runs its task to the end keeps every `kill_task` waiting.  So
-    long work belongs on a thread or in a process of your own, which may call the
-    driver (`send_status`) at any time.
+    Callbacks run one at a time on the driver's callback thread, in the order of the agent's events.
+    A `launch_task` that blocks therefore delays `kill_task`. Run tasks in your own threads or
+    processes; any thread may call `driver.send_status`.
 
-    What a method raises is logged with its traceback, ends the driver and is raised by
+    An exception from a callback is logged, stops the driver, and is re-raised by
     `ExecutorDriver.run` and `join`.
     """
 
@@ -32,54 +30,56 @@ class Executor:
         framework_info: FrameworkInfo,
         agent_info: AgentInfo,
     ) -> None:
-        """The agent knows this executor.  Called once, before any other method."""
+        """Handle the initial registration with the agent. Called once, before other callbacks."""
 
     def reregistered(self, driver: ExecutorDriver, agent_info: AgentInfo) -> None:
-        """The link to the agent is there again, after `disconnected`."""
+        """Handle reconnection to the agent after `disconnected`."""
 
     def disconnected(self, driver: ExecutorDriver) -> None:
-        """The link to the agent is lost.
+        """Handle loss of the connection to the agent.
 
-        For a framework with checkpointing the agent is waited for (MESOS_RECOVERY_TIMEOUT)
-        and tasks should go on; otherwise, and if it does not come, `shutdown` follows.
+        If the framework uses checkpointing, keep tasks running: the driver tries to reconnect for
+        MESOS_RECOVERY_TIMEOUT. Otherwise, or after that timeout, `shutdown` follows.
         """
 
     def launch_task(self, driver: ExecutorDriver, task: TaskInfo) -> None:
-        """Start a task and report it: at least one status when it runs and one when it has
-        ended.  Not called twice for one launch, whatever happens to the link.
+        """Start a task.
+
+        Send a status update when the task is running and another when it ends. This is called once
+        per launch, even across reconnects.
         """
 
     def launch_group(self, driver: ExecutorDriver, tasks: Sequence[TaskInfo]) -> None:
-        """Start tasks that were launched as a group: together, and none without the others.
+        """Start all tasks of a task group together.
 
-        What the end of one means for the others is for the executor to decide.  Calls
-        `launch_task` for each unless overridden.
+        The executor decides how the exit of one task affects the others. The default implementation
+        calls `launch_task` for each.
         """
         for task in tasks:
             self.launch_task(driver, task)
 
     def kill_task(self, driver: ExecutorDriver, task_id: str, grace_s: float | None) -> None:
-        """End a task, gently at first, and report how it ended (TASK_KILLED).
+        """Terminate a task gracefully and report TASK_KILLED.
 
-        `grace_s` is how long it may take before force is used; None: as you see fit.
-        May come twice, and for a task that has just ended: then do nothing.
+        `grace_s` is the number of seconds to wait before killing it forcibly, or None if
+        unspecified. Ignore duplicate calls and calls for tasks that have already ended.
         """
 
     def framework_message(self, driver: ExecutorDriver, data: bytes) -> None:
-        """The scheduler has sent `data`.  Best effort: it may be lost, never altered."""
+        """Handle a message from the scheduler. Delivery is best effort."""
 
     def shutdown(self, driver: ExecutorDriver) -> None:
-        """End all tasks, report them, and return: the driver stops after this.
+        """Terminate all tasks and report their final states. The driver stops afterwards.
 
-        Called when the framework or the agent wants no more of this executor, and when
-        the agent has gone for good.  All is killed after the shutdown grace (5 s unless
-        ExecutorInfo says otherwise, counted from when the agent asked).
+        Called when the framework or the agent shuts the executor down, or when the agent is
+        permanently lost. The agent kills all remaining processes once the shutdown grace period (5
+        s unless set in `ExecutorInfo`) has passed since its request.
         """
 
     def error(self, driver: ExecutorDriver, message: str) -> None:
-        """The driver cannot go on: the agent refused this executor.
+        """Handle a fatal error, such as rejection by the agent.
 
-        Called at most once, as the last method; `run` and `join` raise the same.
+        Called at most once, as the last callback. `run` and `join` raise the same error.
         """
 
 

@@ -1,4 +1,4 @@
-"""The executor's driver: callbacks on a thread, calls from any thread."""
+"""The `Executor` callback interface and the threaded driver that runs it."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from mesos_py.v1.types_pb2 import TaskStatus
 
 
 class ExecutorDriver(CallbackDriver[Item]):
-    """Runs an `Executor` for the agent that has started this process.
+    """A driver that connects an `Executor` to the agent that started this process.
 
-    ::
+    ```python
+    if __name__ == "__main__":
+        ExecutorDriver(MyExecutor()).run()
+    ```
 
-        if __name__ == "__main__":
-            ExecutorDriver(MyExecutor()).run()
-
-    It ends after `Executor.shutdown`, after `stop` or `abort`, when a callback raises and
-    when the agent refuses it or was never there; in the last three cases `run` and `join`
-    raise the reason.
+    The driver ends normally after `Executor.shutdown`, `stop` or `abort`. It fails if a callback
+    raises, or if the agent rejects the executor or is never reached; `run` and `join` then raise
+    the cause. Calls are thread-safe.
     """
 
     def __init__(
@@ -35,7 +35,17 @@ class ExecutorDriver(CallbackDriver[Item]):
         timeouts: LinkTimeouts = LINK_TIMEOUTS,
         clock: Clock | None = None,
     ) -> None:
-        """environment: None reads that of the process; InvalidValue if it is incomplete."""
+        """Create a driver, which connects on `start` or `run`.
+
+        Args:
+            executor: Receiver of the callbacks.
+            environment: Settings from the agent. Read from `os.environ` by default.
+            timeouts: Connection timeouts.
+            clock: Source of status timestamps. Defaults to the system clock.
+
+        Raises:
+            InvalidValue: A required environment variable is missing or malformed.
+        """
         self._client = ExecutorClient(environment, timeouts=timeouts, clock=clock)
         super().__init__(f"executor {self._client.environment.executor_id}")
         self._executor = executor
@@ -43,40 +53,43 @@ class ExecutorDriver(CallbackDriver[Item]):
 
     @property
     def environment(self) -> ExecutorEnvironment:
-        """What the agent has told this executor at its start."""
+        """The settings that the agent passed to this executor at launch."""
         return self._client.environment
 
     # ---- Calls ---------------------------------------------------------------
 
     def send_status(self, status: TaskStatus) -> None:
-        """Report a task's state; from any thread, at any time.
+        """Send a task status update.
 
-        A copy is completed (uuid, time, source, ids) and kept until the agent has it for
-        good; it is sent again after a lost link.  Raises InvalidValue for a task that this
-        executor never got and for TASK_STAGING, TooLarge for more than fits into a message,
-        Unavailable after the driver has failed.
+        The driver copies `status`, fills in the UUID, timestamp, source and ids, and resends the
+        update after each reconnect until it is acknowledged.
+
+        Raises:
+            InvalidValue: The task is unknown to this executor, or the state is TASK_STAGING.
+            TooLarge: The update exceeds the message size limit.
+            Unavailable: The driver has failed.
         """
         self._client.send_status(status)
 
     def send_framework_message(self, data: bytes) -> None:
-        """Send `data` to the scheduler.  Best effort: without a link it is lost (and logged)."""
+        """Send `data` to the scheduler. While disconnected, it is dropped with a warning."""
         self._client.send_framework_message(data)
 
     def stop(self) -> None:
-        """End once all statuses are acknowledged, at the latest after the shutdown grace.
+        """Stop once all updates are acknowledged or the shutdown grace period expires.
 
-        Returns at once, `join` waits.  From any thread, also in a callback.  No callback
-        is made any more.
+        Returns immediately; use `join` to wait. No further callbacks are made. This is safe to call
+        from a callback.
         """
         self._quiet = True
         self._outside_callback(self._client.stop)
 
     def abort(self) -> None:
-        """End at once; what was not acknowledged is lost."""
+        """Stop immediately, discarding unacknowledged updates."""
         self._quiet = True
         self._client.abort()
 
-    # ---- The threads' work ---------------------------------------------------
+    # --- CallbackDriver hooks --------------------------------------------------------------------
 
     async def _link(self) -> None:
         async with self._client:
@@ -130,7 +143,7 @@ class ExecutorDriver(CallbackDriver[Item]):
         self._client.failure = error
 
     def _cut(self) -> None:
-        # What was reported before still goes out.
+        # Updates that are already queued are still sent.
         self._client.failure = self._failure
         self._client.stop()
 

@@ -1,4 +1,4 @@
-"""What an agent tells an executor through its environment (Mesos v1)."""
+"""The environment variables that an agent passes to an executor."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from mesos_py.base.ids import check_id
 from mesos_py.config.types import parse_duration
 from mesos_py.errors import InvalidValue
 
-# Ours: where the agent's gRPC service for executors is.  Mesos' own variable names the
-# agent's HTTP API; agents before that was there gave the gRPC service in it.
+# A mesos-py extension: the agent's gRPC endpoint. MESOS_AGENT_ENDPOINT names the HTTP API, except
+# on older agents, which put the gRPC endpoint there.
 ENDPOINT: Final = "MESOS_PY_EXECUTOR_ENDPOINT"
 _OF_MESOS: Final = "MESOS_AGENT_ENDPOINT"
 HTTP: Final = "http://"
@@ -25,12 +25,20 @@ BACKOFF_MAX_S: Final = 2.0
 
 @dataclass(frozen=True)
 class ExecutorEnvironment:
-    """`agent_endpoint`: `unix:/path` or `host:port` is the gRPC service of an agent of ours,
-    `http://host:port` the HTTP API of any agent, also of Apache Mesos.
+    """The settings that an agent passes to an executor in environment variables.
 
-    `checkpoint`: the executor outlives its agent and waits for it to come back, for
-    `recovery_timeout_s`, trying after random pauses of up to `backoff_max_s`.
-    `token`: shown to agents that authenticate their executors; over HTTP."""
+    Attributes:
+        agent_endpoint: `unix:/path` or `host:port` for gRPC to a mesos-py agent, or
+            `http://host:port` for the HTTP API, which Apache Mesos agents also serve.
+        framework_id: Id of the executor's framework.
+        executor_id: Id of this executor.
+        checkpoint: Whether the executor survives an agent restart.
+        recovery_timeout_s: How long a checkpointing executor tries to reconnect.
+        backoff_max_s: Maximum random delay between connection attempts.
+        shutdown_grace_s: Time allowed for shutting down.
+        sandbox: Path of the sandbox directory.
+        token: Authentication token for the HTTP API.
+    """
 
     agent_endpoint: str
     framework_id: str
@@ -44,12 +52,12 @@ class ExecutorEnvironment:
 
     @classmethod
     def read(cls, environ: Mapping[str, str]) -> ExecutorEnvironment:
-        """Raises InvalidValue that names the variable that is missing or malformed."""
+        """Read the settings. Raises InvalidValue if a variable is missing or malformed."""
         return cls(
             agent_endpoint=_endpoint(environ),
             framework_id=_id(environ, "MESOS_FRAMEWORK_ID"),
             executor_id=_id(environ, "MESOS_EXECUTOR_ID"),
-            # Set to "0" where there is no checkpointing.
+            # The agent sets "0" when checkpointing is off.
             checkpoint=environ.get("MESOS_CHECKPOINT", "0") not in ("", "0"),
             recovery_timeout_s=_seconds(environ, "MESOS_RECOVERY_TIMEOUT", RECOVERY_TIMEOUT_S),
             backoff_max_s=_seconds(environ, "MESOS_SUBSCRIPTION_BACKOFF_MAX", BACKOFF_MAX_S),
@@ -62,10 +70,10 @@ class ExecutorEnvironment:
 
 
 def _endpoint(environ: Mapping[str, str]) -> str:
-    """The gRPC service where there is one, else the HTTP API."""
+    """Return the agent's gRPC endpoint if it has one, otherwise its HTTP endpoint."""
     ours, of_mesos = environ.get(ENDPOINT, ""), environ.get(_OF_MESOS, "")
     if not ours and not of_mesos:
-        reason = f"is not set, nor is {_OF_MESOS}; an executor is started by an agent"
+        reason = f"is not set, nor is {_OF_MESOS}; executors must be started by an agent"
         raise InvalidValue(ENDPOINT, "", reason)
     if ours:
         return _http(ENDPOINT, ours[len(HTTP) :]) if ours.startswith(HTTP) else ours
@@ -79,7 +87,7 @@ def _http(name: str, text: str) -> str:
 def _needed(environ: Mapping[str, str], name: str) -> str:
     value = environ.get(name, "")
     if not value:
-        raise InvalidValue(name, value, "is not set; an executor is started by an agent")
+        raise InvalidValue(name, value, "is not set; executors must be started by an agent")
     return value
 
 

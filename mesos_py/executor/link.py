@@ -1,4 +1,4 @@
-"""The executor's link to its agent: made, lost, renewed or given up."""
+"""Connection and reconnection of an executor to its agent."""
 
 from __future__ import annotations
 
@@ -25,26 +25,27 @@ from mesos_py.v1 import executor_pb2 as pb
 
 log = logs.get("executor.link")
 
-# Answers to a first call that will not change.
+# Subscription errors that are not worth retrying.
 FINAL = (InvalidValue, UnsupportedProtocol, Refused)
-# An agent that has just started this executor is there, give or take a moment.
+# Timeout for the first connection to the agent.
 FIRST_CONTACT_S: Final = 10.0
 SHORTEST_PAUSE_S: Final = 0.05
-# For written bytes to leave when nothing more is waited for.
+# Time allowed for flushing writes on close.
 LEAVE_S: Final = 1.0
 
 
 class Stop(enum.Enum):
-    """How the link is to end: with all statuses acknowledged, or at once."""
+    """The shutdown mode: wait for acknowledgements, or close immediately."""
 
     FLUSH = 1
     ABORT = 2
 
 
 class ExecutorLink:
-    """Keeps a session connected to its agent until told to stop, or the agent is gone.
+    """The loop that keeps an executor session connected until it stops or the agent is lost.
 
-    `deliver` and `room` are as for the scheduler's link.  For the loop's thread.
+    `deliver` receives events, and `room` is awaited for backpressure. Use this class only on the
+    event loop's thread.
     """
 
     def __init__(
@@ -71,10 +72,10 @@ class ExecutorLink:
         self._ever = False
         self._timer: asyncio.TimerHandle | None = None
 
-    # ---- From outside --------------------------------------------------------
+    # --- Control ---------------------------------------------------------------------------------
 
     def awake(self) -> None:
-        """Calls were made: write what there is."""
+        """Deliver pending events and wake the writer after calls were queued."""
         with self._lock:
             items, writable = self._session.take_items(), self._session.writable
         self._pass_on(items, writable)
@@ -93,7 +94,7 @@ class ExecutorLink:
         self._finish_if_flushed()
 
     async def run(self) -> None:
-        """Until stopped or the agent is gone.  Raises what ends the link for good."""
+        """Maintain the connection until stopped or the agent is lost. Raises fatal errors."""
         loop = asyncio.get_running_loop()
         since = loop.time()
         try:
@@ -103,7 +104,7 @@ class ExecutorLink:
                     since = loop.time()
                 if self._is_over():
                     return
-                error = error or Unavailable("the agent ended the link")
+                error = error or Unavailable("the agent closed the connection")
                 self._raise_if_final(error, subscribed)
                 if loop.time() - since >= self._patience_s():
                     self._give_up(error)
@@ -130,7 +131,7 @@ class ExecutorLink:
             await line.close()
             with self._lock:
                 subscribed = self._session.subscribed
-                reason = "the link was given up" if error is None else error.message
+                reason = "the connection was closed" if error is None else error.message
                 self._session.lost(reason, final=False)
                 items = self._session.take_items()
             self._pass_on(items, writable=False)
@@ -149,7 +150,7 @@ class ExecutorLink:
         if self._session.fatal is not None:
             conversation.cut(self._session.fatal)
         elif self._session.subscribed:
-            # An agent has no heartbeat: one that is gone has closed its socket.
+            # Agents send no heartbeats; the socket closes when the agent exits.
             conversation.expect(None)
             self._ever = True
         self._pass_on(items, writable)
@@ -162,7 +163,7 @@ class ExecutorLink:
         if writable and self._conversation is not None:
             self._conversation.wake()
 
-    # ---- Ends ----------------------------------------------------------------
+    # --- Shutdown --------------------------------------------------------------------------------
 
     def _finish_if_flushed(self) -> None:
         conversation = self._conversation
@@ -173,7 +174,7 @@ class ExecutorLink:
                 conversation.finish(LEAVE_S)
 
     def _is_over(self) -> bool:
-        """Whether no (other) stream is wanted."""
+        """Return whether to stop connecting."""
         if self._session.fatal is not None:
             return self._stop is not None
         if self._stop is Stop.FLUSH:
@@ -187,7 +188,7 @@ class ExecutorLink:
             raise error
 
     def _patience_s(self) -> float:
-        """How long to be without an agent before giving up."""
+        """Return how long to keep trying to connect, in seconds."""
         if self._environment.checkpoint:
             return self._environment.recovery_timeout_s
         return 0.0 if self._ever else FIRST_CONTACT_S
@@ -195,7 +196,7 @@ class ExecutorLink:
     def _give_up(self, error: MesosPyError) -> None:
         if not self._ever:
             raise error
-        log.warning("the agent is gone", why=error.message)
+        log.warning("giving up on reconnecting to the agent", why=error.message)
         with self._lock:
             self._session.lost(error.message, final=True)
             items = self._session.take_items()
@@ -203,7 +204,7 @@ class ExecutorLink:
 
     async def _pause(self, error: MesosPyError) -> None:
         pause_s = max(SHORTEST_PAUSE_S, self._environment.backoff_max_s * self._random())
-        log.warning("no link to the agent", why=error.message, again_in_s=round(pause_s, 3))
+        log.warning("not connected to the agent", why=error.message, again_in_s=round(pause_s, 3))
         try:
             async with asyncio.timeout(pause_s):
                 await self._stopped.wait()
@@ -211,10 +212,10 @@ class ExecutorLink:
             pass
 
     def _too_late(self) -> None:
-        """The time for acknowledgements is over."""
+        """Abort the connection when the shutdown grace period expires."""
         if self._session.unacknowledged:
             log.warning(
-                "statuses were not acknowledged in time", count=self._session.unacknowledged
+                "timed out waiting for status acknowledgements", count=self._session.unacknowledged
             )
         self.stop(Stop.ABORT)
 

@@ -1,12 +1,10 @@
-"""The executor's side of its link to the agent, without IO.
+"""The I/O-free protocol state of an executor.
 
-A shell opens a stream, writes `opening()`, gives what arrives to `receive`, says
-`lost` when the stream has ended, writes what `take_calls` returns, and hands what
-`take_items` returns to the executor in that order.
+The shell opens a stream and writes `opening()`. It passes incoming events to `receive`, writes the
+batches from `take_calls`, delivers `take_items` in order, and calls `lost` when the stream ends.
 
-A status is kept until the agent has it for good (ACKNOWLEDGED) and is said again in
-the opening of each new stream; so are tasks of which the agent has acknowledged
-nothing yet, since it may not know that they have arrived.
+Every SUBSCRIBE repeats the unacknowledged status updates. It also lists tasks that have no
+acknowledged update, because the agent may not know that they were delivered.
 """
 
 from __future__ import annotations
@@ -39,7 +37,7 @@ Event = pb.Event
 MAX_CALL_BYTES: Final = rpc.MAX_MESSAGE_BYTES - 64 * 1024
 BATCH_CALLS: Final = 10_000
 BATCH_BYTES: Final = 4 * 1024 * 1024
-# Of this many ended tasks it is still known that they were here.
+# Number of terminated task ids to remember.
 REMEMBERED: Final = 10_000
 
 _SMALL: Final = 256
@@ -50,9 +48,9 @@ _SHOWN: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Disconnected:
-    """The link to the agent is lost, for `reason`.
+    """Notification that the connection to the agent was lost.
 
-    `final`: the agent is not waited for; the executor is to shut down.
+    If `final` is true, there will be no reconnect and the executor must shut down.
     """
 
     reason: str
@@ -63,7 +61,7 @@ Item: TypeAlias = pb.Event | Disconnected
 
 
 class ExecutorSession:
-    """See the module's docstring.  Not thread-safe: its owner locks."""
+    """An executor's tasks, pending updates and outgoing calls. The owner must lock around it."""
 
     def __init__(
         self,
@@ -78,7 +76,7 @@ class ExecutorSession:
         self.executor_id = executor_id
         self.agent_id = ""
         self.subscribed = False
-        # Why there can never be another subscription.
+        # The error that rules out resubscribing.
         self.fatal: MesosPyError | None = None
         self._clock = clock
         self._make_uuid = make_uuid
@@ -86,28 +84,28 @@ class ExecutorSession:
         self._out: deque[tuple[pb.Call, int]] = deque()
         self._items: list[Item] = []
         self._updates: dict[bytes, TaskStatus] = {}
-        # Unacknowledged updates that the present stream has been told in its opening.
+        # Updates that were included in the current stream's SUBSCRIBE.
         self._stated: frozenset[bytes] = frozenset()
-        # Tasks whose last status the agent does not have yet.
+        # Tasks without an acknowledged terminal update.
         self._tasks: dict[str, TaskInfo] = {}
-        # Of these it has acknowledged nothing.
+        # Tasks without any acknowledged update.
         self._unacked_tasks: dict[str, None] = {}
         self._past: Recent[str, None] = Recent(REMEMBERED)
 
     @property
     def unacknowledged(self) -> int:
-        """How many statuses the agent may not have."""
+        """The number of unacknowledged status updates."""
         return len(self._updates)
 
     @property
     def writable(self) -> bool:
-        """Whether `take_calls` has something to give."""
+        """Whether `take_calls` would return a batch."""
         return self.subscribed and bool(self._out)
 
     # ---- The stream ---------------------------------------------------------
 
     def opening(self) -> pb.Calls:
-        """What a new stream begins with."""
+        """Return the SUBSCRIBE call that starts a new stream."""
         subscribe = Call.Subscribe(
             unacknowledged_tasks=[self._tasks[task_id] for task_id in self._unacked_tasks],
             unacknowledged_updates=[
@@ -136,15 +134,15 @@ class ExecutorSession:
                 self._items.append(event)
 
     def lost(self, reason: str, *, final: bool) -> None:
-        """The stream has ended.  `final`: there will be no other."""
+        """Handle the end of the stream. `final` means that no reconnect will follow."""
         was_subscribed, self.subscribed = self.subscribed, False
-        # Statuses are in `_updates`; a message to the framework may get lost.
+        # Updates are resent from `_updates`; framework messages are best effort.
         self._out.clear()
         if was_subscribed or final:
             self._items.append(Disconnected(reason, final))
 
     def take_calls(self) -> pb.Calls | None:
-        """The next batch to write, None when there is nothing."""
+        """Remove and return the next batch of calls to write, or None if there is none."""
         if not self.writable:
             return None
         batch: list[pb.Call] = []
@@ -159,11 +157,11 @@ class ExecutorSession:
         return pb.Calls(calls=batch)
 
     def take_items(self) -> list[Item]:
-        """What the executor is to be told, in order."""
+        """Remove and return the events to deliver to the executor, in order."""
         items, self._items = self._items, []
         return items
 
-    # ---- What arrives -------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def _subscribed(self, event: pb.Event) -> None:
         self.subscribed = True
@@ -182,7 +180,7 @@ class ExecutorSession:
             self._items.append(event)
 
     def _is_new(self, task: TaskInfo) -> bool:
-        """Whether it was not launched before: it is said again after a lost link."""
+        """Record a launched task. Return False if it is a duplicate sent after a reconnect."""
         task_id = task.task_id.value
         if task_id in self._tasks:
             return False
@@ -201,7 +199,7 @@ class ExecutorSession:
             self._past.add(task_id, None)
 
     def kill_grace_s(self, kill: pb.Event.Kill) -> float | None:
-        """The grace that KILL or else the task itself asks for."""
+        """Return the grace period of the KILL event, falling back to the task's kill policy."""
         if kill.kill_policy.HasField("grace_period"):
             return kill.kill_policy.grace_period.nanoseconds / 1e9
         task = self._tasks.get(kill.task_id.value)
@@ -212,13 +210,13 @@ class ExecutorSession:
     # ---- Calls --------------------------------------------------------------
 
     def send_status(self, given: TaskStatus) -> TaskStatus:
-        """UPDATE: a copy of `given`, completed, now or as soon as there is a stream."""
+        """Validate and queue a status update, and return the copy with all fields filled in."""
         task_id = check_id("status.task_id", given.task_id.value)
         if given.state in (TASK_STAGING, TASK_UNKNOWN):
             name = TaskState.Name(given.state)
-            raise InvalidValue("status.state", name, "is not for an executor to report")
+            raise InvalidValue("status.state", name, "cannot be reported by an executor")
         if task_id not in self._tasks and task_id not in self._past:
-            raise InvalidValue("status.task_id", task_id, "is no task of this executor")
+            raise InvalidValue("status.task_id", task_id, "is not a task of this executor")
         status = TaskStatus()
         status.CopyFrom(given)
         status.uuid = self._make_uuid()
@@ -230,7 +228,7 @@ class ExecutorSession:
             status.timestamp = self._clock.now().wall_s
         if (size := status.ByteSize()) > self._max_call_bytes:
             raise TooLarge(
-                f"the status is {size} bytes, at most {self._max_call_bytes} fit into one message",
+                f"the status is {size} bytes; the message limit is {self._max_call_bytes}",
                 size=size,
                 limit=self._max_call_bytes,
             )
@@ -244,10 +242,10 @@ class ExecutorSession:
         self._out.append((call, _SMALL + len(status.data)))
 
     def message(self, data: bytes) -> bool:
-        """MESSAGE to the scheduler; false if there is no stream and it is lost."""
+        """Queue a message for the scheduler, or drop it and return False if not subscribed."""
         if len(data) > self._max_call_bytes:
             raise TooLarge(
-                f"data: {len(data)} bytes, at most {self._max_call_bytes} fit into one message",
+                f"data: {len(data)} bytes; the message limit is {self._max_call_bytes}",
                 size=len(data),
                 limit=self._max_call_bytes,
             )

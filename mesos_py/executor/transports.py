@@ -1,7 +1,6 @@
-"""How an executor talks to its agent: over gRPC, or over the HTTP API of Mesos.
+"""Executor transports: gRPC and the Mesos v1 HTTP API.
 
-The text that names the agent decides which of the two.  Only who uses HTTP pays for
-loading it.
+The agent endpoint selects the transport. The HTTP client is imported only when needed.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ PATH: Final = "/api/v1/executor"
 
 
 class Line(ABC):
-    """To the agent, for one conversation."""
+    """A connection to the agent that carries one subscription."""
 
     @abstractmethod
     def converse(
@@ -39,10 +38,10 @@ class Line(ABC):
 
 
 class RpcLine(Line):
-    """To an agent of ours, on the same machine.
+    """A gRPC connection to the local mesos-py agent.
 
-    Without keepalive: a stopped or starved agent must not cost its executors the link,
-    and one that is gone has closed its socket.
+    Keepalive is disabled so that a paused or overloaded agent does not lose its executors. The
+    socket closes anyway when the agent exits.
     """
 
     def __init__(self, endpoint: str) -> None:
@@ -71,8 +70,10 @@ class RpcLine(Line):
 
 
 class HttpLine(Line):
+    """A connection to an agent's HTTP executor API."""
+
     def __init__(self, url: str, token: str) -> None:
-        """`token`: what an agent that asks for one has given; may be empty."""
+        """Create the HTTP client. `token` is the bearer token, or empty if there is none."""
         from mesos_py.http import exchange
 
         self._url = url
@@ -91,7 +92,7 @@ class HttpLine(Line):
             refused=_refused,
             ends=lambda call: False,
             headers=self._headers,
-            # As above: one that is stopped answers later, one that is gone at once.
+            # No timeout: a paused agent responds later, and a dead one closes the socket.
             patient=True,
         )
         return HttpConversation(
@@ -109,12 +110,12 @@ class HttpLine(Line):
 
 
 def _refused(_call: pb.Call, why: str) -> pb.Event:
-    """What an agent says on a stream of gRPC, and by HTTP in its answer to the call."""
+    """Convert a rejected HTTP call to the ERROR event that gRPC would deliver."""
     return pb.Event(type=pb.Event.ERROR, error=pb.Event.Error(message=why))
 
 
 def dial(environment: ExecutorEnvironment) -> Line:
-    """The line to the agent that has started this executor.  On the loop that uses it."""
+    """Create the transport to this executor's agent. Call this on the loop that will use it."""
     endpoint = environment.agent_endpoint
     if endpoint.startswith(HTTP):
         return HttpLine(endpoint, environment.token)

@@ -1,1 +1,1 @@
-"""What the HTTP faces of master and agent share: bodies, streams, media types, the server."""
+"""HTTP code shared by the master, the agent and the SDK: server, encodings and streams."""

@@ -1,4 +1,4 @@
-"""HTTP basic authentication by a file of credentials."""
+"""HTTP Basic authentication against a credentials file."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from mesos_py.http.error_responses import HttpRefusal
 
 
 class Credentials:
-    """Who may come in: secrets by principal."""
+    """The accepted principals and their secrets."""
 
     def __init__(self, secrets: Mapping[str, str]) -> None:
         self._secrets = {name: secret.encode() for name, secret in secrets.items()}
 
     def principal(self, header: str | None) -> str | None:
-        """Who is meant by an Authorization header; None if it proves nobody."""
+        """Return the principal that an Authorization header authenticates, or None."""
         scheme, _, encoded = (header or "").strip().partition(" ")
         if scheme.lower() != "basic":
             return None
@@ -28,28 +28,30 @@ class Credentials:
             given = base64.b64decode(encoded.strip(), validate=True).decode()
         except (binascii.Error, ValueError):
             return None
-        # As in Mesos there is one colon: neither part can contain another.
+        # As in Mesos, neither part may contain a colon.
         if given.count(":") != 1:
             return None
         name, secret = given.split(":")
         known = self._secrets.get(name)
-        # Compared also when there is nobody of that name: the time must not tell.
+        # Compare even for unknown principals, so that timing does not reveal which exist.
         same = hmac.compare_digest(secret.encode(), known if known is not None else b"")
         return name if same and known is not None else None
 
     def require(self, header: str | None, realm: str) -> str:
-        """The principal.  Raises HttpRefusal 401."""
+        """Return the authenticated principal, or raise HttpRefusal with status 401."""
         found = self.principal(header)
         if found is None:
-            why = "is missing" if header is None else "names nobody, or not by the right secret"
+            why = "is missing" if header is None else "has invalid credentials"
             challenge = {"WWW-Authenticate": f'Basic realm="{realm}"'}
             raise HttpRefusal(401, f"Authorization: {why}", challenge)
         return found
 
 
 def parse_credentials(text: str, field: str) -> Credentials:
-    """Read `{"credentials":[{"principal":"p","secret":"s"}]}`.  Raises InvalidValue, in which
-    no secret is shown."""
+    """Parse `{"credentials":[{"principal":"p","secret":"s"}]}`.
+
+    Raises InvalidValue, which never includes a secret.
+    """
     content = textfiles.parse_json(field, text, source="")
     rows = content.get("credentials") if isinstance(content, dict) else None
     if not isinstance(rows, list):
@@ -60,19 +62,19 @@ def parse_credentials(text: str, field: str) -> Credentials:
         name = row.get("principal") if isinstance(row, dict) else None
         secret = row.get("secret") if isinstance(row, dict) else None
         if not isinstance(name, str) or not name or not isinstance(secret, str):
-            raise InvalidValue(where, "", "must have a principal and a secret, both text")
+            raise InvalidValue(where, "", "must have a principal and a secret, both strings")
         if ":" in name or ":" in secret:
             raise InvalidValue(where, name, "neither principal nor secret may have a colon")
         if any("\ud800" <= char <= "\udfff" for char in name + secret):
             raise InvalidValue(where, "", "is not valid Unicode")
         if name in secrets:
-            raise InvalidValue(where, name, "is there twice")
+            raise InvalidValue(where, name, "appears twice")
         secrets[name] = secret
     return Credentials(secrets)
 
 
 def read_credentials(path: Path, field: str) -> Credentials:
-    """Read a file of credentials.  Raises InvalidValue."""
+    """Read and parse a credentials file. Raises InvalidValue."""
     return parse_credentials(textfiles.read_text(field, path), field)
 
 

@@ -1,8 +1,8 @@
-"""Messages as protobuf bodies that proto2 peers can read.
+"""Protobuf encoding that is compatible with proto2 peers.
 
-Our messages are proto3, which leaves out what is zero; a proto2 peer then misses what
-its definition requires.  So each message type has a twin of the same name that knows
-what is required, in a pool of its own.  What comes in is held against it as well.
+proto3 omits zero values, which proto2 peers reject for required fields. Each message type therefore
+has a proto2 copy in a separate descriptor pool. The copy is used to fill in required fields on
+output and to check them on input.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _ADDING: Final = threading.Lock()
 
 
 def dumps(message: Message) -> bytes:
-    """The message with all that a proto2 peer requires."""
+    """Serialize `message`, including required scalar fields that have their zero value."""
     data = message.SerializeToString()
     twin = _twin(message.DESCRIPTOR)
     if not _needs(twin):
@@ -37,18 +37,18 @@ def dumps(message: Message) -> bytes:
     if made.IsInitialized():
         return data
     _complete(made)
-    # Not all that is required can be made up, such as a message within.
+    # Required submessages have no default and may still be missing.
     return bytes(made.SerializePartialToString())
 
 
 def loads(kind: type[M], data: bytes, where: str = "body") -> M:
-    """The message of a body.  Raises InvalidValue naming what is missing."""
+    """Parse a protobuf body. Raises InvalidValue if it is malformed or lacks a required field."""
     try:
         message = kind.FromString(data)
         made: Any = message_factory.GetMessageClass(_twin(kind.DESCRIPTOR))()
         made.MergeFromString(data)
     except DecodeError as error:
-        reason = f"is no {kind.DESCRIPTOR.name}: {error}"
+        reason = f"is not a valid {kind.DESCRIPTOR.name}: {error}"
         raise InvalidValue(where, f"{len(data)} bytes", reason) from None
     missing = made.FindInitializationErrors()
     if missing:
@@ -63,7 +63,7 @@ def _complete(message: Any) -> None:
         if not message.HasField(name):
             setattr(message, name, value)
             made_up = True
-    # Often that was all, and to look for it in Python takes longer.
+    # The native check is faster than walking the submessages in Python.
     if made_up and message.IsInitialized():
         return
     for name in needs.one:
@@ -80,11 +80,11 @@ def _complete(message: Any) -> None:
 
 
 class _Needs:
-    """What of a message may have to be made up."""
+    """The fields of a message type that may need default values filled in."""
 
     def __init__(self) -> None:
         self.scalars: list[tuple[str, Any]] = []
-        # Fields with messages in which there may be something.
+        # Message fields that contain required scalars at some depth.
         self.one: list[str] = []
         self.many: list[str] = []
         self.maps: list[str] = []
@@ -112,7 +112,7 @@ def _needs(descriptor: Descriptor) -> _Needs:
 
 @cache
 def _lacking(descriptor: Descriptor) -> bool:
-    """Whether such a message, or one within it, has a scalar that is required."""
+    """Return whether this message type or a nested one has a required scalar."""
     seen: set[Descriptor] = set()
     waiting = [descriptor]
     while waiting:
@@ -128,12 +128,12 @@ def _lacking(descriptor: Descriptor) -> bool:
     return False
 
 
-# ---- Twins -----------------------------------------------------------------------------
+# --- proto2 descriptors --------------------------------------------------------------------------
 
 
 @cache
 def _twin(descriptor: Descriptor) -> Descriptor:
-    # Some are written beside the event loop.
+    # Worker threads also serialize messages.
     with _ADDING:
         _add(descriptor.file)
     return _POOL.FindMessageTypeByName(descriptor.full_name)
@@ -157,7 +157,7 @@ def _add(file: FileDescriptor) -> None:
 def _as_proto2(messages: Iterable[descriptor_pb2.DescriptorProto], prefix: str) -> None:
     for message in messages:
         required = REQUIRED.get(prefix + message.name, ())
-        # The one-field oneofs that stand for `optional` in proto3 come last.
+        # The synthetic oneofs of proto3 `optional` come last, so other indexes stay valid.
         alone = {f.oneof_index for f in message.field if f.proto3_optional}
         for field in message.field:
             if field.proto3_optional:

@@ -1,8 +1,8 @@
-"""Pages that many ask for at once and again and again are made once.
+"""Response cache for frequently polled endpoints.
 
-A page is given out again while that costs little truth: for as long as ten times what making it
-took.  So pages of a small cluster are as fresh as a person can tell, and those of a large one take
-no more than a tenth of the daemon's time, however many poll them.
+A response is cached for ten times as long as it took to render. Responses of a small cluster are
+thus effectively fresh, and an endpoint of a large cluster uses about a tenth of the daemon's time
+regardless of the number of clients.
 """
 
 from __future__ import annotations
@@ -16,38 +16,38 @@ from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
 from typing import Final
 
-# A page is given out again for so many times what it cost.
+# Time to live, as a multiple of the rendering time.
 TIMES: Final = 10.0
-# And for no longer than that, whatever it cost.
+# Upper bound on the time to live.
 OLDEST_S: Final = 5.0
-# Of different questions (a framework each, say) the latest so many.
+# Number of distinct keys in the LRU cache.
 MAX_PAGES: Final = 64
-# Below that compression costs more than it saves.
+# Smaller bodies are not worth compressing.
 SMALL_BYTES: Final = 1024
-# Above that its name is made beside the event loop: a megabyte takes a millisecond.
+# Larger bodies are hashed in a thread, because hashing takes about 1 ms per MB.
 LARGE_BYTES: Final = 256 * 1024
 
 
 @dataclass(slots=True)
 class Page:
-    """The body of an answer, and the name of just this body (RFC 9110, section 8.8.3)."""
+    """A cached response body and its ETag (RFC 9110, section 8.8.3)."""
 
     body: bytes
     etag: str
-    # Until when it is given out again, on the cache's clock.
+    # Expiry time on the cache's clock.
     until_s: float
     _packing: asyncio.Task[bytes] | None = None
 
     async def packed(self) -> bytes:
-        """The body as gzip.  Made when it is first wanted, once, beside the event loop."""
+        """Return the gzip-compressed body, compressing it in a thread on first use."""
         if self._packing is None:
             self._packing = asyncio.create_task(asyncio.to_thread(_gzip, self.body))
-        # Who asked first may go away; the others still want it.
+        # Cancelling one request must not cancel the work for the others.
         return await asyncio.shield(self._packing)
 
 
 class PageCache:
-    """All calls from the event loop's thread."""
+    """An LRU response cache that coalesces concurrent requests. Not thread-safe."""
 
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
@@ -55,8 +55,10 @@ class PageCache:
         self._making: dict[Hashable, asyncio.Task[Page]] = {}
 
     async def get(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> Page:
-        """The page of that key: one that is fresh enough, or the one that is being made for
-        somebody else, or what `make` gives now.  Raises what `make` raises."""
+        """Return the cached page for `key`, or render it with `make`.
+
+        Concurrent callers share one call to `make`, including any exception that it raises.
+        """
         page = self._pages.get(key)
         if page is not None and self._now_s() < page.until_s:
             self._pages.move_to_end(key)
@@ -65,11 +67,11 @@ class PageCache:
         if making is None:
             making = self._making[key] = asyncio.create_task(self._make(key, make))
             making.add_done_callback(lambda done: self._made(key, done))
-        # Who asked first may go away; the others still want it.
+        # Cancelling one request must not cancel the work for the others.
         return await asyncio.shield(making)
 
     def clear(self) -> None:
-        """Forget all pages: what they were made of is another one now."""
+        """Drop all cached pages and cancel renders in progress."""
         self._pages.clear()
         for making in self._making.values():
             making.cancel()
@@ -79,7 +81,7 @@ class PageCache:
         if self._making.get(key) is making:
             del self._making[key]
         if not making.cancelled():
-            making.exception()  # told to those who wait, if anybody does
+            making.exception()  # mark as retrieved in case all waiters have left
 
     async def _make(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> Page:
         began_s = self._now_s()

@@ -1,4 +1,4 @@
-"""Our errors as statuses of HTTP."""
+"""Mapping of exceptions to HTTP status codes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from mesos_py import errors
 
 
 class HttpRefusal(errors.Refused):
-    """A request is refused with a status that HTTP has a meaning of its own for."""
+    """An error with an explicit HTTP status code and response headers."""
 
     code = "http-refused"
 
@@ -38,14 +38,14 @@ STATUS_OF: Final[dict[type[errors.MesosPyError], int]] = {
 
 
 def status_of(error: errors.MesosPyError) -> int:
-    """The status that says what `error` says."""
+    """Return the HTTP status code for `error`."""
     if isinstance(error, HttpRefusal):
         return error.status
     return next(STATUS_OF[cls] for cls in type(error).__mro__ if cls in STATUS_OF)
 
 
 def not_allowed(method: str, *allowed: str) -> HttpRefusal:
-    """The error for a method that a path does not have."""
+    """Build a 405 Method Not Allowed error."""
     names = ", ".join(allowed)
     return HttpRefusal(405, f"method: {method!r}: must be {names}", {"Allow": names})
 

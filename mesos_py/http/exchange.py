@@ -1,5 +1,7 @@
-"""A conversation over HTTP as Mesos has it: a stream of records that answers the opening
-call, and every other call in a request of its own, one after the other.
+"""Client side of a Mesos v1 HTTP subscription.
+
+The response to SUBSCRIBE is a RecordIO event stream. Other calls are sent as separate, sequential
+requests.
 """
 
 from __future__ import annotations
@@ -33,38 +35,37 @@ Call = TypeVar("Call", bound=Message)
 Event = TypeVar("Event", bound=Message)
 
 STREAM_ID: Final = "Mesos-Stream-Id"
-# A request that fails often fails since the stream has: within this time that is known.
+# After a failed call, wait this long to see whether the stream itself has ended.
 MOMENT_S: Final = 0.5
-# For an answer to a call while nothing is known of the peer's heartbeat.
+# Call timeout when the peer's heartbeat interval is unknown.
 CALL_S: Final = 60.0
-# A larger body is given to aiohttp in pieces: it warns of those that it gets at once.
+# aiohttp warns about large bodies unless they are streamed.
 _LARGE: Final = 512 * 1024
 _MAX_REASON: Final = 1_000
-# Masters that have just started do not know all their paths yet; who is too slow, or comes too
-# often, may come again.
+# Retryable statuses. A starting master returns 404 until its routes are registered.
 _NOT_YET: Final = frozenset({404, 408, 429})
 
 
 @dataclass(frozen=True)
 class Api(Generic[Call, Event]):
-    """What is spoken, and where."""
+    """The endpoint and message types of the scheduler or executor HTTP API."""
 
     url: str
     event: type[Event]
-    # A batch of events for `receive`.
+    # Wraps events in the batch type that `receive` expects.
     events: Callable[[list[Event]], Any]
-    # What `receive` is to be told of a call that is refused with these words.
+    # Builds the event that reports a rejected call, given the error message.
     refused: Callable[[Call, str], Event]
     # Whether the peer ends the stream because of this call.
     ends: Callable[[Call], bool]
-    # Such as Authorization.
+    # Extra request headers, such as Authorization.
     headers: Mapping[str, str] = field(default_factory=dict)
-    # Whether the answer to a call may take as long as the connection is there.
+    # If true, calls have no default timeout.
     patient: bool = False
 
 
 class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
-    """See Conversation; `opening` and what `take` gives are batches with `calls`."""
+    """A `Conversation` over HTTP. Outgoing batches must have a `calls` field."""
 
     def __init__(
         self,
@@ -83,7 +84,7 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
         self._headers = {
             "Content-Type": Media.PROTOBUF.value,
             "Accept": Media.PROTOBUF.value,
-            # A stream that is packed comes late.
+            # Compression would buffer the stream and delay events.
             "Accept-Encoding": "identity",
             **api.headers,
         }
@@ -120,7 +121,7 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
     # ---- The stream --------------------------------------------------------------
 
     async def _hold(self) -> MesosPyError | None:
-        """Why the stream has ended."""
+        """Subscribe and read events until the stream ends. Return the error, if any."""
         writer: asyncio.Task[None] | None = None
         try:
             async with self._request(self._opening.calls[0], {}, None) as answer:
@@ -137,7 +138,7 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
         except (aiohttp.ClientError, OSError) as error:
             return _unreachable(self._peer, error) if writer is None else closed_by(self._peer)
         except (InvalidValue, TooLarge, DecodeError) as error:
-            return Unavailable(f"{self._peer} sent what cannot be read: {error}")
+            return Unavailable(f"{self._peer} sent an invalid event stream: {error}")
         finally:
             if writer is not None:
                 writer.cancel()
@@ -165,12 +166,12 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
                     for last in batch.calls:
                         await self._call(last, headers)
                 if self._finishing:
-                    # There is no half of a connection that could be closed.
+                    # HTTP has no half-close, so disconnect unless the peer will.
                     if last is None or not self._api.ends(last):
                         self.cut(None)
                     return
         except MesosPyError as error:
-            # If it is the stream that has ended, its reader knows better why.
+            # If the stream has ended, let its reader report the real cause.
             self._late = self._loop.call_later(MOMENT_S, self.cut, error)
         except Exception as error:
             broken = InternalError(f"cannot write to {self._peer}: {error!r}")
@@ -178,7 +179,7 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
             self.cut(broken)
 
     async def _call(self, call: Call, headers: Mapping[str, str]) -> None:
-        """Have a call carried out.  Raises if nothing more can be said on this stream."""
+        """Send one call. Raise if the subscription is no longer usable."""
         within_s = self._silence_s
         if within_s is None and not self._api.patient:
             within_s = CALL_S
@@ -190,16 +191,16 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
                 failure = await self._failure(answer)
         except (aiohttp.ClientError, OSError) as error:
             if within_s is not None and isinstance(error, TimeoutError):
-                late = f"no answer to a call from {self._peer} for {within_s:g} s"
+                late = f"no response to a call from {self._peer} for {within_s:g} s"
                 raise Unavailable(late) from None
             raise _unreachable(self._peer, error) from error
         if answer.status in _NOT_YET:
             raise Unavailable(failure.message, address=self._peer)
         if answer.status in (401, 403) or not isinstance(failure, Refused):
-            # 403: by the peer's book this stream has ended.
+            # 403 means that the peer considers the subscription closed.
             raise Unavailable(failure.message) if isinstance(failure, Refused) else failure
-        # A peer that does not know of this stream (any more) answers as it answers a bad
-        # call.  Then the stream ends now, and what becomes of the call is known elsewhere.
+        # An unknown stream id gets the same response as an invalid call. In that case the stream
+        # ends shortly, and the session decides what happens to the call.
         await asyncio.sleep(MOMENT_S)
         if not self._over:
             await self._receive(self._api.events([self._api.refused(call, failure.message)]))
@@ -215,25 +216,25 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
         )
 
     async def _failure(self, answer: aiohttp.ClientResponse) -> MesosPyError:
-        """What an answer says that is no success."""
+        """Convert an unsuccessful response to an exception."""
         status = answer.status
         if status in (301, 302, 307, 308):
             return NotLeader(_place(answer.headers.get("Location", "")))
         said = await answer.content.read(_MAX_REASON)
         reason = shortened(said.decode(errors="replace").strip() or answer.reason or "no reason")
-        text = f"{self._peer} answers {status}: {reason}"
-        # 501 is no fault of the peer's: it does not have what is asked for.
+        text = f"{self._peer} returned {status}: {reason}"
+        # 501 means an unsupported call, so retrying will not help.
         if 400 <= status < 500 or status == 501:
             return Refused(text, status=status, reason=reason)
         return Unavailable(text, address=self._peer)
 
 
 class Connections:
-    """To one peer."""
+    """An HTTP connection pool for one peer."""
 
     def __init__(self, agent: str) -> None:
-        """`agent`: how this client calls itself.  On the loop that uses it."""
-        # Whether one was ever made.
+        """Create the pool on the running event loop. `agent` is the User-Agent value."""
+        # Whether a connection was ever established.
         self.any = False
         trace = aiohttp.TraceConfig()
         trace.on_connection_create_end.append(self._connected)
@@ -258,7 +259,7 @@ def _unreachable(peer: str, error: Exception) -> Unavailable:
 
 
 def _place(location: str) -> str | None:
-    """`host:port` of a Location, with or without a scheme; None if there is none in it."""
+    """Extract `host:port` from a Location header, or return None. The scheme is optional."""
     try:
         parts = urlsplit(location)
         if not parts.hostname:

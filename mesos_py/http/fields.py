@@ -1,7 +1,4 @@
-"""What is known of the fields of each message, gathered once.
-
-`presence.py` says what Mesos says of them; the descriptors say the rest.
-"""
+"""Cached field metadata for the JSON codecs, from protobuf descriptors and `presence`."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from mesos_py.http.presence import DEFAULTS, REQUIRED
 
-# Fields from this number on are ours: clients of Mesos do not know them.
+# Field numbers from here on are mesos-py extensions.
 OURS: Final = 1000
 
 _INTEGERS: Final[dict[int, tuple[int, int]]] = {
@@ -26,32 +23,32 @@ _INTEGERS: Final[dict[int, tuple[int, int]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One field of a message."""
+    """Metadata of one protobuf field."""
 
     name: str
     number: int
-    # FieldDescriptor.TYPE_...; of a map: of its values.
+    # A FieldDescriptor.TYPE_* constant. For maps, the value type.
     type: int
     repeated: bool
     required: bool
-    # Only of maps: how a key is read from a member's name.
+    # For maps: converts a JSON object key to the key type.
     key: Callable[[str], Any] | None
-    # Of integers: the least and the greatest.
+    # For integers: the minimum and maximum.
     bounds: tuple[int, int] | None
     enum_names: dict[int, str]
     enum_numbers: dict[str, int]
-    # Of messages (of a map: of its values).
+    # For message fields and maps of messages: the message type.
     message: Descriptor | None
 
 
 @dataclass(slots=True)
 class Fields:
-    """The fields of a message."""
+    """Metadata of all fields of a message type."""
 
     by_name: dict[str, Field] = field(default_factory=dict)
     by_number: dict[int, Field] = field(default_factory=dict)
     required: tuple[str, ...] = ()
-    # What is written where a field is not set: the field and its value in Python.
+    # Fields that are written even when unset, with their defaults.
     written: tuple[tuple[Field, Any], ...] = ()
 
 
@@ -59,7 +56,7 @@ _KNOWN: Final[dict[Descriptor, Fields]] = {}
 
 
 def fields_of(descriptor: Any) -> Fields:
-    """The fields of the messages with this descriptor."""
+    """Return the cached field metadata for a message descriptor."""
     known = _KNOWN.get(descriptor)
     if known is None:
         known = _KNOWN[descriptor] = _gathered(descriptor)
@@ -109,7 +106,7 @@ def _key(of: FieldDescriptor) -> Callable[[str], Any]:
 
 
 def _value(of: Field, text: str) -> Any:
-    """A default as it is said in presence.py."""
+    """Convert a default from `presence.DEFAULTS` to the field's type."""
     if of.type == FieldDescriptor.TYPE_BOOL:
         return text == "true"
     if of.type == FieldDescriptor.TYPE_ENUM:

@@ -1,4 +1,4 @@
-"""What `/files/browse`, `/files/read` and `/files/download` are asked, and what they say."""
+"""Query parsing and responses for `/files/browse`, `/files/read` and `/files/download`."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from aiohttp import web
 
 from mesos_py.errors import InvalidValue
 
-# One answer has at most so much of a file: sixteen pages of memory, as in Mesos.
+# Sixteen memory pages per response, as in Mesos.
 MAX_READ_BYTES: Final = 16 * 4096
 
 _NUMBER: Final = re.compile(r"-?[0-9]{1,18}", re.ASCII)
 
 
 def path_of(request: web.Request) -> str:
-    """Raises InvalidValue."""
+    """Return the `path` query parameter, or raise InvalidValue if it is missing."""
     path = request.query.get("path", "")
     if not path:
         raise InvalidValue("path", path, "is missing: path=VALUE")
@@ -25,12 +25,12 @@ def path_of(request: web.Request) -> str:
 
 
 def number_of(request: web.Request, name: str) -> int | None:
-    """None for -1, which says as much as nothing.  Raises InvalidValue."""
+    """Parse an integer query parameter, returning None if absent or -1. Raises InvalidValue."""
     text = request.query.get(name)
     if text is None:
         return None
     if not _NUMBER.fullmatch(text):
-        raise InvalidValue(name, text, "is no whole number")
+        raise InvalidValue(name, text, "is not an integer")
     number = int(text)
     if number < -1:
         raise InvalidValue(name, text, "must not be negative")
@@ -38,7 +38,7 @@ def number_of(request: web.Request, name: str) -> int | None:
 
 
 def part_of(fd: int, size: int, offset: int | None, length: int | None) -> bytes:
-    """What is in a file of that size from `offset` on (None: nothing).  Raises OSError."""
+    """Read up to `length` bytes at `offset`, or nothing if `offset` is None. Raises OSError."""
     if offset is None or offset >= size:
         return b""
     most = MAX_READ_BYTES if length is None else min(length, MAX_READ_BYTES)
@@ -46,8 +46,8 @@ def part_of(fd: int, size: int, offset: int | None, length: int | None) -> bytes
 
 
 def shape_of(size: int, offset: int | None, data: bytes) -> dict[str, object]:
-    """The answer to `read`: without an offset the size of the file in its place."""
-    # JSON has no bytes: what is no text is shown, not usable.
+    """Build the `/files/read` response. Without an offset, it reports the file size instead."""
+    # JSON cannot carry bytes, so binary content is converted lossily.
     return {
         "data": data.decode("utf-8", "replace"),
         "offset": size if offset is None else offset,

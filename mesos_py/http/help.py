@@ -1,4 +1,4 @@
-"""`/help`: which endpoints there are."""
+"""The `/help` endpoint, which lists a daemon's routes."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from mesos_py.http.server import Routes
 
 PATH: Final = "/help"
 
-# Parts of a daemon that have endpoints of their own, as they are grouped in Mesos.
+# Path prefixes that Mesos lists as separate processes.
 _PARTS: Final = frozenset({"files", "help", "logging", "metrics", "system", "version"})
 
 
 class Help:
-    """Answers for all that `routes` have when it is asked."""
+    """Handler that lists the routes registered at the time of the request."""
 
     def __init__(self, routes: Routes) -> None:
         self._routes = routes
 
     async def answer(self, request: web.Request) -> web.Response:
-        """`/help`, `/help/PART` and `/help/PART/ENDPOINT`; all of it as JSON with `format=json`.
+        """Serve `/help`, `/help/PART` or `/help/PART/ENDPOINT`.
 
-        Raises HttpRefusal for what there is not.
+        `/help?format=json` returns the full list as JSON. Raises HttpRefusal for unknown names.
         """
         part, _, name = (
             request.rel_url.path.strip("/").removeprefix("help").strip("/").partition("/")
@@ -37,15 +37,15 @@ class Help:
                 return json_answer(request, {"processes": _shape(parts)})
             return _page([path for paths in parts.values() for path in paths.values()])
         if part not in parts:
-            raise HttpRefusal(404, f"path: {part[:200]!r}: there is no such part")
+            raise HttpRefusal(404, f"path: {part[:200]!r}: unknown endpoint group")
         if not name:
             return _page(list(parts[part].values()))
         if f"/{name}" not in parts[part]:
-            raise HttpRefusal(400, f"path: {name[:200]!r}: there is no such endpoint of {part}")
+            raise HttpRefusal(400, f"path: {name[:200]!r}: unknown endpoint in {part}")
         return _page([parts[part][f"/{name}"]])
 
     def _parts(self) -> dict[str, dict[str, str]]:
-        """By part and name beneath it the path of each endpoint."""
+        """Return the endpoint paths, keyed by group and then by name within the group."""
         found: dict[str, dict[str, str]] = {}
         for path in self._routes.paths():
             first, _, rest = path.strip("/").partition("/")
@@ -68,7 +68,7 @@ def _page(paths: list[str]) -> web.Response:
     rows = "".join(f"<li><code>{escape(path)}</code></li>\n" for path in paths)
     page = (
         "<!DOCTYPE html>\n<html><head><title>Help</title></head><body>\n"
-        "<p>What each answers is in docs/reference/http-api.md.</p>\n"
+        "<p>The endpoints are documented in docs/reference/http-api.md.</p>\n"
         f"<ul>\n{rows}</ul>\n</body></html>\n"
     )
     headers = {"Content-Type": "text/html; charset=utf-8", "X-Content-Type-Options": "nosniff"}

@@ -1,7 +1,6 @@
-"""The objects that pages of master and agents have in common.
+"""JSON models shared by the v0 endpoints of the master and the agent.
 
-Names, nesting and the choice of what is always there are those of Apache Mesos 1.11 (reference,
-section 2.6; its own answers where that is silent).  Pure.
+Key names, nesting and always-present keys follow Apache Mesos 1.11.
 """
 
 from __future__ import annotations
@@ -19,25 +18,25 @@ from mesos_py.resources.reservation_keys import is_reserved, put_both_forms, rol
 from mesos_py.v1 import types_pb2 as pb
 
 Shape: TypeAlias = dict[str, Any]
-# A message as values of JSON.
+# Converts a message to JSON-compatible values.
 AsJson: TypeAlias = Callable[[Message], Any]
 
-# What clients rely on finding, of whatever there is nothing.
+# Clients expect these keys even when the quantity is zero.
 _ALWAYS: Final = {"cpus": 0.0, "gpus": 0.0, "mem": 0.0, "disk": 0.0}
 
 
-# ---- Amounts ---------------------------------------------------------------------
+# --- Resources -----------------------------------------------------------------------------------
 
 
 def amounts(*bundles: Resources) -> Shape:
-    """The sum of `bundles`, reserved or not: scalars as numbers, the rest as text.
+    """Sum resources, ignoring reservations. Scalars become numbers and other types strings.
 
-    Ranges and sets are united: those of several agents may be the same.
+    Ranges and sets are merged, because those of different agents can overlap.
     """
     scalars = dict.fromkeys(_ALWAYS, 0)
     spans: dict[str, rng.Ranges] = {}
     items: dict[str, frozenset[str]] = {}
-    # Thousands of tasks share a few bundles.
+    # Thousands of tasks share a few `Resources` objects.
     counts = Counter(map(id, bundles))
     for bundle in {id(each): each for each in bundles}.values():
         count, each = counts[id(bundle)], bundle.plain
@@ -53,7 +52,7 @@ def amounts(*bundles: Resources) -> Shape:
 
 
 def reserved_amounts(*bundles: Resources) -> Shape:
-    """What of `bundles` is reserved, by role."""
+    """Sum the reserved resources by role."""
     found: dict[str, list[Resources]] = {}
     for each in bundles:
         for role, bundle in reserved_by_role(each).items():
@@ -71,7 +70,7 @@ def reserved_by_role(bundle: Resources) -> dict[str, Resources]:
 
 
 def in_full(bundle: Resources, as_json: AsJson) -> list[Any]:
-    """As messages, in both forms that there are for reservations."""
+    """Convert resources to JSON `Resource` messages with both reservation formats."""
     found = []
     for each in bundle.to_proto():
         shown = pb.Resource()
@@ -82,7 +81,7 @@ def in_full(bundle: Resources, as_json: AsJson) -> list[Any]:
 
 
 def attributes(given: Iterable[pb.Attribute]) -> Shape:
-    """By name: a number for a scalar, else text."""
+    """Return attribute values by name: numbers for scalars and strings for other types."""
     return {each.name: _attribute(each) for each in given}
 
 
@@ -104,13 +103,13 @@ def labels(given: pb.Labels) -> list[Shape]:
 
 
 def status(given: pb.TaskStatus, as_json: AsJson) -> Shape:
-    """Without message and reason, as Mesos has it."""
+    """Convert a task status, omitting the message and reason as Mesos does."""
     shape: Shape = {"state": pb.TaskState.Name(given.state), "timestamp": given.timestamp}
     if given.HasField("labels"):
         shape["labels"] = labels(given.labels)
     if given.HasField("container_status"):
         shape["container_status"] = container = as_json(given.container_status)
-        # Only /containers tells the process.
+        # Only /containers exposes the pid.
         container.pop("executor_pid", None)
     if given.HasField("healthy"):
         shape["healthy"] = given.healthy
@@ -118,30 +117,30 @@ def status(given: pb.TaskStatus, as_json: AsJson) -> Shape:
 
 
 def agent_pid(info: pb.AgentInfo) -> str:
-    """The name under which libprocess would know it."""
+    """Return the agent's libprocess PID, such as `slave(1)@10.0.0.1:5051`."""
     return f"slave(1)@{info.ip or info.hostname}:{http_port(info)}"
 
 
 def http_port(info: pb.AgentInfo) -> int:
-    """Where its pages are."""
+    """Return the agent's HTTP port."""
     return info.http_port if info.HasField("http_port") else info.port
 
 
-# ---- Text ---------------------------------------------------------------------------
+# --- Serialization -------------------------------------------------------------------------------
 
 
 def text(shape: Any) -> str:
-    """In ASCII, on one line."""
+    """Serialize a value as compact ASCII JSON."""
     return json.dumps(shape, separators=(",", ":"))
 
 
 def joined(head: Shape, lists: Mapping[str, Iterable[str]]) -> str:
-    """One object of the members of `head` and of lists whose entries are text already."""
+    """Serialize one JSON object from `head` and lists of already serialized entries."""
     return "".join(pieces(head, lists))
 
 
 def pieces(head: Shape, lists: Mapping[str, Iterable[str | list[str]]]) -> list[str]:
-    """The same in pieces, for an object that is long; an entry may be in pieces itself."""
+    """Serialize like `joined`, but return fragments. Entries may also be lists of fragments."""
     found = ["{"]
     if head:
         found.append(text(head)[1:-1])

@@ -1,9 +1,10 @@
-"""Messages as JSON, by the conventions of Mesos (not those of protobuf itself).
+"""Conversion between protobuf and the Mesos JSON format, which differs from `json_format`.
 
-Out: proto names, 64-bit integers as numbers, bytes in base64, enums by name, what Mesos
-requires or has a default for always there, all on one line and in ASCII.  In: the same,
-with what its clients were seen to send: null as unset, text for numbers and booleans,
-exponents, one element where a list is expected; unknown members are ignored.
+Output is one line of ASCII with proto field names, 64-bit integers as numbers, bytes as base64 and
+enums by name. Required and defaulted fields are always present.
+
+Input additionally accepts what Mesos clients send: null for unset fields, quoted numbers and
+booleans, exponents, and a single element in place of a list. Unknown keys are ignored.
 """
 
 from __future__ import annotations
@@ -31,28 +32,28 @@ _INFINITE: Final = {"Infinity": math.inf, "-Infinity": -math.inf, "NaN": math.na
 _FLOATS: Final = frozenset({FieldDescriptor.TYPE_DOUBLE, FieldDescriptor.TYPE_FLOAT})
 
 
-# ---- Out ---------------------------------------------------------------------------
+# --- Encoding ------------------------------------------------------------------------------------
 
 
 def dumps(message: Message, *, ours: bool = False) -> bytes:
-    """The message on one line.  Fields that only we know are left out, unless `ours`."""
+    """Serialize `message` as JSON. mesos-py extension fields are included only with `ours`."""
     return text_of(message, ours=ours).encode()
 
 
 def as_object(message: Message, *, ours: bool = False) -> dict[str, Any]:
-    """The message as what `json` writes, for who puts it into something larger."""
+    """Convert `message` to a JSON-compatible dict, for embedding in a larger document."""
     return _written(message, _plan(message.DESCRIPTOR, ours))
 
 
 class _Plan:
-    """How messages of one kind are written.  Made once: an offer has twenty of them."""
+    """Precomputed field encoders for one message type."""
 
     __slots__ = ("always", "writers")
 
     def __init__(self) -> None:
-        # By number: the member's name, and how its value is written (None: as it is).
+        # Field number -> (JSON key, encoder or None for no conversion).
         self.writers: dict[int, tuple[str, Callable[[Any], Any] | None]] = {}
-        # What is there also when it is not set.
+        # Defaults to write for unset fields.
         self.always: list[tuple[str, Any]] = []
 
 
@@ -62,7 +63,7 @@ _PLANS: Final[dict[tuple[Any, bool], _Plan]] = {}
 def _plan(descriptor: Any, ours: bool) -> _Plan:
     plan = _PLANS.get((descriptor, ours))
     if plan is None:
-        # Known before it is complete: a message may have others of its kind in it.
+        # Register the plan before filling it, because message types can be recursive.
         plan = _PLANS[descriptor, ours] = _Plan()
         fields = fields_of(descriptor)
         for of in fields.by_number.values():
@@ -100,14 +101,14 @@ def _writer(of: Field, ours: bool) -> Callable[[Any], Any] | None:
 
 
 def _single(of: Field, ours: bool) -> Callable[[Any], Any] | None:
-    """How one value of the field is written; None: as it is."""
+    """Return the encoder for a single value of the field, or None if it needs no conversion."""
     if of.message is not None:
         plan = _plan(of.message, ours)
         return lambda message: _written(message, plan)
     match of.type:
         case FieldDescriptor.TYPE_ENUM:
             names = of.enum_names
-            # A number that has no name here came from a peer that is newer.
+            # Unknown enum values from newer peers stay numeric.
             return lambda number: names.get(number, number)
         case FieldDescriptor.TYPE_BYTES:
             return lambda data: base64.b64encode(data).decode()
@@ -122,39 +123,39 @@ def _double(value: float) -> float | str:
     return "NaN" if math.isnan(value) else ("Infinity" if value > 0 else "-Infinity")
 
 
-# ---- In ----------------------------------------------------------------------------
+# --- Decoding ------------------------------------------------------------------------------------
 
 
 def loads(kind: type[M], text: bytes, where: str = "body") -> M:
-    """The message of a JSON text.  Raises InvalidValue naming the field and its value."""
+    """Parse JSON into a message. Raises InvalidValue naming the field and its value."""
     return from_object(kind, parsed(text, where), where)
 
 
 def parsed(text: bytes, where: str = "body") -> dict[str, Any]:
-    """A JSON text that holds an object.  Raises InvalidValue."""
+    """Decode a JSON object. Raises InvalidValue for any other input."""
     try:
         content = _DECODER.decode(text.decode())
     except RecursionError:
         raise InvalidValue(where, text[:40], "is nested too deep") from None
     except ValueError as error:
-        raise InvalidValue(where, text[:100], f"is no JSON: {error}") from None
+        raise InvalidValue(where, text[:100], f"is not valid JSON: {error}") from None
     if not isinstance(content, dict):
         raise InvalidValue(where, text[:100], "must be a JSON object")
     return content
 
 
 def from_object(kind: type[M], content: dict[str, Any], where: str = "body") -> M:
-    """The message of what `json` has read.  Raises InvalidValue."""
+    """Build a message from a decoded JSON object. Raises InvalidValue."""
     message = kind()
     _fill(message, content, "", 1, where)
     return message
 
 
 def _no_constant(name: str) -> float:
-    raise ValueError(f"{name} is no JSON; as text it is a number")
+    raise ValueError(f"{name} must be quoted")
 
 
-# `json.loads` makes one for each text.
+# Reused, because `json.loads` with options builds a decoder on every call.
 _DECODER: Final = json.JSONDecoder(parse_constant=_no_constant)
 
 
@@ -175,7 +176,7 @@ def _fill(message: Message, content: dict[str, Any], prefix: str, depth: int, wh
 
 
 def _take(message: Message, of: Field, value: Any, path: str, depth: int, where: str) -> bool:
-    """Take a member over into `message`; False if it says nothing."""
+    """Set one field of `message` from its JSON value. Return False if it stays unset."""
     if of.key is not None:
         if not isinstance(value, dict):
             raise InvalidValue(path, value, "must be an object")
@@ -239,12 +240,12 @@ def _set(message: Message, name: str, value: Any, path: str) -> None:
     try:
         setattr(message, name, value)
     except ValueError as error:
-        # Text with half of a surrogate pair, which has no form in UTF-8.
+        # A lone surrogate cannot be encoded as UTF-8.
         raise InvalidValue(path, value, str(error)) from None
 
 
 def _in(of: Field, value: Any, path: str) -> Any:
-    """The value in Python; None for a name that an optional enum does not have."""
+    """Decode a scalar value. Return None for an unknown name in an optional enum field."""
     if of.bounds is not None:
         return _integer(value, path, of.bounds)
     if of.type in _FLOATS:
@@ -252,12 +253,12 @@ def _in(of: Field, value: Any, path: str) -> Any:
     if of.type == FieldDescriptor.TYPE_BOOL:
         return _boolean(value, path)
     if not isinstance(value, str):
-        what = "the name of a value" if of.type == FieldDescriptor.TYPE_ENUM else "text"
+        what = "an enum name" if of.type == FieldDescriptor.TYPE_ENUM else "a string"
         raise InvalidValue(path, value, f"must be {what}")
     if of.type == FieldDescriptor.TYPE_ENUM:
         number = of.enum_numbers.get(value)
         if number is None and of.required:
-            raise InvalidValue(path, value, f"is none of {', '.join(of.enum_numbers)}")
+            raise InvalidValue(path, value, f"must be one of {', '.join(of.enum_numbers)}")
         return number
     return _bytes(value, path) if of.type == FieldDescriptor.TYPE_BYTES else value
 
@@ -275,7 +276,7 @@ def _number(value: Any, path: str) -> float:
         if value in _INFINITE:
             return _INFINITE[value]
         if not _NUMBER.fullmatch(value):
-            raise InvalidValue(path, value, "is no number")
+            raise InvalidValue(path, value, "is not a number")
         return float(value)
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         raise InvalidValue(path, value, "must be a number")
@@ -286,7 +287,7 @@ def _number(value: Any, path: str) -> float:
 
 
 def _integer(value: Any, path: str, bounds: tuple[int, int]) -> int:
-    """Of a number with a fraction its whole part, as Mesos takes it."""
+    """Decode an integer within `bounds`, truncating any fraction as Mesos does."""
     if isinstance(value, str) and value.removeprefix("-").isdecimal() and len(value) < 40:
         number = int(value)
     elif isinstance(value, int) and not isinstance(value, bool):
@@ -303,12 +304,12 @@ def _integer(value: Any, path: str, bounds: tuple[int, int]) -> int:
 
 
 def _bytes(value: str, path: str) -> bytes:
-    # As Mesos reads it: some write it in lines, some without the padding, which ends it.
+    # Like Mesos, allow line breaks and missing padding, and stop at the first "=".
     digits = "".join(value.split()).partition("=")[0]
     try:
         return base64.b64decode(digits + "=" * (-len(digits) % 4), validate=True)
     except (binascii.Error, ValueError) as error:
-        raise InvalidValue(path, value, f"is no base64: {error}") from None
+        raise InvalidValue(path, value, f"is not valid base64: {error}") from None
 
 
 __all__ = ["MAX_DEPTH", "as_object", "dumps", "from_object", "loads", "parsed"]

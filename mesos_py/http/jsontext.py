@@ -1,8 +1,7 @@
-"""Messages as JSON text at once, for those that are written thousands of times a second.
+"""Fast serialization of protobuf messages directly to JSON text.
 
-The text is that of `json.dumps` for what `jsonpb.as_object` gives, to the letter; without the
-dicts between the two it takes a third of the time.  Resources are alike on many agents and in
-many offers, so the text of each is kept.
+The output equals compact `json.dumps` of `jsonpb.as_object`, but skipping the intermediate dicts
+takes a third of the time. Resources and attributes repeat across offers, so their JSON is cached.
 """
 
 from __future__ import annotations
@@ -23,43 +22,42 @@ from mesos_py.v1 import types_pb2 as pb
 
 Write: TypeAlias = Callable[[Any], str]
 
-# Messages whose texts are kept.
+# Message types whose JSON is cached.
 _KEPT: Final = frozenset({pb.Resource.DESCRIPTOR, pb.Attribute.DESCRIPTOR})
-# So many of each kind, then all are forgotten; and none of more bytes than that.
+# Entries per type before the cache is cleared, and the largest message to cache.
 MAX_KEPT: Final = 2_000
 MAX_KEPT_BYTES: Final = 512
 
 
 class _Plan:
-    """How messages of one kind are written.  Made once."""
+    """Precomputed field encoders for one message type."""
 
     __slots__ = ("always", "kept", "writers")
 
     def __init__(self, kept: bool) -> None:
-        # By number: the member's name, quoted and with its colon, how its value is written,
-        # and whether it is one of `always`.
+        # Field number -> ('"name":' prefix, encoder, whether the field is in `always`).
         self.writers: dict[int, tuple[str, Write, bool]] = {}
-        # What is there also when it is not set: the number, and the member as text.
+        # (field number, serialized default) for fields that are written even when unset.
         self.always: list[tuple[int, str]] = []
-        # By the message's bytes: its text.  None: not kept.
+        # JSON by serialized message, or None if this type is not cached.
         self.kept: dict[bytes, str] | None = {} if kept else None
 
 
-# By the messages' descriptor, and whether our own fields are written.
+# Keyed by descriptor and by whether extension fields are included.
 _Made: TypeAlias = dict[tuple[Any, bool], _Plan]
 _PLANS: Final[_Made] = {}
 _MAKING: Final = threading.Lock()
 
 
 def text_of(message: Message, *, ours: bool = False) -> str:
-    """The message on one line, in ASCII.  Fields that only we know are left out, unless `ours`."""
+    """Serialize `message` as compact ASCII JSON, with extension fields only if `ours`."""
     return _text(message, _plan(message.DESCRIPTOR, ours))
 
 
 def _plan(descriptor: Any, ours: bool) -> _Plan:
     plan = _PLANS.get((descriptor, ours))
     if plan is None:
-        # Some are written beside the event loop: nobody is to meet half a plan.
+        # Worker threads also serialize messages, so publish only complete plans.
         with _MAKING:
             made: _Made = {}
             plan = _planned(descriptor, ours, made)
@@ -68,10 +66,10 @@ def _plan(descriptor: Any, ours: bool) -> _Plan:
 
 
 def _planned(descriptor: Any, ours: bool, made: _Made) -> _Plan:
-    """The plan that is known, or a new one in `made`."""
+    """Return the existing plan for a message type, or build one and add it to `pending`."""
     plan = _PLANS.get((descriptor, ours)) or made.get((descriptor, ours))
     if plan is None:
-        # Known before it is complete: a message may have others of its kind in it.
+        # Register the plan before filling it, because message types can be recursive.
         plan = made[descriptor, ours] = _Plan(descriptor in _KEPT)
         fields = fields_of(descriptor)
         for of, value in fields.written:
@@ -127,7 +125,7 @@ def _writer(of: Field, ours: bool, made: _Made) -> Write:
 
 
 def _single(of: Field, ours: bool, made: _Made) -> Write:
-    """How one value of the field is written."""
+    """Return the encoder for a single value of the field."""
     if of.message is not None:
         lone = _lone(of.message)
         if lone is not None:
@@ -140,7 +138,7 @@ def _single(of: Field, ours: bool, made: _Made) -> Write:
     match of.type:
         case FieldDescriptor.TYPE_ENUM:
             names = {number: _quoted(name) for number, name in of.enum_names.items()}
-            # A number that has no name here came from a peer that is newer.
+            # Unknown enum values from newer peers stay numeric.
             return lambda number: names[number] if number in names else int.__repr__(number)
         case FieldDescriptor.TYPE_BYTES:
             return lambda data: f'"{base64.b64encode(data).decode()}"'
@@ -154,7 +152,7 @@ def _single(of: Field, ours: bool, made: _Made) -> Write:
 
 
 def _lone(descriptor: Any) -> Write | None:
-    """How a message is written that has one field, which is always there: an id, say."""
+    """Return a fast encoder for a type with one required scalar, such as an id, or None."""
     fields = fields_of(descriptor)
     if len(fields.by_number) != 1:
         return None

@@ -1,7 +1,7 @@
-"""A client whose machine is gone says nothing any more, not even that.
+"""TCP keepalive settings that detect clients whose machine has disappeared.
 
-TCP finds out by itself when it has something to send (after a quarter of an hour, by Linux'
-defaults), or when it asks whether the other side is there (after two hours).
+With Linux defaults, detection takes about 15 minutes if data is unacknowledged, and two hours on an
+idle connection.
 """
 
 from __future__ import annotations
@@ -9,16 +9,15 @@ from __future__ import annotations
 import socket
 from typing import Final
 
-# The kernel takes no more for each.
+# Kernel maximum for TCP_KEEPIDLE and TCP_KEEPINTVL.
 _MAX_PAUSE_S: Final = 32_767
 
 
 def bound(listening: socket.socket, silence_s: float) -> None:
-    """Have a connection broken when its other side has for so long acknowledged nothing of
-    what was sent, taken nothing of what waits, or, when nothing does, not answered that it is
-    there (which is found out a quarter later at most).
+    """Make accepted connections fail once their peer is unresponsive for `silence_s` seconds.
 
-    Each that is accepted has what the socket has that listens (Linux), from its first moment.
+    This covers unacknowledged data, a full receive window and unanswered keepalive probes, which
+    can take up to 25% longer. On Linux, accepted sockets inherit these options.
     """
     pause_s = min(max(1, int(silence_s / 4)), _MAX_PAUSE_S)
     listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -1,4 +1,4 @@
-"""The file that a daemon logs to, if it does: stderr, where that leads to one."""
+"""Access to a daemon's own log when stderr is redirected to a file."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ _STDERR: Final = 2
 
 
 class OwnLog:
-    """Known to clients of Mesos by a path of its own."""
+    """The daemon's log file, exposed to Mesos clients under a virtual path."""
 
     def __init__(self, path: str, fd: int = _STDERR) -> None:
-        """`path`: what clients call it, such as /master/log."""
+        """Expose the file behind `fd` as `path`, such as /master/log."""
         self.path = path
         self._fd = fd
 
     def real_path(self) -> str | None:
-        """Where it is on this machine; None if what is logged goes elsewhere."""
+        """Return the log's file system path, or None if the log is not a regular file."""
         try:
             if not stat.S_ISREG(os.fstat(self._fd).st_mode):
                 return None
@@ -28,16 +28,16 @@ class OwnLog:
             return None
 
     def is_meant_by(self, path: str) -> bool:
-        """Whether `path` is its, and it is there."""
+        """Return whether `path` is the log's virtual path and the log is a regular file."""
         return path == self.path and self.real_path() is not None
 
     def open(self) -> int:
-        """A descriptor to read it from, also when it was moved away.  Raises OSError."""
+        """Open the log for reading, even if it was renamed, and return the fd. Raises OSError."""
         return os.open(self.link, os.O_RDONLY | os.O_CLOEXEC)
 
     @property
     def link(self) -> str:
-        """What leads to it, also when it was moved away; within this process only."""
+        """The /proc/self path of the log, which stays valid if the file is renamed."""
         return f"/proc/self/fd/{self._fd}"
 
 

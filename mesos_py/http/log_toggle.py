@@ -1,4 +1,4 @@
-"""`/logging/toggle`: how much is logged, and for how long."""
+"""The `/logging/toggle` endpoint, which changes the log level temporarily."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ _DURATION: Final = re.compile(
 
 
 class LoggingToggle:
-    """Answers any method, as Mesos does."""
+    """Handler for `/logging/toggle`. As in Mesos, it accepts any HTTP method."""
 
     def __init__(self) -> None:
         self._verbosity = Verbosity()
 
     async def answer(self, request: web.Request) -> web.Response:
-        """The level, if no other is asked for.  Raises InvalidValue."""
+        """Set the log level, or report it if there are no parameters. Raises InvalidValue."""
         level, duration = request.query.get("level"), request.query.get("duration")
         if level is None and duration is None:
             return text(200, f"{self._verbosity.level}\n")
@@ -36,9 +36,9 @@ class LoggingToggle:
         if duration is None:
             raise InvalidValue("duration", "", "is missing: duration=VALUE")
         if not _LEVEL.fullmatch(level):
-            raise InvalidValue("level", level, "must be a whole number from 0 up")
+            raise InvalidValue("level", level, "must be a non-negative integer")
         if not _DURATION.fullmatch(duration):
-            raise InvalidValue("duration", duration, "is no duration, such as 5secs")
+            raise InvalidValue("duration", duration, "must be a duration such as 5secs")
         try:
             seconds = parse_duration(duration)
         except ValueError as error:

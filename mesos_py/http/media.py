@@ -1,4 +1,4 @@
-"""The two forms of a body, and how a request chooses them."""
+"""Content negotiation between JSON and protobuf."""
 
 from __future__ import annotations
 
@@ -16,39 +16,39 @@ M = TypeVar("M", bound=Message)
 
 
 class Media(enum.Enum):
-    """How messages are written in a body."""
+    """A supported encoding of request and response bodies."""
 
     JSON = "application/json"
     PROTOBUF = "application/x-protobuf"
 
     def dumps(self, message: Message, *, ours: bool = False) -> bytes:
-        """The message as a body; `ours`: with the fields that Mesos does not have."""
+        """Serialize `message`. JSON includes mesos-py extension fields only with `ours`."""
         if self is Media.JSON:
             return jsonpb.dumps(message, ours=ours)
         return binary.dumps(message)
 
     def loads(self, kind: type[M], data: bytes, where: str = "body") -> M:
-        """The message of a body.  Raises InvalidValue naming the field and its value."""
+        """Parse a body into a message. Raises InvalidValue naming the field and its value."""
         if self is Media.JSON:
             return jsonpb.loads(kind, data, where)
         return binary.loads(kind, data, where)
 
 
 RECORDIO: Final = "application/recordio"
-# A weight of nothing.
+# A quality value of zero means "not acceptable".
 _NEVER: Final = re.compile(r"q\s*=\s*0(\.0*)?")
 _OF_VALUE: Final = {media.value: media for media in Media}
 _OFFERED: Final = tuple(_OF_VALUE)
 
 
 def content_media(headers: Mapping[str, str], name: str = "Content-Type") -> Media:
-    """How the body of a request is written.
+    """Return the media type of a request body.
 
-    Raises HttpRefusal: 400 if it does not say, 415 for anything but exactly one of ours.
+    Raises HttpRefusal: 400 if the header is missing, or 415 unless it exactly matches a type.
     """
     given = headers.get(name)
     if given is None:
-        raise HttpRefusal(400, f"{name}: is missing; give one of {', '.join(_OFFERED)}")
+        raise HttpRefusal(400, f"{name}: is missing; expected one of {', '.join(_OFFERED)}")
     media = _OF_VALUE.get(given)
     if media is not None:
         return media
@@ -56,10 +56,10 @@ def content_media(headers: Mapping[str, str], name: str = "Content-Type") -> Med
 
 
 def accepts(accept: str | None, media: str) -> bool:
-    """Whether an Accept header allows a media type; without one all are allowed,
-    and an empty one allows nothing.
+    """Return whether an Accept header allows a media type.
 
-    The first range that fits decides; its weight counts only if it is 0: "not that one".
+    A missing header allows everything and an empty one nothing. The first matching range decides,
+    and quality values other than 0 are ignored.
     """
     if accept is None:
         return True
@@ -72,9 +72,9 @@ def accepts(accept: str | None, media: str) -> bool:
 
 
 def accepted_media(headers: Mapping[str, str], name: str = "Accept") -> Media:
-    """How the answer is to be written: as JSON if that is allowed, whatever the weights.
+    """Choose the response media type, preferring JSON regardless of quality values.
 
-    Raises HttpRefusal 406.
+    Raises HttpRefusal with status 406 if neither type is acceptable.
     """
     given = headers.get(name)
     for media in Media:

@@ -1,4 +1,4 @@
-"""Pages for those who poll: by condition, packed, and as a call of a script's function."""
+"""JSON responses with support for ETags, gzip and JSONP."""
 
 from __future__ import annotations
 
@@ -16,15 +16,14 @@ JSON: Final = "application/json"
 SCRIPT: Final = "text/javascript"
 
 _MAX_CALLBACK: Final = 200
-# Names of functions, and of those that are members of something.  Anything else could be a
-# program of whoever made the link.
+# Allow only function and member names, to prevent script injection.
 _CALLBACK: Final = re.compile(r"[\w$.\[\]]*", re.ASCII)
-# No browser is to take a page for anything else.
+# Stop browsers from guessing another content type.
 _HEADERS: Final = {"X-Content-Type-Options": "nosniff"}
 
 
 def callback_of(query: Mapping[str, str]) -> str | None:
-    """The function that a page is to be handed to (`?jsonp=`).  Raises InvalidValue."""
+    """Return the JSONP callback name from `?jsonp=`, if any. Raises InvalidValue."""
     name = query.get("jsonp")
     if name is None:
         return None
@@ -34,7 +33,7 @@ def callback_of(query: Mapping[str, str]) -> str | None:
 
 
 def json_answer(request: web.Request, shape: object) -> web.Response:
-    """Something short that is made for this request.  Raises InvalidValue."""
+    """Build an uncached JSON or JSONP response. Raises InvalidValue for a bad callback name."""
     body = text(shape).encode()
     callback = callback_of(request.query)
     if callback is None:
@@ -43,9 +42,9 @@ def json_answer(request: web.Request, shape: object) -> web.Response:
 
 
 async def answer(request: web.Request, page: Page) -> web.Response:
-    """The page; 304 if the client has it; compressed if it can read that.
+    """Serve a cached page, honoring If-None-Match, Accept-Encoding and `?jsonp=`.
 
-    Raises InvalidValue.
+    Raises InvalidValue for a bad callback name.
     """
     callback = callback_of(request.query)
     if callback is not None:
@@ -53,7 +52,7 @@ async def answer(request: web.Request, page: Page) -> web.Response:
     headers = {**_HEADERS, "ETag": page.etag, "Vary": "Accept-Encoding"}
     packed = len(page.body) >= SMALL_BYTES and _takes_gzip(request.headers)
     if packed:
-        # Another body, so another name.
+        # Each encoding needs its own ETag.
         headers["ETag"] = f'{page.etag[:-1]}-gzip"'
     if request.method in ("GET", "HEAD") and _has(request.headers, headers["ETag"]):
         return web.Response(status=304, headers=headers)

@@ -1,9 +1,8 @@
-"""What Mesos says of its fields and proto3 cannot: which are required, which have defaults.
+"""Required fields and default values of the Mesos v1 API, which proto3 cannot express.
 
-Mesos v1 is proto2.  A proto2 peer refuses a message in which a required field is absent,
-also one that is zero, which proto3 leaves out; and in JSON a field with a default of its
-own is always written.  Names are those of our messages, without `mesos_py.v1.`; what
-is not among them (yet) says nothing.
+Mesos uses proto2. Its peers reject messages that lack a required field, even a zero-valued one that
+proto3 omits, and its JSON always includes fields with explicit defaults. Message names below omit
+the `mesos_py.v1.` prefix. Entries without a matching message or field are ignored.
 """
 
 from __future__ import annotations
@@ -210,9 +209,9 @@ def _pair(item: str) -> tuple[str, str]:
     return name, value
 
 
-# By full name of a message: the fields without which it is none.
+# Required field names by full message name.
 REQUIRED: Final[dict[str, tuple[str, ...]]] = _rows(_REQUIRED)
-# The fields that have a default of their own, and it as text ("true", "5.0", an enum's name).
+# Explicit defaults by message and field, as strings ("true", "5.0" or an enum name).
 DEFAULTS: Final[dict[str, dict[str, str]]] = {
     name: dict(map(_pair, items)) for name, items in _rows(_DEFAULTS).items()
 }

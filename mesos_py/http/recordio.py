@@ -1,4 +1,4 @@
-"""RecordIO: each record is its length in decimal digits, a line feed, and so many bytes."""
+"""RecordIO framing: each record is preceded by its decimal length and a newline."""
 
 from __future__ import annotations
 
@@ -11,32 +11,35 @@ _MAX_DIGITS: Final = 20
 
 
 def framed(record: bytes) -> bytes:
-    """The record as it goes out.  It must not be empty: there is no such record."""
+    """Add the length prefix to a record. Raises InvalidValue if the record is empty."""
     if not record:
         raise InvalidValue("record", record, "is empty")
     return b"%d\n%b" % (len(record), record)
 
 
 class Reader:
-    """Takes a stream in pieces of any size; gives the records that are complete.
+    """An incremental RecordIO parser.
 
-    After an error the stream cannot be read any further: each `feed` raises it again.
+    Errors are permanent: every later `feed` raises the same error.
     """
 
     def __init__(self, max_record_bytes: int = MAX_RECORD_BYTES) -> None:
         self._max_record_bytes = max_record_bytes
         self._buffer = bytearray()
-        # Of the record that is being read; None: its length is.
+        # Length of the current record, or None while reading the length prefix.
         self._size: int | None = None
         self._failed: InvalidValue | TooLarge | None = None
 
     @property
     def within(self) -> bool:
-        """Whether a record has begun that is not complete."""
+        """Whether a partial record is buffered."""
         return bool(self._buffer) or self._size is not None
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Raises InvalidValue for what is no length, TooLarge for a record over the bound."""
+        """Consume `data` and return the records that it completes.
+
+        Raises InvalidValue for a malformed length, or TooLarge for an oversized record.
+        """
         if self._failed is not None:
             raise self._failed
         self._buffer += data
@@ -65,15 +68,15 @@ class Reader:
         end = self._buffer.find(b"\n", 0, _MAX_DIGITS + 1)
         digits = bytes(self._buffer[:end] if end >= 0 else self._buffer[: _MAX_DIGITS + 1])
         if (digits and not digits.isdigit()) or end == 0 or len(digits) > _MAX_DIGITS:
-            raise InvalidValue("record", digits, "is not the length of a record")
+            raise InvalidValue("record", digits, "is not a valid record length")
         if end < 0:
             return None
         size = int(digits)
         if size == 0:
-            raise InvalidValue("record", digits, "is not the length of a record")
+            raise InvalidValue("record", digits, "is not a valid record length")
         if size > self._max_record_bytes:
             raise TooLarge(
-                f"record: of {size} bytes; allowed are {self._max_record_bytes}", size=size
+                f"record: {size} bytes exceeds the limit of {self._max_record_bytes}", size=size
             )
         del self._buffer[: end + 1]
         return size

@@ -1,8 +1,7 @@
-"""The HTTP server of a daemon: one place for bounds, paths and what errors look like.
+"""The HTTP server of the daemons: routing, limits and error responses.
 
-A connection that has nothing to do is kept, for however long: clients of Mesos do not
-expect their idle connections to be closed.  Only when the bound on connections is reached
-does the one that has been idle for longest make room.
+Idle connections have no timeout, because Mesos clients do not expect them to be closed. At the
+connection limit, the longest-idle connection is evicted.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ log = logs.get("http")
 
 Answer: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
-# aiohttp closes idle connections after a time; this is its "never".
+# aiohttp requires an idle timeout, so use one that never expires in practice.
 _NEVER_S: Final = 10 * 365 * 86400.0
 _SHUTDOWN_S: Final = 0.2
 _BUSY: Final = (
@@ -38,34 +37,32 @@ _BUSY: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What the server takes from its clients."""
+    """Size, connection and time limits of the HTTP server."""
 
     body_bytes: int = 32 * 1024 * 1024
-    # Of one header, and of the request line.
+    # Applies to each header and to the request line.
     header_bytes: int = 16 * 1024
     connections: int = 10_000
-    # From the head of a request to the end of its body.
+    # Timeout for receiving the request body.
     body_s: float = 60.0
-    # A connection is broken when nothing is heard of its other side for so long, not even
-    # by TCP; 0: when the kernel gives up.
+    # TCP-level timeout for unresponsive peers. 0 uses the kernel defaults.
     silence_s: float = 0.0
 
 
 class Routes:
-    """Who answers which path.  The longest route that the path begins with counts, so that a
-    slash at the end, or more behind it, is allowed."""
+    """A routing table that selects the handler with the longest matching path prefix."""
 
     def __init__(self, process: str = "") -> None:
-        """`process`: also reachable below this name, such as "master"."""
+        """Create a table whose routes are also served under `/<process>`, such as /master."""
         self.process = process
         self._answers: dict[tuple[str, ...], tuple[Answer, bool]] = {}
 
     def add(self, path: str, answer: Answer, *, exact: bool = False) -> None:
-        """`exact`: nothing may follow."""
+        """Register a handler for `path` and, unless `exact`, for the paths below it."""
         self._answers[_parts(path)] = (answer, exact)
 
     def paths(self) -> list[str]:
-        """All that there are, in order."""
+        """Return all registered paths, sorted."""
         return sorted("/" + "/".join(parts) for parts in self._answers)
 
     def find(self, path: str) -> Answer | None:
@@ -85,35 +82,35 @@ def _parts(path: str) -> tuple[str, ...]:
 
 
 class HttpServer:
-    """Serves `routes`.  Used from one event loop."""
+    """An aiohttp server for a `Routes` table. Use it from one event loop only."""
 
     def __init__(self, routes: Routes, limits: Limits | None = None) -> None:
         self._routes = routes
         self._limits = limits if limits is not None else Limits()
-        # Connections with a request, and those without, the longest idle first.
+        # `_idle` is ordered with the longest-idle connection first.
         self._busy: set[web.RequestHandler] = set()
         self._idle: OrderedDict[web.RequestHandler, None] = OrderedDict()
         self._runner: web.AppRunner | None = None
         self._listening: list[asyncio.Server] = []
         self.port = 0
-        # Requests that were answered, by status; faults of ours; connections that were
-        # closed, or not taken, for want of room.
+        # Metrics: responses by status, internal errors, and connections evicted or rejected at the
+        # connection limit.
         self.answered: dict[int, int] = {}
         self.failures = self.crowded_out = 0
-        # What came and is no request, or not the body that its head says.
+        # Number of malformed requests.
         self.unreadable = 0
 
     @property
     def connections(self) -> int:
-        """How many are open."""
+        """The number of open connections."""
         server = self._runner.server if self._runner is not None else None
         return len(server.connections) if server is not None else 0
 
     async def start(self, ip: str, port: int, flag: str = "http-port") -> int:
-        """Listen; the port (0 picks one).  Raises PortInUse."""
+        """Start listening and return the port. Port 0 picks a free one. Raises PortInUse."""
         limits = self._limits
         app = web.Application(client_max_size=limits.body_bytes)
-        # Those that are known are found sooner than by the pattern for all others.
+        # Exact routes match faster than the catch-all pattern.
         for path in [*self._routes.paths(), "/{path:.*}"]:
             app.router.add_route("*", path, self._serve, expect_handler=_expected)
         app.on_response_prepare.append(_plain)
@@ -123,7 +120,7 @@ class HttpServer:
             logger=_Heard(self),
             handle_signals=False,
             shutdown_timeout=_SHUTDOWN_S,
-            # Who has gone is not served any more.
+            # Cancel the handler when its client disconnects.
             handler_cancellation=True,
             keepalive_timeout=_NEVER_S,
             max_line_size=limits.header_bytes,
@@ -151,7 +148,7 @@ class HttpServer:
         return self.port
 
     async def close(self) -> None:
-        """Stop listening and end all connections.  Idempotent."""
+        """Stop listening and close all connections. Idempotent."""
         while self._listening:
             self._listening.pop().close()
         if self._runner is not None:
@@ -171,7 +168,7 @@ class HttpServer:
         return _Refused()
 
     def _made_room(self, known: list[web.RequestHandler]) -> bool:
-        """Close the connection that has been idle for longest; False if there is none."""
+        """Close the longest-idle connection. Return False if all connections are busy."""
         open_ones = set(known)
         while self._idle:
             oldest, _ = self._idle.popitem(last=False)
@@ -192,7 +189,7 @@ class HttpServer:
     def _now_idle(self, connection: web.RequestHandler) -> None:
         self._idle[connection] = None
         if len(self._idle) > self._limits.connections:
-            # Those that were closed meanwhile by their clients are not told of.
+            # There is no callback for connections closed by the client, so prune them here.
             still = [each for each in self._idle if each.transport is not None]
             self._idle = OrderedDict.fromkeys(still)
 
@@ -215,7 +212,7 @@ class HttpServer:
         try:
             found = self._routes.find(request.rel_url.path)
             if found is None:
-                raise HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: is not served")
+                raise HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: not found")
             return await found(request)
         except MesosPyError as error:
             return refusal(error)
@@ -224,51 +221,50 @@ class HttpServer:
         except ConnectionError:
             raise
         except Exception:
-            # A fault of ours, which may not concern the next request.
+            # Respond with 503, because a retry may not hit the same bug.
             self.failures += 1
             log.exception("request failed", method=request.method, path=request.path)
-            return text(503, "the request could not be carried out; see the log\n")
+            return text(503, "internal error; see the log\n")
 
     async def body(self, request: web.Request) -> bytes:
-        """The whole body.  Raises TooLarge, and HttpRefusal if it does not come, or is broken."""
+        """Read the request body. Raises TooLarge, or HttpRefusal if it is late or malformed."""
         try:
             if request.content.is_eof():
-                # It is here: nothing to wait for.
+                # Already buffered, so no timeout is needed.
                 return await request.read()
             async with asyncio.timeout(self._limits.body_s):
                 return await request.read()
         except TimeoutError:
-            raise HttpRefusal(408, f"body: did not end within {self._limits.body_s:g} s") from None
+            raise HttpRefusal(408, f"body: not received within {self._limits.body_s:g} s") from None
         except web.HTTPRequestEntityTooLarge:
             most = self._limits.body_bytes
-            raise TooLarge(f"body: allowed are {most} bytes", limit=most) from None
+            raise TooLarge(f"body: exceeds the limit of {most} bytes", limit=most) from None
         except (web.RequestPayloadError, HttpProcessingError) as error:
-            raise HttpRefusal(400, f"body: is broken: {error}") from None
+            raise HttpRefusal(400, f"body: is malformed: {error}") from None
 
 
 class _Heard:
-    """What aiohttp has to say of its connections: a traceback, without this, for each one
-    whose client does not speak HTTP."""
+    """A logger for aiohttp that reports malformed requests without a traceback."""
 
     def __init__(self, server: HttpServer) -> None:
         self._server = server
 
     def debug(self, text: str, *_: object, exc_info: object = None, **__: object) -> None:
-        """How a connection came to its end; of one that never began, why."""
+        """Discard debug records, except those for HTTP parse errors."""
         if isinstance(exc_info, HttpProcessingError):
             self.exception(text, exc_info=exc_info)
 
     def exception(self, text: str, *_: object, exc_info: object = None, **__: object) -> None:
-        """Why an answer is aiohttp's own, or why there is none."""
+        """Log a request error, ignoring ordinary disconnects."""
         if isinstance(exc_info, (HttpProcessingError, web.RequestPayloadError)):
             self._server.unreadable += 1
-            log.info("request cannot be read", error=exc_info)
+            log.info("malformed request", error=exc_info)
         elif not isinstance(exc_info, ConnectionError):
             log.error("connection failed", doing=text, error=exc_info)
 
 
 class _Refused(asyncio.Protocol):
-    """A connection for which there is no room."""
+    """A protocol that responds with 503 and closes, for connections over the limit."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -276,47 +272,47 @@ class _Refused(asyncio.Protocol):
         transport.close()
 
 
-# ---- Answers ----------------------------------------------------------------------------
+# --- Responses -----------------------------------------------------------------------------------
 
 
 async def _expected(request: web.Request) -> web.StreamResponse | None:
-    """Before a request with an Expect header is served: what it is told, None: to go on."""
+    """Handle an Expect header. Return an error response, or None to continue."""
     expected = request.headers["Expect"]
     if request.version < HttpVersion11:
         return None
     if expected.lower() != "100-continue":
         return text(417, f"Expect: {expected[:100]!r}: must be 100-continue\n")
     await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-    # No part of the answer.
+    # The interim response does not count as output of the final one.
     request.writer.output_size = 0
     return None
 
 
 async def _plain(_: web.Request, answer: web.StreamResponse) -> None:
-    """Before the head of an answer goes out: nothing is said of what there is not."""
+    """Remove the Server header, and the Content-Type of empty responses."""
     answer.headers.pop("Server", None)
     if isinstance(answer, web.Response) and not answer.body:
         answer.headers.pop("Content-Type", None)
 
 
 def empty(status: int) -> web.Response:
-    """An answer without a body."""
+    """Build a response without a body."""
     return web.Response(status=status)
 
 
 def text(status: int, message: str, headers: dict[str, str] | None = None) -> web.Response:
-    """An answer for a person."""
+    """Build a plain-text response."""
     return web.Response(status=status, text=message, headers=headers)
 
 
 def as_json(content: Any) -> web.Response:
-    """An answer for programs, as compact as a message of Mesos."""
+    """Build a compact JSON response."""
     body = json.dumps(content, separators=(",", ":")).encode()
     return web.Response(body=body, headers={"Content-Type": "application/json"})
 
 
 def refusal(error: MesosPyError) -> web.Response:
-    """What an error of ours looks like to the client."""
+    """Convert an exception to an HTTP response."""
     headers = error.headers if isinstance(error, HttpRefusal) else None
     if status_of(error) < 400:
         return web.Response(status=status_of(error), headers=headers)

@@ -1,7 +1,7 @@
-"""A stream of records as the answer to a request, fed by a queue.
+"""Streaming RecordIO responses fed from a queue.
 
-Each record is one chunk: clients were seen that look for a record's length only at the
-beginning of a chunk.
+Each record is sent as one HTTP chunk, because some clients expect the length prefix at the start of
+a chunk.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ log = logs.get("http.stream")
 
 MAX_BATCH_RECORDS: Final = 1_000
 MAX_BATCH_BYTES: Final = 1024 * 1024
-# For so long a client may take nothing of the rest, once that is known to be all.
+# Write timeout while draining a closed queue.
 MAX_STALL_S: Final = 300.0
 
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """A record that is sent at intervals, for a stream whose source sends none."""
+    """A record to send periodically, for streams whose source has no heartbeat."""
 
-    # As it goes out (recordio.framed).
+    # Already framed with `recordio.framed`.
     record: bytes
     interval_s: float
     at_once: bool = False
@@ -42,7 +42,7 @@ async def _always() -> bool:
 
 
 def cutter(request: web.Request) -> Callable[[], None]:
-    """What ends the connection of a request at once, with whatever it has not read."""
+    """Return a callback that aborts the request's connection, discarding unsent data."""
 
     def cut() -> None:
         if request.transport is not None:
@@ -59,16 +59,16 @@ async def respond(
     may_write: Callable[[], Awaitable[bool]] = _always,
     heartbeat: Heartbeat | None = None,
 ) -> web.StreamResponse:
-    """Send what comes into `queue`, records as `recordio.framed` makes them, until it is
-    closed, the client goes, or `may_write`, asked before each batch, says no.
+    """Stream framed records from `queue` as the response to `request`.
 
-    When the queue overflows the connection is cut: its client reads too slowly.  Have the
-    queue call `cutter(request)` then, since the writer may be waiting for the client.  It is
-    cut, too, when it takes nothing of the rest of a queue that is closed.
+    Stops when the queue closes, the client disconnects, or `may_write` returns False before a
+    batch. The connection is aborted if the queue overflows, or if the client stalls for MAX_STALL_S
+    after the queue closes. Give the queue `cutter(request)` as its overflow callback, because the
+    writer may be blocked on the client.
     """
     answer = web.StreamResponse(headers=headers)
     if request.version >= HttpVersion11:
-        # Also if the client wants the connection closed at the end.
+        # Use chunks even with "Connection: close".
         answer.enable_chunked_encoding()
     await answer.prepare(request)
     async with _beating(queue, heartbeat):
@@ -84,20 +84,23 @@ async def respond(
                 got_on()
                 await answer.write_eof()
         except Unavailable as error:
-            log.warning("stream cut off", peer=request.remote, reason=error.message)
+            log.warning("stream aborted", peer=request.remote, reason=error.message)
             cutter(request)()
         except TimeoutError:
-            log.warning("stream cut off", peer=request.remote, reason="nobody takes its end")
+            log.warning("stream aborted", peer=request.remote, reason="the client stopped reading")
             cutter(request)()
         except ConnectionError:
-            log.debug("stream's client has gone", peer=request.remote)
+            log.debug("stream client disconnected", peer=request.remote)
     return answer
 
 
 @contextlib.asynccontextmanager
 async def _ending(queue: Outbox[bytes]) -> AsyncIterator[Callable[[], None]]:
-    """Once the queue is closed no overflow ends the waiting for the client: a TimeoutError
-    does, so long after that, or after the last call of what this gives."""
+    """Raise TimeoutError if draining the closed queue stalls for MAX_STALL_S.
+
+    A closed queue cannot overflow, so nothing else would end the wait. The yielded callback
+    restarts the timeout.
+    """
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(None) as limit:
 

@@ -1,4 +1,4 @@
-"""Numbers of the machine that a daemon runs on, as Mesos has them in /metrics/snapshot."""
+"""Host metrics under the names that Mesos uses in /metrics/snapshot."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 
 
 def system() -> dict[str, float]:
-    """`system/...`: processors, load and memory."""
+    """Return the `system/*` metrics: CPU count, load averages and memory."""
     one, five, fifteen = os.getloadavg()
     page = os.sysconf("SC_PAGE_SIZE")
     return {
@@ -20,7 +20,7 @@ def system() -> dict[str, float]:
 
 
 def stats() -> dict[str, float]:
-    """The same under the names that they had first: /system/stats.json."""
+    """Return the host metrics under the legacy names of /system/stats.json."""
     return {
         name.removeprefix("system/").replace("load_", "avg_load_"): value
         for name, value in sorted(system().items())

@@ -1,7 +1,7 @@
-"""Health checks and checks of tasks: what is asked for, read from the wire and checked.
+"""Parsing and validation of task health checks and general checks.
 
-The master refuses what is wrong here before a task is launched; the agent reads the same
-plan once more and carries it out.  Rules and defaults: Mesos v1, src/checks.
+The master validates a check before launch, and the agent parses it again to run it. Rules and
+defaults follow Mesos v1 (src/checks).
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
-# What counts where the framework says nothing (types.proto of Mesos).
+# Mesos defaults.
 DELAY_S: Final = 15.0
 INTERVAL_S: Final = 10.0
 TIMEOUT_S: Final = 20.0
 GRACE_S: Final = 10.0
 FAILURES: Final = 3
-# No pause between two probes is shorter, whatever was asked for.
+# Shorter intervals are rounded up to this.
 MIN_INTERVAL_S: Final = 0.05
 _MAX_S: Final = float(2**33)  # Mesos keeps durations in 64-bit nanoseconds
 _MAX_PATH: Final = 4096
@@ -28,14 +28,14 @@ _MAX_PATH: Final = 4096
 
 @dataclass(frozen=True)
 class CommandProbe:
-    """Run in the task's container; good if it exits with 0."""
+    """A probe that runs a command in the task's container and passes on exit status 0."""
 
     command: pb.CommandInfo
 
 
 @dataclass(frozen=True)
 class HttpProbe:
-    """GET to the loopback address of the task's network; good if the answer is 200-399."""
+    """A probe that sends GET to the task's loopback address and passes on status 200-399."""
 
     port: int
     path: str = "/"
@@ -50,7 +50,7 @@ class HttpProbe:
 
 @dataclass(frozen=True)
 class TcpProbe:
-    """Connect to the loopback address of the task's network; good if that succeeds."""
+    """A probe that passes if it can connect to a port on the task's loopback address."""
 
     port: int
     ipv6: bool = False
@@ -61,20 +61,20 @@ Probe: TypeAlias = CommandProbe | HttpProbe | TcpProbe
 
 @dataclass(frozen=True)
 class Plan:
-    """What is to be tried, and when.  `timeout_s` 0: for as long as it takes."""
+    """A validated probe and its schedule. A `timeout_s` of 0 means no timeout."""
 
     probe: Probe
     delay_s: float = DELAY_S
     interval_s: float = INTERVAL_S
     timeout_s: float = TIMEOUT_S
-    # Of health checks: failures before the first success do not count until then.
+    # Health checks only: period in which failures before the first success are ignored.
     grace_s: float = GRACE_S
-    # Of health checks: after so many failures in a row the task is killed.
+    # Health checks only: number of consecutive failures that kills the task.
     failures: int = FAILURES
 
 
 def health_plan(field: str, health: pb.HealthCheck) -> Plan:
-    """The plan of a health check.  Raises InvalidValue naming the part of `field`."""
+    """Convert a `HealthCheck` to a `Plan`. Raises InvalidValue with a path under `field`."""
     kind = health.type if health.HasField("type") else _meant(health)
     if kind == pb.HealthCheck.COMMAND:
         _require(field, health, "command")
@@ -101,7 +101,7 @@ def health_plan(field: str, health: pb.HealthCheck) -> Plan:
 
 
 def check_plan(field: str, check: pb.CheckInfo) -> Plan:
-    """The plan of a check.  Raises InvalidValue naming the part of `field`."""
+    """Convert a `CheckInfo` to a `Plan`. Raises InvalidValue with a path under `field`."""
     if check.type == pb.CheckInfo.COMMAND:
         _require(field, check, "command")
         where = f"{field}.command.command"
@@ -125,14 +125,14 @@ def check_plan(field: str, check: pb.CheckInfo) -> Plan:
 
 
 def _meant(health: pb.HealthCheck) -> pb.HealthCheck.Type.ValueType:
-    """Older frameworks set no type, and knew no TCP."""
+    """Infer the check type for old frameworks, which omit it and predate TCP checks."""
     if health.HasField("command"):
         return pb.HealthCheck.COMMAND
     return pb.HealthCheck.HTTP if health.HasField("http") else pb.HealthCheck.UNKNOWN
 
 
 def _require(field: str, message: pb.HealthCheck | pb.CheckInfo, name: str) -> None:
-    # The three have the same names in both messages.
+    # Both messages name these fields command, http and tcp.
     if not message.HasField(name):  # type: ignore[arg-type]
         raise InvalidValue(f"{field}.{name}", "", f"is missing; the type is {name.upper()}")
 
@@ -140,15 +140,15 @@ def _require(field: str, message: pb.HealthCheck | pb.CheckInfo, name: str) -> N
 def _command(field: str, command: pb.CommandInfo) -> pb.CommandInfo:
     if not command.value:
         shell = command.shell or not command.HasField("shell")
-        what = "the shell's command line" if shell else "the program to run"
-        raise InvalidValue(f"{field}.value", command.value, f"must be there: {what}")
+        what = "the shell command" if shell else "the program to run"
+        raise InvalidValue(f"{field}.value", command.value, f"must be set to {what}")
     for text in (command.value, *command.arguments):
         if "\0" in text:
             raise InvalidValue(field, text, "must not contain a NUL character")
     for variable in command.environment.variables:
         where, name = f"{field}.environment", variable.name
         if not name or "=" in name or "\0" in name + variable.value:
-            raise InvalidValue(where, name, "is no usable name or value")
+            raise InvalidValue(where, name, "has an invalid name or value")
         if variable.type == pb.Environment.Variable.SECRET:
             raise InvalidValue(where, name, "must be a VALUE; secrets are not supported")
     return command

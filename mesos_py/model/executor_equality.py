@@ -1,4 +1,4 @@
-"""Whether two messages describe the same executor."""
+"""Comparison of `ExecutorInfo` messages."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def same_executor(known: pb.ExecutorInfo, given: pb.ExecutorInfo) -> bool:
-    """Whether `given` is what `known` is, of which it is sure that its resources can be read.
+    """Return whether `given` describes the same executor as the already validated `known`.
 
-    Resources count by their amounts: a framework that has taken up RESERVATION_REFINEMENT
-    says in another form how they are reserved, and MULTI_ROLE for which role it has them.
-    Raises InvalidResources for resources that cannot be.
+    Resources are compared by value, because RESERVATION_REFINEMENT and MULTI_ROLE change how a
+    framework encodes them. Raises InvalidResources if `given` has invalid resources.
     """
     if known == given:
         return True
@@ -34,7 +33,7 @@ def _without_resources(info: pb.ExecutorInfo) -> pb.ExecutorInfo:
 
 
 def _roles(info: pb.ExecutorInfo) -> set[str]:
-    """For which roles its resources are said to be had."""
+    """Return the roles that the executor's resources are allocated to."""
     return {
         each.allocation_info.role for each in info.resources if each.HasField("allocation_info")
     }

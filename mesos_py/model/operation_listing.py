@@ -1,4 +1,4 @@
-"""Operations as they are listed for operators."""
+"""Formatting of offer operations for the operator API."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def with_statuses(operations: Iterable[pb.Operation]) -> list[pb.Operation]:
-    """The same, each with its `statuses`, which is the latest one where anything has become of
-    it, as in Mesos.  What is given stays as it is."""
+    """Return copies whose `statuses` holds the latest status, or nothing while pending."""
     return [_listed(each) for each in operations]
 
 

@@ -1,6 +1,6 @@
-"""Task states: which are terminal, which steps are legal, their short names.
+"""Task states and their legal transitions.
 
-Rules: Mesos v1, src/common/protobuf_utils.cpp (isTerminalState).
+Terminal states follow Mesos v1 (isTerminalState in src/common/protobuf_utils.cpp).
 """
 
 from __future__ import annotations
@@ -40,16 +40,14 @@ TERMINAL: Final = frozenset(
     }
 )
 
-# How far a task has come on its agent.  Mesos does not enforce an order among
-# the states that are not terminal; we never let a late or repeated message
-# move a task back.
+# Unlike in Mesos, non-terminal states are ordered, so that a late or duplicate update cannot move a
+# task backwards.
 _PROGRESS: Final = {TASK_STAGING: 0, TASK_STARTING: 1, TASK_RUNNING: 2, TASK_KILLING: 3}
 
-# What an agent may say of a task: where it has come to, or how it ended.
+# States that an agent may report.
 REPORTED: Final = TERMINAL.union(_PROGRESS)
 
-# What a task may be in.  UNKNOWN is only ever an answer to a reconciliation, and a
-# newer peer's numbers mean nothing here.
+# States that a task record may have. TASK_UNKNOWN occurs only in reconciliation responses.
 STORED: Final = REPORTED | {TASK_UNREACHABLE}
 
 # Ends the message of a reconciliation answer if the agent is registered but lacks the task.
@@ -58,15 +56,15 @@ NOT_ON_AGENT: Final = "its agent does not have it"
 
 
 def is_terminal(state: TaskState.ValueType) -> bool:
-    """Whether no state can follow `state`."""
+    """Return whether `state` is final, such as TASK_FINISHED, TASK_FAILED or TASK_KILLED."""
     return state in TERMINAL
 
 
 def may_follow(old: TaskState.ValueType, new: TaskState.ValueType) -> bool:
-    """Whether a task in `old` may go to `new` (or report `new` once more).
+    """Return whether the transition from `old` to `new` is legal.
 
-    A terminal state is never left.  UNREACHABLE may follow any state that is not
-    terminal, and any state may follow it, since the agent may come back.
+    Nothing may follow a terminal state, and other states may repeat. Any non-terminal state may
+    become UNREACHABLE, and any state may follow that because the agent can re-register.
     """
     if old in TERMINAL or new not in STORED:
         return False
@@ -76,16 +74,16 @@ def may_follow(old: TaskState.ValueType, new: TaskState.ValueType) -> bool:
 
 
 def is_preempted(status: TaskStatus) -> bool:
-    """Whether the task was killed since its room was wanted for another framework.
+    """Return whether the task was killed to free resources for another framework.
 
-    That is no failure of the task: launch it again, and count no attempt.
+    Preemption is not a task failure: relaunch the task without counting a failed attempt.
     """
     preempted = status.reason == TaskStatus.REASON_CONTAINER_PREEMPTED
     return preempted and status.state == TASK_KILLED
 
 
 def short_name(state: TaskState.ValueType) -> str:
-    """The name without its prefix, as tables show it: "RUNNING"."""
+    """Return the name of a state without the TASK_ prefix, such as "RUNNING"."""
     return name_of(TaskState, state).removeprefix("TASK_")
 
 

@@ -32,10 +32,7 @@ def parse(text: str, default_role: str = "*") -> tuple[set[str], Resources]:
 
 
 def _of_json(text: str, default_role: str) -> tuple[set[str], Resources]:
-    """Of a list as JSON: the names that are given as nothing, and the rest.
-
-    Raises InvalidResources.
-    """
+    """Parse a JSON list into the names of empty resources and the remaining resources."""
     try:
         listed = jsonpb.loads(
             pb.Request, b'{"resources":' + text.encode(errors="surrogateescape") + b"}", "resources"
@@ -58,7 +55,7 @@ _NOTHING = re.compile(
 
 
 def _without_nothing(text: str) -> tuple[set[str], list[str]]:
-    """The names of what is given as nothing, and the other items."""
+    """Split a resource string into the names of empty resources and the remaining items."""
     absent: set[str] = set()
     kept: list[str] = []
     for item in filter(str.strip, text.split(";")):

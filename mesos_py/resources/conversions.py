@@ -1,13 +1,11 @@
-"""Operations that change how amounts are reserved, and what of them are volumes: what they
-take, and what it becomes.
+"""The effect of reservation and volume operations on an agent's resources.
 
-`Resources` keeps reserved amounts under names of their own (`mesos_py.resources.reservation_keys`), so an
-operation is a pair of bundles: `consumed` goes, `converted` comes in its place, and by
-plain names both are the same.  Master and agent read it from the same message here.
+Reservations and volumes are encoded in resource keys (see `reservation_keys`). An operation
+therefore replaces `consumed` with `converted`, which has the same quantities under other keys. The
+master and the agent both use this module to interpret operations.
 
-What was reserved while an agent ran (`dynamic`), and the volumes that were made, are a part
-of what the agent has; the rest is as its operator said.  `with_reserved` puts the two
-together, `reserved_part` divides them again.
+An agent's total is its configured resources with dynamic reservations and volumes applied.
+`with_reserved` applies them, and `reserved_part` extracts them.
 """
 
 from __future__ import annotations
@@ -33,31 +31,30 @@ _Finder = Callable[[str], Iterable[str]]
 
 
 class Conversion(NamedTuple):
-    """`consumed` becomes `converted`."""
+    """The effect of an operation: `consumed` is replaced by `converted`."""
 
     consumed: Resources
     converted: Resources
 
     def apply(self, resources: Resources) -> Resources:
-        """What `resources` are then, all that an agent has.
+        """Return an agent's total `resources` after the conversion.
 
-        Raises InsufficientResources where something that is consumed is not there, and
-        InvalidResources for a second volume of one id and role.
+        Raises InsufficientResources if the consumed resources are missing, or InvalidResources if a
+        role would have two volumes with the same id.
         """
         rest = resources - self.consumed
         before = self.consumed.scalars
-        # A volume that has another size now is the one that it was.
+        # A resized volume keeps its key and is not new.
         _require_new(rest, [key for key in self.converted.scalars if key not in before])
         return rest + self.converted
 
 
 def conversion_of(operation: pb.Offer.Operation, known: Resources = EMPTY) -> Conversion:
-    """What RESERVE, UNRESERVE, CREATE, DESTROY, GROW_VOLUME or SHRINK_VOLUME does.
+    """Return the effect of RESERVE, UNRESERVE, CREATE, DESTROY, GROW_VOLUME or SHRINK_VOLUME.
 
-    `known`: what there is; volumes are told by their ids, and are named as they are there.
-
-    Raises InvalidValue for any other operation, and InvalidResources for amounts that
-    cannot be, are not reserved dynamically, are no volumes, or would be there twice.
+    Existing volumes are matched by id against `known` and take their keys from it. Raises
+    InvalidValue for other operation types, and InvalidResources for resources that are invalid,
+    duplicated or of the wrong kind for the operation.
     """
     if operation.type == Operation.RESERVE:
         asked = operation.reserve
@@ -92,10 +89,10 @@ def _volumes(field: str, messages: Iterable[pb.Resource]) -> Resources:
         volume = reservation_keys.volume_of(key)
         if volume is None:
             where = f"{field}.{reservation_keys.plain_name(key)}"
-            raise InvalidResources(where, key, "is no persistent volume")
+            raise InvalidResources(where, key, "is not a persistent volume")
         if volume.read_only:
             where = f"{field}.{reservation_keys.plain_name(key)}.volume.mode"
-            raise InvalidResources(where, "RO", "must be RW: only its use can be read-only")
+            raise InvalidResources(where, "RO", "must be RW: only a task's mount can be read-only")
     return resources
 
 
@@ -105,7 +102,7 @@ def _grown(asked: pb.Offer.Operation.GrowVolume, known: Resources) -> Conversion
     (key,) = volume.names()
     disk = reservation_keys.disk_of(key)
     if addition.names() != [disk]:
-        reason = f"must be an amount of what the volume is made of ({disk})"
+        reason = f"must be disk with the same reservation as the volume ({disk})"
         raise InvalidResources("grow_volume.addition", str(addition), reason)
     grown = volume.scalars[key] + addition.scalars[disk]
     return Conversion(volume + addition, Resources({key: grown}))
@@ -122,17 +119,16 @@ def _shrunk(asked: pb.Offer.Operation.ShrinkVolume, known: Resources) -> Convers
         raise InvalidResources(field, given, error.reason) from None
     left = volume.scalars[key] - milli
     if left <= 0:
-        reason = f"must be less than the volume, which has {volume.scalar(key):g}"
+        reason = f"must be less than the volume size, {volume.scalar(key):g}"
         raise InvalidResources(field, given, reason)
     return Conversion(volume, Resources({key: left, reservation_keys.disk_of(key): milli}))
 
 
 def with_volumes_as(known: Resources, resources: Resources) -> Resources:
-    """The same, and volumes have the names that they have in `known`.
+    """Return `resources` with each volume's key replaced by its key in `known`.
 
-    Whoever uses a volume may say anew where it is to be seen, and that it is not to be
-    written to; it is the volume of its id nevertheless.  Raises InvalidResources for what is
-    one volume twice.
+    The keys can differ because a task may choose its own mount path and mode. Raises
+    InvalidResources if a volume appears twice.
     """
     if not resources.has_volumes:
         return resources
@@ -141,13 +137,13 @@ def with_volumes_as(known: Resources, resources: Resources) -> Resources:
     for key, milli in resources.scalars.items():
         name = _name_there(known, find, key) if reservation_keys.is_volume(key) else key
         if name in scalars:
-            raise InvalidResources(_ID, _identity(key)[1], "is there twice")
+            raise InvalidResources(_ID, _identity(key)[1], "appears twice")
         scalars[name] = milli
     return Resources(scalars, resources.ranges, resources.sets)
 
 
 def _name_there(known: Resources, find: _Finder, key: str) -> str:
-    """The name of that volume among those that are known; its own if it is none of them."""
+    """Return the key of the same volume in `known`, or `key` if there is none."""
     if key in known.scalars:
         return key
     own = _identity(key)
@@ -165,22 +161,20 @@ def _finder(known: Resources, lookups: int) -> _Finder:
 
 
 def _of_id(known: Resources, volume_id: str) -> Iterator[str]:
-    """The names of volumes of that id, whosever.  There may be a thousand others, and a call
-    may be about a thousand volumes."""
+    """Yield the keys of volumes with this id in any role, using a fast substring scan."""
     mark = reservation_keys.volume_mark(volume_id)
     return (name for name in known.scalars if mark in name and reservation_keys.is_volume(name))
 
 
 def _identity(key: str) -> tuple[str, str]:
-    """What it is made of, and its id."""
+    """Return a volume's backing disk key and its id."""
     volume = reservation_keys.volume_of(key)
     assert volume is not None
     return reservation_keys.disk_of(key), volume.volume_id
 
 
 def require_new_volumes(known: Resources, made: Resources, field: str = _ID) -> None:
-    """Raises InvalidResources where a role would have two volumes of one id on an agent that
-    has `known` and gets `made` (as in Mesos, whoever makes it)."""
+    """Raise InvalidResources if adding `made` to `known` duplicates a volume id within a role."""
     _require_new(known, made.scalars, field)
 
 
@@ -191,7 +185,7 @@ def _require_new(known: Resources, names: Collection[str], field: str = _ID) -> 
         role, volume_id = named = _role_and_id(key)
         there = any(_role_and_id(name) == named for name in find(volume_id))
         if there or named in found:
-            reason = f"the role {role} has a volume of that id there already"
+            reason = f"role {role} already has a volume with this id on the agent"
             raise InvalidResources(field, volume_id, reason)
         found.add(named)
 
@@ -222,19 +216,20 @@ def _no_volumes(field: str, messages: Iterable[pb.Resource]) -> Resources:
 
 
 def _moved(source: Resources, converted: Resources) -> Conversion:
-    """Reserved in another way than it is now: of each amount the reservations that were
-    made while the agent ran may all be others."""
+    """Build a conversion that replaces dynamic reservations and keeps the static ones."""
     given = _earlier(source, reservation_keys.before_all)
     wanted = _earlier(converted, reservation_keys.before_all)
     if given != wanted:
-        reason = f"must be the same amounts as the resources are made of ({wanted})"
+        reason = f"must match the resources apart from dynamic reservations ({wanted})"
         raise InvalidResources("reserve.source", str(given), reason)
     return Conversion(source, converted)
 
 
 def _earlier(resources: Resources, name_before: Callable[[str], str]) -> Resources:
-    """By earlier names.  Raises InvalidResources for what would be there twice: ports that
-    are reserved in two ways have not been there before."""
+    """Map each key to its key before the reservation, merging the quantities.
+
+    Raises InvalidResources if a port or set item belongs to two reservations.
+    """
     scalars: defaultdict[str, int] = defaultdict(int)
     spans: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
     sets: defaultdict[str, list[str]] = defaultdict(list)
@@ -254,7 +249,7 @@ def _earlier(resources: Resources, name_before: Callable[[str], str]) -> Resourc
 def _disjoint(name: str, pairs: list[tuple[int, int]]) -> Ranges:
     twice = overlap(pairs)
     if twice is not None:
-        raise InvalidResources(name, text((twice,)), "overlaps what is reserved in another way")
+        raise InvalidResources(name, text((twice,)), "overlaps another reservation")
     return normalised(pairs)
 
 
@@ -262,20 +257,20 @@ def _distinct(name: str, items: list[str]) -> frozenset[str]:
     found = frozenset(items)
     if len(found) < len(items):
         twice = next(item for item, times in Counter(items).items() if times > 1)
-        raise InvalidResources(name, twice, "is reserved in another way as well")
+        raise InvalidResources(name, twice, "is also in another reservation")
     return found
 
 
 def reserved_part(resources: Resources) -> Resources:
-    """What of it has been reserved, or made a volume, while the agent ran."""
+    """Return the dynamic reservations and persistent volumes in `resources`."""
     return resources.only(reservation_keys.is_kept) if resources.has_reserved else EMPTY
 
 
 def with_reserved(configured: Resources, dynamic: Resources) -> Resources:
-    """What an agent has that offers `configured`, and of it `dynamic` is reserved.
+    """Apply the reservations and volumes in `dynamic` to an agent's `configured` resources.
 
-    Raises InvalidResources where something is reserved in no such way, or twice, and
-    InsufficientResources where the agent does not have that much of something (any more).
+    Raises InvalidResources if `dynamic` contains anything else or has duplicates, and
+    InsufficientResources if it does not fit.
     """
     if not dynamic:
         return configured

@@ -1,4 +1,4 @@
-"""Amounts as people write them: "cpus:4;mem:1024;ports:[31000-32000];names:{a,b}"."""
+"""Parser for resource strings such as "cpus:4;mem:1024;ports:[31000-32000];names:{a,b}"."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 Parts: TypeAlias = tuple[dict[str, int], dict[str, Ranges], dict[str, frozenset[str]]]
 
-# ASCII: \d alone takes the digits of every script.
+# Without re.ASCII, \d matches all Unicode digits.
 _NUMBER = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,3})?", re.ASCII)
 # Greedy: the role may hold parentheses and colons.
 _RESERVED = re.compile(r"(?P<name>[^(:]*?)\s*\((?P<role>.*)\)\s*:\s*(?P<value>.*)")
@@ -23,9 +23,9 @@ _RANGE = re.compile(r"(\d{1,19})(?:\s*-\s*(\d{1,19}))?", re.ASCII)
 
 
 def parsed(text: str, field: str, *, reservable: bool) -> Parts:
-    """Scalars, ranges and sets by name.  `reservable`: "cpus(ads)" may be one.
+    """Parse a resource string into scalars, ranges and sets by key.
 
-    Raises InvalidResources that names `field`, the item at fault and why.
+    `reservable` allows roles, as in "cpus(ads):2". Raises InvalidResources naming the bad item.
     """
     if len(text) > MAX_TEXT:
         raise InvalidResources(field, text, f"is longer than {MAX_TEXT} characters")
@@ -49,7 +49,7 @@ def parsed(text: str, field: str, *, reservable: bool) -> Parts:
 
 
 def _divided(field: str, item: str, reservable: bool) -> tuple[str, str, str]:
-    """The plain name, the name that counts, and the value."""
+    """Split an item into its resource name, its key including any role, and its value."""
     match = _RESERVED.fullmatch(item) if reservable else None
     if match is not None:
         name, role, value = match["name"], match["role"], match["value"]
@@ -59,7 +59,7 @@ def _divided(field: str, item: str, reservable: bool) -> tuple[str, str, str]:
     if not value:
         raise InvalidResources(field, item, "must be NAME:VALUE, such as cpus:4")
     if not NAME.fullmatch(name):
-        raise InvalidResources(field, name, "is no resource name")
+        raise InvalidResources(field, name, "is not a valid resource name")
     if role == "*":
         return name, name, value
     return name, key_from(f"{field}.{name}", pb.Resource(name=name, role=role)), value

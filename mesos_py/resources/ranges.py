@@ -1,8 +1,7 @@
-"""Sets of whole numbers as sorted, merged, inclusive ranges.
+"""Integer sets represented as ranges.
 
-A value of type `Ranges` is a tuple of `(begin, end)` pairs, both included, in
-rising order, no two of which touch or overlap.  All functions take and return
-values in this form; `normalised` makes it from any list of pairs.
+A `Ranges` value is a sorted tuple of inclusive `(begin, end)` pairs that are neither adjacent nor
+overlapping. `normalised` converts arbitrary pairs to this form.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ Ranges: TypeAlias = tuple[tuple[int, int], ...]
 
 
 def normalised(pairs: Iterable[tuple[int, int]]) -> Ranges:
-    """The canonical form of `pairs`, which may touch but must not be reversed."""
+    """Sort and merge `pairs`. Each pair must have `begin <= end`."""
     merged: list[tuple[int, int]] = []
     for begin, end in sorted(pairs):
         if merged and begin <= merged[-1][1] + 1:
@@ -25,7 +24,7 @@ def normalised(pairs: Iterable[tuple[int, int]]) -> Ranges:
 
 
 def overlap(pairs: Iterable[tuple[int, int]]) -> tuple[int, int] | None:
-    """The first pair (in rising order) that shares a number with the one before it."""
+    """Return the first pair in sorted order that overlaps its predecessor, or None."""
     last_end: int | None = None
     for begin, end in sorted(pairs):
         if last_end is not None and begin <= last_end:
@@ -39,7 +38,7 @@ def union(left: Ranges, right: Ranges) -> Ranges:
 
 
 def difference(left: Ranges, right: Ranges) -> Ranges:
-    """The numbers of `left` that are not in `right`."""
+    """Return the integers in `left` that are not in `right`."""
     result: list[tuple[int, int]] = []
     position = 0
     for begin, end in left:
@@ -50,7 +49,7 @@ def difference(left: Ranges, right: Ranges) -> Ranges:
                 result.append((at, cut_begin - 1))
             at = max(at, cut_end + 1)
             if cut_end > end:
-                break  # it may reach into the next range as well
+                break  # this cut may also overlap the next range
             position += 1
         if at <= end:
             result.append((at, end))
@@ -58,12 +57,12 @@ def difference(left: Ranges, right: Ranges) -> Ranges:
 
 
 def intersection(left: Ranges, right: Ranges) -> Ranges:
-    """The numbers that are in both."""
+    """Return the integers that are in both `left` and `right`."""
     return difference(left, difference(left, right))
 
 
 def contains(outer: Ranges, inner: Ranges) -> bool:
-    """Whether every number of `inner` is in `outer`."""
+    """Return whether `inner` is a subset of `outer`."""
     position = 0
     for begin, end in inner:
         while position < len(outer) and outer[position][1] < begin:
@@ -82,11 +81,11 @@ def count(ranges: Ranges) -> int:
 
 
 def numbers(ranges: Ranges) -> Iterator[int]:
-    """All numbers in rising order."""
+    """Yield all integers in ascending order."""
     for begin, end in ranges:
         yield from range(begin, end + 1)
 
 
 def text(ranges: Ranges) -> str:
-    """`[1-9, 20-30]`, as resources texts write it."""
+    """Format ranges as in a resource string: `[1-9, 20-30]`."""
     return "[" + ", ".join(f"{begin}-{end}" for begin, end in ranges) + "]"

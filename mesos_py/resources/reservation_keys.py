@@ -1,12 +1,11 @@
-"""Names of amounts that are reserved.
+"""Encoding of reservations and persistent volumes in resource keys.
 
-`Resources` keeps amounts by name.  What is reserved is kept under a name of its own, so that it
-adds up, compares and is taken away by itself: "cpus(ads)" are cpus that the operator of an agent
-has reserved for the role ads.  Where more is to be said than that, it is written as JSON:
-'cpus([["ads","static"],["ads/x","dynamic","alice"]])' are refined reservations, each for a
-role below the one before, and 'disk([["ads","static"],{"volume":["v1","data"]}])' is the
-persistent volume v1 (`mesos_py.resources.volume_info`), which is made of reserved disk.  The name itself
-says everything; nothing has to be kept beside it.
+`Resources` stores quantities by key. Each reservation has its own key, so arithmetic keeps it
+separate without additional metadata:
+
+- `cpus(ads)`: statically reserved for the role ads.
+- `cpus([["ads","static"],["ads/x","dynamic","alice"]])`: a refined reservation.
+- `disk([["ads","static"],{"volume":["v1","data"]}])`: the persistent volume v1.
 """
 
 from __future__ import annotations
@@ -24,20 +23,20 @@ from mesos_py.v1 import types_pb2 as pb
 Info = pb.Resource.ReservationInfo
 _TYPES: Final = {Info.STATIC: "static", Info.DYNAMIC: "dynamic"}
 _NUMBERS: Final = {word: number for number, word in _TYPES.items()}
-# Each is a level of the tree of roles.
+# Maximum depth of a reservation stack.
 MAX_REFINED: Final = 32
-# It is part of a name, of which many are kept.
+# These values become part of keys, so their size is bounded.
 MAX_PRINCIPAL: Final = 255
 MAX_LABELS: Final = 32
 MAX_LABEL: Final = 255
-# All levels with their labels, as it is in the name.
+# Maximum size of a whole key.
 MAX_STACK_BYTES: Final = 4096
-# No other name ends like this.
+# Only volume keys have this suffix.
 _VOLUME_END: Final = "]}])"
 
 
 class Reservation(NamedTuple):
-    """One for `role`; `principal` and `labels` are of whoever made it while the agent ran."""
+    """One level of a reservation stack. Only dynamic ones have a principal and labels."""
 
     role: str
     kind: str = "static"
@@ -63,17 +62,17 @@ def is_reserved(key: str) -> bool:
 
 
 def plain_name(key: str) -> str:
-    """The name without what it is reserved for."""
+    """Return the resource name of a key: "cpus" for "cpus(ads)"."""
     return key.partition("(")[0]
 
 
 def is_volume(key: str) -> bool:
-    """Whether it is a persistent volume, which is had whole or not at all."""
+    """Return whether `key` denotes a persistent volume."""
     return key.endswith(_VOLUME_END)
 
 
 def key_of(name: str, stack: Stack, volume: Volume | None = None) -> str:
-    """The one name of what is reserved so; `name` itself where nothing is."""
+    """Return the canonical key for a resource name, reservation stack and optional volume."""
     if not stack:
         return name
     first = stack[0]
@@ -88,8 +87,7 @@ def key_of(name: str, stack: Stack, volume: Volume | None = None) -> str:
 
 
 def volume_mark(volume_id: str) -> str:
-    """What is in the name of each volume of that id, and hardly in another one: those of an id
-    are found so without looking at each name closely."""
+    """Return a substring of every key of this volume id, for filtering without parsing."""
     return f'{{"volume":[{json.dumps(volume_id)},'
 
 
@@ -113,7 +111,7 @@ def _item(each: Reservation) -> list[object]:
 
 @lru_cache(maxsize=10_000)
 def stack_of(key: str) -> Stack:
-    """How the amount of that name is reserved, the widest first; () if it is not."""
+    """Return the reservations of a key, least refined first, or () if it is unreserved."""
     inner = key.partition("(")[2][:-1]
     if not inner:
         return ()
@@ -132,7 +130,7 @@ def stack_of(key: str) -> Stack:
 
 @lru_cache(maxsize=10_000)
 def volume_of(key: str) -> Volume | None:
-    """The persistent volume that the amount of that name is."""
+    """Return the persistent volume encoded in `key`, or None."""
     if not is_volume(key):
         return None
     volume_id, path, *rest = json.loads(key.partition("(")[2][:-1])[-1]["volume"]
@@ -140,13 +138,13 @@ def volume_of(key: str) -> Volume | None:
 
 
 def role_of(key: str) -> str:
-    """The role that may have it: of the narrowest reservation; "*": it is not reserved."""
+    """Return the role of the most refined reservation, or "*" if unreserved."""
     stack = stack_of(key)
     return stack[-1].role if stack else "*"
 
 
 def in_words(key: str) -> str:
-    """What the amount of that name is, for people."""
+    """Describe a key in readable form, such as "cpus reserved for ads"."""
     stack, volume = stack_of(key), volume_of(key)
     if not stack:
         return key
@@ -157,54 +155,52 @@ def in_words(key: str) -> str:
 
 
 def is_refined(key: str) -> bool:
-    """Whether of what is reserved for a role something is reserved for one below it."""
+    """Return whether the key has more than one level of reservation."""
     return len(stack_of(key)) > 1
 
 
 def is_dynamic(key: str) -> bool:
-    """Whether it was reserved while its agent ran: its last reservation at least."""
+    """Return whether the key's last reservation is dynamic."""
     stack = stack_of(key)
     return bool(stack) and stack[-1].kind == "dynamic"
 
 
 def is_kept(key: str) -> bool:
-    """Whether it is something that was made while its agent ran, and that the agent keeps: a
-    dynamic reservation, or a volume."""
+    """Return whether the agent must checkpoint this key: a dynamic reservation or a volume."""
     return is_dynamic(key) or is_volume(key)
 
 
 @lru_cache(maxsize=10_000)
 def disk_of(key: str) -> str:
-    """The name of the reserved disk that a volume is made of."""
+    """Return the key of the reserved disk that backs a volume."""
     return key_of(plain_name(key), stack_of(key))
 
 
 def before(key: str) -> str:
-    """The name that the amount had before its last reservation."""
+    """Return the key with its last reservation removed."""
     return key_of(plain_name(key), stack_of(key)[:-1])
 
 
 def before_all(key: str) -> str:
-    """The name that the amount has when nothing is reserved but what its agent says."""
+    """Return the key with all dynamic reservations and any volume removed."""
     return key_of(plain_name(key), tuple(x for x in stack_of(key) if x.kind == "static"))
 
 
 def is_for(key: str, role: str) -> bool:
-    """Whether the role may have it: it is reserved for the role or one above it."""
+    """Return whether the key is unreserved, or reserved for `role` or one of its ancestors."""
     owner = role_of(key)
     return owner in ("*", role) or role.startswith(owner + "/")
 
 
-# ---- The wire ------------------------------------------------------------------------
+# --- Protobuf conversion -------------------------------------------------------------------------
 
 
 def key_from(where: str, message: pb.Resource) -> str:
-    """The name under which the amount of a message is kept: in either form that Mesos has
-    for reservations, `reservations` or `role` with `reservation`.
+    """Return the key of a `Resource` message.
 
-    Raises InvalidResources, with `where` in its field, for reservations and volumes that
-    cannot be and for what else a message may say of itself and is not there: revocable and
-    shared resources, disks of a kind of their own, resource providers.
+    Accepts both `reservations` and the legacy `role` and `reservation` fields. Raises
+    InvalidResources, with a path under `where`, for invalid reservations or volumes and for
+    unsupported features: revocable and shared resources, disk sources and resource providers.
     """
     _refuse_special(where, message)
     volume = volume_info.from_disk(where, message) if message.HasField("disk") else None
@@ -215,15 +211,15 @@ def key_from(where: str, message: pb.Resource) -> str:
     elif message.HasField("reservation"):
         raise InvalidResources(f"{where}.role", "*", "a reservation must be for a role")
     elif volume is not None:
-        raise InvalidResources(f"{where}.role", "*", "a volume must be of reserved disk")
+        raise InvalidResources(f"{where}.role", "*", "a volume requires reserved disk")
     else:
         return message.name
     key = key_of(message.name, stack, volume)
     size = len(key.encode())
     if size > MAX_STACK_BYTES:
-        # Before anybody asks for it by name: those that were asked for are remembered.
+        # Reject the key before it can enter the parse caches.
         said = "its roles, principals, labels and volume"
-        reason = f"bytes for {said}, at most {MAX_STACK_BYTES} are kept"
+        reason = f"bytes for {said}; the limit is {MAX_STACK_BYTES}"
         raise InvalidResources(f"{where}.reservations", size, reason)
     return key
 
@@ -244,7 +240,7 @@ def _refined(where: str, message: pb.Resource) -> Stack:
         if stack and made.kind == "static":
             raise InvalidResources(f"{where}.type", "STATIC", "only the first can be static")
         if stack and not made.role.startswith(stack[-1].role + "/"):
-            reason = f"must be below {stack[-1].role}, which it is refined from"
+            reason = f"must be below {stack[-1].role}, the role that it refines"
             raise InvalidResources(f"{where}.role", made.role, reason)
         stack.append(made)
     return tuple(stack)
@@ -255,7 +251,7 @@ def _older(where: str, message: pb.Resource) -> Reservation:
         return _checked(where, Info(), message.role, "static")
     info = message.reservation
     if info.HasField("role") or info.HasField("type"):
-        reason = "must not have a role or a type: the resource has the role"
+        reason = "must not have a role or a type; set the role on the resource"
         raise InvalidResources(f"{where}.reservation", info.role, reason)
     return _checked(where, info, message.role, "dynamic")
 
@@ -266,11 +262,11 @@ def _checked(where: str, info: Info, role: str, kind: str) -> Reservation:
     except InvalidValue as error:
         raise InvalidResources(f"{where}.role", role, error.reason) from None
     if role == "*":
-        raise InvalidResources(f"{where}.role", role, "nothing can be reserved for all roles")
+        raise InvalidResources(f"{where}.role", role, "cannot reserve resources for the role '*'")
     principal = info.principal if info.HasField("principal") else None
     labels = None
     if info.HasField("labels"):
-        # In one order: that in which they are given makes no difference.
+        # Sort, so that label order does not affect the key.
         labels = tuple(
             sorted(
                 (
@@ -282,7 +278,7 @@ def _checked(where: str, info: Info, role: str, kind: str) -> Reservation:
         )
     _check_sizes(where, principal, labels or ())
     if kind == "static" and (principal is not None or labels is not None):
-        reason = "a static reservation has neither principal nor labels"
+        reason = "a static reservation cannot have a principal or labels"
         raise InvalidResources(f"{where}.principal", principal or "", reason)
     return Reservation(role, kind, principal, labels)
 
@@ -302,7 +298,7 @@ def _check_sizes(
 
 
 def mark(message: pb.Resource, key: str) -> None:
-    """Say in the message how the amount of that name is reserved, and what volume it is."""
+    """Set the reservation and volume fields of `message` from `key`."""
     volume = volume_of(key)
     if volume is not None:
         volume_info.put(message, volume)
@@ -317,14 +313,14 @@ def mark(message: pb.Resource, key: str) -> None:
 
 
 def put_older_form(message: pb.Resource) -> None:
-    """Bring what `mark` has said into the form of before reservations could be refined."""
+    """Replace `message.reservations` with the legacy `role` and `reservation` fields."""
     if message.reservations:
         _say_older(message)
         del message.reservations[:]
 
 
 def put_both_forms(message: pb.Resource) -> None:
-    """What is shown to people and their tools says it in both ways, as Mesos does."""
+    """Add the legacy reservation fields alongside `reservations`, as Mesos endpoints do."""
     if message.reservations:
         _say_older(message)
     else:

@@ -1,6 +1,6 @@
-"""Single amounts: what is one, and how it is written.
+"""Validation and formatting of individual resource values.
 
-Scalars are whole thousandths, see `mesos_py.resources.vector`.
+Scalars are stored as integer thousandths.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,62}")
 
 
 def to_milli(field: str, value: float | int | Decimal) -> int:
-    """Thousandths of `value`, rounded half away from zero; refuses what is no amount.
+    """Convert `value` to integer thousandths, rounding half away from zero.
 
-    Raises InvalidResources for NaN, infinities, amounts that are not above zero,
-    below 0.001 after rounding, or over MAX_SCALAR.
+    Raises InvalidResources unless it is a finite number from 0.001 (after rounding) to MAX_SCALAR.
+    If `field` is "gpus", it must also be an integer.
     """
     if type(value) is float and 0 < value <= MAX_SCALAR:
-        # Nearly all amounts: far enough from a half that rounding is no question.
+        # Fast path for values that are not close to a rounding boundary.
         milli = int(value * MILLI + 0.5)
         if milli and abs(value * MILLI - milli) < 0.25 and field not in WHOLE_ONLY:
             return milli
     if isinstance(value, bool) or not isinstance(value, (int, float, Decimal)):
         raise InvalidResources(field, value, "must be a number")
-    # Numbers of other packages (numpy) are floats too, with a text of their own.
+    # Float subclasses such as numpy.float64 have their own repr.
     exact = Decimal(repr(float(value))) if isinstance(value, float) else Decimal(value)
     if not exact.is_finite():
         raise InvalidResources(field, value, "must be a finite number")
@@ -50,22 +50,22 @@ def to_milli(field: str, value: float | int | Decimal) -> int:
     if milli == 0:
         raise InvalidResources(field, value, "is below 0.001, the smallest amount")
     if field in WHOLE_ONLY and milli % MILLI:
-        raise InvalidResources(field, value, "must be a whole number")
+        raise InvalidResources(field, value, "must be an integer")
     return milli
 
 
 def milli_text(milli: int) -> str:
-    """`milli` thousandths as people write them: 1500 -> "1.5", 2000 -> "2"."""
+    """Format thousandths as a decimal: 1500 -> "1.5", 2000 -> "2"."""
     sign = "-" if milli < 0 else ""
     whole, rest = divmod(abs(milli), MILLI)
     return f"{sign}{whole}" if not rest else f"{sign}{whole}.{rest:03d}".rstrip("0")
 
 
 def checked_ranges(field: str, pairs: Iterable[tuple[int, int]]) -> Ranges:
-    """Canonical ranges from pairs.
+    """Validate inclusive `(begin, end)` pairs and return them sorted and merged.
 
-    Raises InvalidResources for none, a reversed pair, numbers out of bounds, an
-    overlap, or more than MAX_RANGES pairs.
+    Raises InvalidResources if there are no pairs or more than MAX_RANGES, or if a pair is reversed,
+    out of bounds or overlaps another.
     """
     items = list(pairs)
     if not items:
@@ -91,7 +91,7 @@ def checked_set(field: str, items: Iterable[str]) -> frozenset[str]:
         if not item:
             raise InvalidResources(field, item, "an item must not be empty")
         if item in seen:
-            raise InvalidResources(field, item, "is there twice")
+            raise InvalidResources(field, item, "appears twice")
         seen.add(item)
     if not seen:
         raise InvalidResources(field, "{}", "must have at least one item")

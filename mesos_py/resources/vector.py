@@ -1,14 +1,7 @@
-"""Exact arithmetic on what a machine has to give.
+"""The `Resources` type and exact resource arithmetic.
 
-A `Resources` value holds scalars (cpus, mem, disk, gpus ...), ranges (ports) and
-sets, each by name.  Scalars are whole thousandths, as in Mesos (three decimals,
-src/common/values.cpp), so that adding and subtracting never drifts: 4.1 - 1.1 is
-3.0, and ten times 0.1 is 1.0.  Values are immutable; zero amounts are not stored.
-
-`mem` and `disk` are in MB, `cpus` in cores.
-
-What is reserved has names of its own (`mesos_py.resources.reservation_keys`), such as "cpus(ads)": what asks
-for "cpus" means those that are not reserved.  `plain` is for who does not care.
+As in Mesos (src/common/values.cpp), scalars have three decimal places. They are stored as integer
+thousandths, so sums never drift: 4.1 - 1.1 is exactly 3.0.
 """
 
 from __future__ import annotations
@@ -38,16 +31,24 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class Resources:
-    """An immutable bundle of amounts; see the module's docstring.
+    """An immutable collection of named scalars, ranges and sets.
 
-    Build one with `Resources.of(cpus=1, mem=128)`, `Resources.parse(text)` or
-    `Resources.from_proto(field, messages)`.  `+` adds, `-` takes away and raises
-    InsufficientResources where there is less than asked, `contains` compares.
+    Create one with `Resources.of(cpus=1, mem=128)`, `parse` or `from_proto`. Values are hashable,
+    support `+` and `-`, and are false when empty. `cpus` is in cores; `mem` and `disk` are in MB.
+    Zero quantities are not stored.
+
+    Reserved resources have their own keys, such as "cpus(ads)", so "cpus" means unreserved CPUs
+    only. Use `plain` to ignore reservations.
+
+    Attributes:
+        scalars: Quantities in thousandths, by key.
+        ranges: Sorted, inclusive `(begin, end)` pairs, by key.
+        sets: Sets of strings, by key.
     """
 
     __slots__ = ("_plain", "_proto", "ranges", "scalars", "sets")
 
-    # Public for reading only; nothing may change them after construction.
+    # Read-only after construction.
     scalars: dict[str, int]
     ranges: dict[str, Ranges]
     sets: dict[str, frozenset[str]]
@@ -58,7 +59,7 @@ class Resources:
         ranges: dict[str, Ranges] | None = None,
         sets: dict[str, frozenset[str]] | None = None,
     ) -> None:
-        """Takes the dicts over (no copy).  Amounts in thousandths, none of them zero."""
+        """Wrap the dicts without copying or validating. Scalars must be nonzero thousandths."""
         self.scalars = scalars if scalars is not None else {}
         self.ranges = ranges if ranges is not None else {}
         self.sets = sets if sets is not None else {}
@@ -71,7 +72,7 @@ class Resources:
         amounts = {"scalars": self.scalars, "ranges": self.ranges, "sets": self.sets}
         return getattr(self, "__dict__", None), {**amounts, "_plain": None, "_proto": None}
 
-    # ---- Making them ----------------------------------------------------
+    # --- Construction and conversion -------------------------------------------------------------
 
     @classmethod
     def of(
@@ -79,9 +80,9 @@ class Resources:
         ports: Iterable[tuple[int, int]] | None = None,
         **scalars: float | int | Decimal,
     ) -> Resources:
-        """From amounts by name, and port ranges: `of(cpus=0.5, ports=[(1, 9)])`.
+        """Create resources from scalars and port ranges: `of(cpus=0.5, ports=[(1, 9)])`.
 
-        Raises InvalidResources for an amount that is none (see to_milli).
+        Raises InvalidResources for an invalid range, or a quantity that is not positive and finite.
         """
         amounts = {name: to_milli(name, value) for name, value in scalars.items()}
         spans: dict[str, Ranges] = {}
@@ -91,25 +92,24 @@ class Resources:
 
     @classmethod
     def parse(cls, text: str, field: str = "resources") -> Resources:
-        """From a text such as "cpus:4;mem:1024;ports:[31000-32000];names:{a,b}".
+        """Parse a string such as "cpus:4;mem:1024;ports:[31000-32000];names:{a,b}".
 
-        Raises InvalidResources that names `field`, the item at fault and why.
+        Raises InvalidResources naming `field` and the invalid item.
         """
         return cls(*parsed(text, field, reservable=False))
 
     @classmethod
     def parse_reserved(cls, text: str, field: str = "resources") -> Resources:
-        """The same, with amounts that are reserved for roles: "cpus:4;cpus(ads):2"."""
+        """Parse like `parse`, also allowing static reservations: "cpus:4;cpus(ads):2"."""
         return cls(*parsed(text, field, reservable=True))
 
     @classmethod
     def from_proto(cls, field: str, messages: Iterable[pb.Resource]) -> Resources:
-        """From wire messages; items of one name are added up, and those of nothing (a scalar
-        that is zero in thousandths, no range, no item) left out, as in Mesos.
+        """Create resources from protobuf `Resource` messages.
 
-        Raises InvalidResources for a name that is none, wrong amounts, a type that
-        does not fit, reservations that cannot be, and for what is not there (see
-        reserved.key_from).
+        As in Mesos, entries with the same key are summed and empty entries are dropped. Raises
+        InvalidResources, with a path under `field`, for an invalid name, value, type or
+        reservation, and for unsupported features such as revocable or shared resources.
         """
         items = list(messages)
         key = tuple([item.SerializeToString() for item in items]) if len(items) <= 4 else ()
@@ -131,7 +131,9 @@ class Resources:
         types: dict[str, pb.Value.Type.ValueType] = {}
         for message in messages:
             if not NAME.fullmatch(message.name):
-                raise InvalidResources(f"{field}.name", message.name, "is no resource name")
+                raise InvalidResources(
+                    f"{field}.name", message.name, "is not a valid resource name"
+                )
             where = f"{field}.{message.name}"
             name = reservation_keys.key_from(where, message)
             _refuse_other_type(where, message, types.setdefault(name, message.type))
@@ -143,12 +145,12 @@ class Resources:
                 except InvalidResources as error:
                     raise error.under(field) from None
                 if name in scalars and reservation_keys.is_volume(name):
-                    reason = "is there twice, and a volume is had whole"
+                    reason = "appears twice; a volume cannot be split"
                     raise InvalidResources(f"{where}.disk", name, reason)
                 scalars[name] = milli = scalars.get(name, 0) + milli
                 if milli > MAX_SCALAR * MILLI:
                     raise InvalidResources(
-                        where, milli_text(milli), f"must be at most {MAX_SCALAR} in all"
+                        where, milli_text(milli), f"must be at most {MAX_SCALAR} in total"
                     )
             elif message.type == pb.Value.RANGES:
                 pairs = spans.setdefault(name, [])
@@ -164,7 +166,7 @@ class Resources:
         )
 
     def to_proto(self) -> tuple[pb.Resource, ...]:
-        """The wire form, made once and shared: callers must not change it."""
+        """Return protobuf `Resource` messages. They are cached, so do not modify them."""
         if self._proto is None:
             self._proto = tuple(self._messages())
         return self._proto
@@ -178,7 +180,7 @@ class Resources:
         for name, items in self.sets.items():
             yield _message(name, pb.Value.SET, set=pb.Value.Set(item=sorted(items)))
 
-    # ---- Reading them ---------------------------------------------------
+    # --- Access ----------------------------------------------------------------------------------
 
     def __bool__(self) -> bool:
         return bool(self.scalars or self.ranges or self.sets)
@@ -202,16 +204,18 @@ class Resources:
         )
 
     def scalar(self, name: str) -> float:
-        """The amount of a scalar in its unit, 0.0 where there is none."""
+        """Return a scalar in its natural unit (cores or MB), or 0.0 if it is absent."""
         return self.scalars.get(name, 0) / MILLI
 
     def names(self) -> list[str]:
+        """Return the keys of all scalars, ranges and sets."""
         return [*self.scalars, *self.ranges, *self.sets]
 
-    # ---- What is reserved -----------------------------------------------
+    # --- Reservations ----------------------------------------------------------------------------
 
     @property
     def has_reserved(self) -> bool:
+        """Whether any resource is reserved."""
         if self._plain is False:
             return False
         # Hot path: the substring test avoids a call per name.
@@ -223,7 +227,7 @@ class Resources:
 
     @property
     def has_volumes(self) -> bool:
-        """Whether there are persistent volumes among them."""
+        """Whether any resource is a persistent volume."""
         for name in self.scalars:
             if ")" in name and reservation_keys.is_volume(name):
                 return True
@@ -231,8 +235,7 @@ class Resources:
 
     @property
     def plain(self) -> Resources:
-        """By plain names: what is reserved counts like what is not.  Ports and items that
-        are there both ways are there once.  The same object where nothing is reserved."""
+        """The same quantities with all reservations removed, or `self` if there are none."""
         if self._plain is False:
             return self
         if self._plain is None:
@@ -242,8 +245,10 @@ class Resources:
         return self._plain
 
     def renamed(self, name_of: Callable[[str], str]) -> Resources:
-        """With the names that `name_of` makes of its own.  What has one name then is added
-        up; ports and items that would be there twice are there once."""
+        """Return a copy with each key mapped through `name_of`.
+
+        Where keys collide, scalars are summed and ranges and sets are merged.
+        """
         scalars: dict[str, int] = {}
         for key, milli in self.scalars.items():
             name = name_of(key)
@@ -259,7 +264,7 @@ class Resources:
         return Resources(scalars, spans, sets)
 
     def only(self, wanted: Callable[[str], bool]) -> Resources:
-        """The part whose names are `wanted`."""
+        """Return the resources whose key satisfies the predicate `wanted`."""
         return Resources(
             {name: milli for name, milli in self.scalars.items() if wanted(name)},
             {name: spans for name, spans in self.ranges.items() if wanted(name)},
@@ -276,23 +281,23 @@ class Resources:
 
     @property
     def unreserved(self) -> Resources:
-        """Without what is reserved.  The same object where nothing is."""
+        """The unreserved part, or `self` if nothing is reserved."""
         if not self.has_reserved:
             return self
         return self.only(lambda name: not reservation_keys.is_reserved(name))
 
     def require_unreserved(self, field: str) -> Resources:
-        """Itself.  Raises InvalidResources where something of it is reserved."""
+        """Return `self`, or raise InvalidResources naming `field` if anything is reserved."""
         if self.has_reserved:
             name = next(filter(reservation_keys.is_reserved, self.names()))
-            reason = "what is reserved cannot be named here"
+            reason = "reserved resources are not allowed here"
             raise InvalidResources(_under(field, name), reservation_keys.role_of(name), reason)
         return self
 
     # ---- Comparing ------------------------------------------------------
 
     def contains(self, other: Resources) -> bool:
-        """Whether all of `other` could be taken from this: of a volume the whole."""
+        """Return whether `other` fits in these resources. Volumes must match in size exactly."""
         mine = self.scalars
         for name, milli in other.scalars.items():
             if mine.get(name, 0) < milli:
@@ -308,7 +313,7 @@ class Resources:
         return True
 
     def shortfalls(self, wanted: Resources) -> list[tuple[str, str, str]]:
-        """What keeps `wanted` from fitting: (name, wanted, what there is), as texts."""
+        """Return (key, requested, available) strings for each resource that does not fit."""
         found: list[tuple[str, str, str]] = []
         for name, milli in wanted.scalars.items():
             there = self.scalars.get(name, 0)
@@ -325,15 +330,15 @@ class Resources:
         return found
 
     def pick(self, name: str, how_many: int) -> tuple[int, ...]:
-        """The lowest `how_many` numbers of the ranges called `name`.
+        """Return the lowest `how_many` values of the range resource `name`, such as "ports".
 
-        Raises InsufficientResources when there are fewer.  To pick again, take
-        the first picks away from the bundle first.
+        The values are not removed; subtract them before picking again. Raises InsufficientResources
+        if there are too few.
         """
         spans = self.ranges.get(name, ())
         if rng.count(spans) < how_many:
             raise InsufficientResources(
-                f"{how_many} {name} wanted, {rng.count(spans)} there",
+                f"{how_many} {name} requested, {rng.count(spans)} available",
                 name=name,
                 wanted=how_many,
                 available=rng.count(spans),
@@ -344,7 +349,7 @@ class Resources:
     # ---- Arithmetic -----------------------------------------------------
 
     def __add__(self, other: Resources) -> Resources:
-        """The sum.  Raises InvalidResources where ranges or sets overlap."""
+        """Return the sum. Raises InvalidResources if ranges or sets overlap."""
         if not other:
             return self
         if not self:
@@ -366,18 +371,18 @@ class Resources:
             sets = dict(sets)
             for name, items in other.sets.items():
                 if sets.get(name, frozenset()) & items:
-                    raise InvalidResources(name, set_text(items), "is there already in part")
+                    raise InvalidResources(name, set_text(items), "overlaps the existing items")
                 sets[name] = sets.get(name, frozenset()) | items
         return Resources(scalars, spans, sets)
 
     def __sub__(self, other: Resources) -> Resources:
-        """What is left.  Raises InsufficientResources unless `contains(other)`."""
+        """Return the difference. Raises InsufficientResources unless `contains(other)`."""
         if not other:
             return self
         if not self.contains(other):
             name, wanted, there = self.shortfalls(other)[0]
             raise InsufficientResources(
-                f"{name}: {wanted} wanted, {there} there",
+                f"{name}: {wanted} requested, {there} available",
                 name=name,
                 wanted=wanted,
                 available=there,
@@ -410,7 +415,7 @@ class Resources:
         return f"Resources({str(self)!r})"
 
     def to_json(self) -> dict[str, float | str]:
-        """`{"cpus": 0.5, "mem": 64.0, "ports": "[31000-31005]"}`."""
+        """Return a dict such as `{"cpus": 0.5, "mem": 64.0, "ports": "[31000-31005]"}`."""
         shown: dict[str, float | str] = {n: m / MILLI for n, m in self.scalars.items()}
         shown.update({name: rng.text(spans) for name, spans in self.ranges.items()})
         shown.update({name: set_text(items) for name, items in self.sets.items()})
@@ -419,14 +424,14 @@ class Resources:
 
 EMPTY: Final = Resources()
 
-# Valid bundles by their wire form: the tasks of a framework mostly ask for the same.
+# Cache for `from_proto`: most tasks of a framework request identical resources.
 _SEEN_MAX: Final = 1024
 _SEEN_BYTES: Final = 256
 _seen: dict[tuple[bytes, ...], Resources] = {}
 
 
 def is_nothing(message: pb.Resource) -> bool:
-    """Whether it says an amount of its type that is none; of a scalar thousandths count."""
+    """Return whether a `Resource` is explicitly empty, or a scalar that rounds to zero."""
     if message.type == pb.Value.SCALAR:
         return message.HasField("scalar") and 0 <= message.scalar.value * MILLI < 0.5
     if message.type == pb.Value.RANGES:
@@ -435,7 +440,7 @@ def is_nothing(message: pb.Resource) -> bool:
 
 
 def total(bundles: Iterable[Resources]) -> Resources:
-    """The sum of many bundles (scalars, ranges and sets must not overlap)."""
+    """Return the sum of `bundles`. Raises InvalidResources if ranges or sets overlap."""
     result = EMPTY
     scalars: dict[str, int] = {}
     for bundle in bundles:
@@ -450,7 +455,7 @@ def total(bundles: Iterable[Resources]) -> Resources:
 def _refuse_other_type(where: str, message: pb.Resource, known: pb.Value.Type.ValueType) -> None:
     if message.type != known:
         raise InvalidResources(
-            where, name_of(pb.Value.Type, message.type), "has two types in one bundle"
+            where, name_of(pb.Value.Type, message.type), "is given with two types"
         )
 
 

@@ -1,4 +1,4 @@
-"""For schedulers: what to implement, the driver that runs it, the asyncio client."""
+"""The scheduler API: callback interface, driver and asyncio client."""
 
 from mesos_py.scheduler.aio import SchedulerClient
 from mesos_py.scheduler.api import Scheduler

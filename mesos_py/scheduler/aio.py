@@ -1,4 +1,4 @@
-"""The scheduler's client for asyncio code; the callback driver is built on it."""
+"""The asyncio scheduler client, on which `SchedulerDriver` is built."""
 
 from __future__ import annotations
 
@@ -26,35 +26,33 @@ from mesos_py.v1.types_pb2 import FrameworkInfo, TaskStatus
 from mesos_py.version import VERSION
 
 STOP_TIMEOUT_S: Final = 5.0
-# Slow handling of a long batch must not hold back what was dealt with long ago.
+# Flush interval, so that a slow batch does not delay acknowledgements of handled updates.
 ACKNOWLEDGE_AFTER_S: Final = 0.05
 
 
 class SchedulerClient(SchedulerCalls):
-    """A subscription as an asynchronous iterator of events.
+    """A framework's subscription to the master, as an asynchronous iterator of events.
 
-    ::
+    ```python
+    async with SchedulerClient(framework, "10.0.0.1:5060") as client:
+        async for event in client:
+            if event.type == Event.OFFERS:
+                client.launch_tasks(event.offers.offers[0], task)
+    ```
 
-        async with SchedulerClient(framework, "10.0.0.1:5060") as client:
-            async for event in client:
-                if event.type == Event.OFFERS:
-                    client.launch_tasks(event.offers.offers[0], task)
+    The methods of `SchedulerCalls` are thread-safe and may be called before subscribing.
 
-    The calls are those of `SchedulerCalls`; they may be made from any thread, and also
-    before the first subscription.  Events are the messages of scheduler.proto, in the
-    order of the master, without HEARTBEAT, acknowledged duplicates and ERROR.  SUBSCRIBED
-    comes at each subscription: from the second on, all earlier offers are dead.  With
-    `standby`, STANDBY comes while another instance is active, and whenever our place has
-    changed; calls are answered by REFUSED then.
+    Events are the messages of scheduler.proto in the order sent, except HEARTBEAT, ERROR and
+    duplicates of acknowledged updates. Each resubscription yields SUBSCRIBED and invalidates all
+    earlier offers. A standby instance receives STANDBY whenever its queue position changes, and its
+    calls yield REFUSED.
 
-    The iteration ends after `stop` or `abort`.  It raises what ends the subscription for
-    good: Refused (by the master, or because another instance took over), InvalidValue,
-    UnsupportedProtocol, MasterUnreachable (only with `connect_timeout_s`).  Lost links
-    are renewed without end otherwise.
+    The client reconnects indefinitely. Iteration ends after `stop` or `abort`, or raises a fatal
+    error: Refused (rejected by the master or replaced by another instance), InvalidValue,
+    UnsupportedProtocol, or MasterUnreachable (only with `connect_timeout_s`).
 
-    Leaving the block by its end stops with TEARDOWN, as does a cancellation, unless `stop`
-    was called before; leaving it by any other exception leaves the framework registered
-    for its failover time-out.
+    Leaving the block normally or by cancellation tears the framework down, unless `stop` was
+    already called. After any other exception, it stays registered for its failover timeout.
     """
 
     def __init__(
@@ -71,31 +69,32 @@ class SchedulerClient(SchedulerCalls):
         timeouts: LinkTimeouts = LINK_TIMEOUTS,
         clock: Clock | None = None,
     ) -> None:
-        """Starts nothing yet.
+        """Create a client, which connects on entering `async with`.
 
-        framework: needs a name; user, host name and failover time-out (an hour) get
-            defaults, an id makes this the successor of an earlier scheduler.
-        master: `host:port`, `h1:p1,h2:p2` of which one leads, or `zk://h1:p1,h2:p2/path`
-            by which the leader is found; or a Detector.  `http://host:port` (or more of
-            them, also `http://principal:secret@...`) and `http+zk://...` speak the Mesos v1
-            HTTP API to the master, which may be one of Apache Mesos.
-        implicit_acknowledgements: an update is acknowledged when the iteration asks for
-            what follows it; else call `acknowledge`.
-        standby: if another instance of the framework is active, wait behind it (STANDBY),
-            and take over when it goes (SUBSCRIBED).  All instances say so; the framework's
-            id must be given.  Who has only waited ends alone: `stop` is no TEARDOWN then.
-        election_timeout_s: added to `connect_timeout_s` if an election is in progress.
-        connect_timeout_s: give up (MasterUnreachable) when the first subscription (or the
-            place among the standbys) takes longer; None: never.
-        stop_timeout_s: how long to try to deliver TEARDOWN.
-        on_disconnected: called with the reason, in order with the events, when a
-            subscription is lost.
+        Args:
+            framework: Framework description. `name` is required. The user, host name and failover
+                timeout (one hour) have defaults. Set `id` to take over from an earlier scheduler.
+            master: `host:port[,host:port...]`, `zk://h1:p1,h2:p2/path` or a `Detector`. Use
+                `http://[principal:secret@]host:port[,...]` or `http+zk://...` for the v1 HTTP API,
+                which also works with Apache Mesos.
+            implicit_acknowledgements: Acknowledge each update when the iteration moves past it. If
+                false, call `acknowledge`.
+            standby: Wait while another instance is active, and take over when it leaves. All
+                instances must set this and use the same `framework.id`.
+            connect_timeout_s: Timeout for first subscribing or becoming a standby. None waits
+                indefinitely.
+            election_timeout_s: Added to `connect_timeout_s` if an election is in progress.
+            stop_timeout_s: How long `stop` tries to deliver TEARDOWN.
+            on_disconnected: Called with the reason when the subscription is lost, in event order.
+            timeouts: Connection, heartbeat and backoff settings.
+            clock: Time source. Defaults to the system clock.
 
-        Raises InvalidValue for a framework or master text that cannot be.
+        Raises:
+            InvalidValue: `framework`, `master` or a timeout is invalid.
         """
         if standby and not framework.id.value:
             raise InvalidValue(
-                "framework.id", "", "standby needs an id of your own that all instances give"
+                "framework.id", "", "standby requires an explicit id shared by all instances"
             )
         if connect_timeout_s is not None:
             validation.seconds("connect_timeout_s", connect_timeout_s)
@@ -111,17 +110,17 @@ class SchedulerClient(SchedulerCalls):
         self._link: SchedulerLink | None = None
         self._running: asyncio.Task[None] | None = None
         self._stop: Stop | None = None
-        # Whether this instance may end the framework, as far as the user of it knows.
+        # Whether this instance is active, according to the events delivered so far.
         self._in_charge = not standby
         self._inbox: Inbox[Item] = Inbox()
         self._bell = Doorbell(self._awake)
         self._shared.wake = self._bell.ring
 
-    # ---- Life ----------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     async def __aenter__(self) -> SchedulerClient:
         if self._running is not None:
-            raise RuntimeError("a client is used once")
+            raise RuntimeError("a client can only be used once")
         self._link = SchedulerLink(
             self._shared,
             self._detector,
@@ -155,21 +154,21 @@ class SchedulerClient(SchedulerCalls):
         await self._running
 
     def stop(self, failover: bool = False) -> None:
-        """End.  Waits for nothing; leaving the block does.  From any thread.
+        """Start shutting down. Returns immediately; leaving the block waits for completion.
 
-        The framework ends with all its tasks (TEARDOWN); with `failover` they go on, and
-        a scheduler with the framework's id can take over within the failover time-out.
-        A standby leaves in either case, and the framework goes on.
+        By default, this tears down the framework and kills its tasks. With `failover`, tasks keep
+        running and a scheduler with the same framework id can take over within the failover
+        timeout. Stopping a standby never affects the framework.
         """
         self._end(Stop.LEAVE if failover else Stop.TEARDOWN)
 
     def abort(self) -> None:
-        """End at once, sending nothing more; the framework stays as with `failover`."""
+        """Disconnect without sending queued calls. Tasks keep running, as with `failover`."""
         self._end(Stop.ABORT)
 
     def _end(self, how: Stop) -> None:
         with self._shared.lock:
-            # Leaving by the end of the block must not tear down what was left on purpose.
+            # The implicit stop in `__aexit__` must not override `stop(failover=True)`.
             if self._stop is Stop.ABORT or (self._stop is not None and how is not Stop.ABORT):
                 return
             if how is Stop.TEARDOWN and not self._in_charge:
@@ -188,7 +187,7 @@ class SchedulerClient(SchedulerCalls):
         try:
             await link.run()
         except Exception as error:
-            failure = error  # the iteration raises it
+            failure = error  # re-raised by the event iterator
         finally:
             # Calls do nothing from now on.
             with self._shared.lock:
@@ -221,9 +220,10 @@ class SchedulerClient(SchedulerCalls):
                 done.flush()
 
     async def batches(self) -> AsyncIterator[list[Item]]:
-        """The events in the batches in which they came, and Disconnected between them.
+        """Yield batches of events as received, including `Disconnected` markers.
 
-        Acknowledges nothing.  For those who build on the client; else iterate over it.
+        Updates are not acknowledged. This is for building drivers; most code should iterate over
+        the client instead.
         """
         if self._running is None:
             raise RuntimeError("not started: use `async with`")
@@ -231,8 +231,11 @@ class SchedulerClient(SchedulerCalls):
             yield batch
 
     def _note_role(self, item: Item) -> None:
-        """The user is about to see `item`.  What he has not seen yet does not count: whoever
-        stops a standby must not end the framework of which it is in charge by now."""
+        """Update the active or standby status just before `item` is delivered.
+
+        Undelivered events do not count, so a caller that stops what it believes is a standby cannot
+        tear down the framework.
+        """
         if isinstance(item, Disconnected):
             return
         if item.type in (Event.SUBSCRIBED, Event.STANDBY):
@@ -245,7 +248,7 @@ class SchedulerClient(SchedulerCalls):
 
 
 class Acknowledgements:
-    """Collects what was dealt with, so that many go out as one message."""
+    """A buffer that batches status update acknowledgements into one message."""
 
     def __init__(self, send: Callable[[list[TaskStatus]], None]) -> None:
         self._send = send
@@ -268,7 +271,7 @@ class Acknowledgements:
 def _session(
     framework: FrameworkInfo, clock: Clock, implicit_acknowledgements: bool, standby: bool
 ) -> SharedSession:
-    """Raises InvalidValue for a framework that cannot be."""
+    """Create the shared session. Raises InvalidValue if `framework` is invalid."""
     user, hostname = default_user(), socket.gethostname()
     session = SchedulerSession(
         validation.complete_framework(framework, user, hostname),
@@ -282,7 +285,7 @@ def _session(
 
 
 def default_user() -> str:
-    """Who runs this process, "nobody" where the system cannot say."""
+    """Return the current user's name, or "nobody" if it cannot be determined."""
     try:
         return getpass.getuser()
     except (KeyError, OSError, ImportError):

@@ -23,169 +23,160 @@ log = logs.get("scheduler")
 
 
 class Scheduler:
-    """Override what you need; everything does nothing by default.
+    """Base class of framework schedulers. Override the callbacks that you need.
 
-    All methods are called on one thread, the driver's callback thread, one at a time
-    and in the order in which the master sent things.  While one runs, no other does:
-    long work belongs on a thread of your own, which may call the driver at any time.
-    None is called before `SchedulerDriver.start` and none once `stop`, `abort` or
-    `error` was called.
+    Callbacks run one at a time on the driver's callback thread, in the order of the master's
+    events. Do long work on your own threads, which may call the driver at any time. No callback
+    runs before `SchedulerDriver.start` or after `stop`, `abort` or `error`. Ids are strings.
 
-    What a method raises is logged with its traceback, ends the driver and is raised by
-    `SchedulerDriver.run` and `join`; the framework stays registered for its failover
-    time-out, so that a new scheduler with its id can take its tasks over.
-
-    Ids are given as texts.
+    An exception from a callback is logged, stops the driver, and is re-raised by
+    `SchedulerDriver.run` and `join`. The framework stays registered for its failover timeout, so a
+    new scheduler with the same id can take over its tasks.
     """
 
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
-        """The first subscription of this driver has begun: it is the active instance.
+        """Handle this driver's first subscription as the active instance.
 
-        Called once, before any other method (but `standby`, and `disconnected` after
-        that).  Keep `framework_id` where a successor finds it: a scheduler that
-        subscribes with it (FrameworkInfo.id) gets this one's tasks.
+        Called once. Only `standby` and `disconnected` can precede it. Persist `framework_id`: a
+        later scheduler that sets it as `FrameworkInfo.id` inherits the tasks.
 
-        Whoever gave an id may have taken over from another instance, and cannot tell
-        from this call: so read what is kept elsewhere, and ask how its tasks are
-        (`driver.reconcile_tasks`) before launching any.
+        A scheduler that supplied an id may have taken over from another instance. It should load
+        its persistent state and call `driver.reconcile_tasks` before launching tasks.
         """
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        """The subscription was renewed, with the same master or another one.
+        """Handle resubscription, with the same or a new master, after `disconnected`.
 
-        Called after each `disconnected` once there is a master again.  All earlier
-        offers are dead.  With several instances (`standby`) another one may have been
-        active meanwhile, also if this one was never told to stand by: read what is kept
-        elsewhere as in `registered`.  What happened to tasks meanwhile may be unknown to the master
-        for a while; `driver.reconcile_tasks` asks.  Suppressed roles, filters, stated
-        needs and kills that were not answered have been said again by the driver.
+        All earlier offers are invalid. The driver has already resent suppressed roles, filters,
+        needs and pending kills. Call `driver.reconcile_tasks` to catch up on task states, which a
+        new master may take a while to learn.
+
+        With standby instances, another one may have been active in the meantime even if `standby`
+        was never called, so reload persistent state.
         """
 
     def disconnected(self, driver: SchedulerDriver) -> None:
-        """The link to the master is lost; the driver is looking for one by itself.
+        """Handle loss of the connection to the master. The driver reconnects automatically.
 
-        Called once per loss, also while standing by.  Tasks go on running.  All offers
-        are dead: a launch on one is answered by a `status_update` with TASK_DROPPED or
-        TASK_LOST.  Kills, acknowledgements and reconciliations may be called for and are
-        sent later.
+        Called once per loss, also on a standby. Tasks keep running. All offers are invalid, and
+        launching on one yields TASK_DROPPED or TASK_LOST. Kills, acknowledgements and
+        reconciliation requests are queued until the driver reconnects.
         """
 
     def standby(self, driver: SchedulerDriver, ahead: int) -> None:
-        """Another instance of the framework is active; this one waits to take over.
+        """Handle becoming a standby because another instance of the framework is active.
 
-        Only with `SchedulerDriver(..., standby=True)`.  Called instead of `registered` or
-        `reregistered`, and again whenever `ahead` has changed: so many instances are
-        promoted before this one.  When its turn comes, `registered` is called (the first
-        time) or `reregistered`.
+        Requires `SchedulerDriver(..., standby=True)`. `ahead` is the number of standbys that will
+        be promoted first, and the callback repeats when it changes. Promotion calls `registered`
+        the first time and `reregistered` afterwards.
 
-        For an instance that was active before, this is the end of its rule: all offers
-        are dead, and what becomes of launches and kills that were under way is told to
-        the other one.  Calls made now are not kept for later: `call_refused` answers
-        them, a launch is answered by a `status_update`.
+        If this instance was active, its offers are now invalid and the results of its pending
+        launches and kills go to the new active instance. A standby's calls are not queued: launches
+        fail through `status_update` and other calls through `call_refused`.
         """
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
-        """Resources of agents that this framework may use now.
+        """Handle the offers of one allocation cycle, each for one agent and one role.
 
-        Called with all offers of one round, each of one agent and one role.  Answer
-        each offer once, here or later: `driver.launch_tasks`, `accept_offers` or
-        `decline_offers`.  An offer with a `max_task_duration` is kept for short tasks:
-        what is launched there is ended when it has run for so long (TASK_FAILED,
-        REASON_MAX_COMPLETION_TIME_REACHED); it cannot be used together with other
-        offers.  What is kept unanswered counts as used by this framework and is taken
-        back by the master after its offer time-out.
+        Respond to each offer once, now or later, with `driver.launch_tasks`, `accept_offers` or
+        `decline_offers`. An outstanding offer counts towards the framework's share and is rescinded
+        after the master's offer timeout.
+
+        An offer with `max_task_duration` is for short tasks and cannot be combined with regular
+        offers. Tasks that exceed the duration end as TASK_FAILED with
+        REASON_MAX_COMPLETION_TIME_REACHED.
         """
 
     def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
-        """The offer can no longer be used: it timed out, or its agent went away.
+        """Handle withdrawal of an offer, for example after a timeout or the loss of its agent.
 
-        May come for an offer that was answered already (the messages crossed); then the
-        tasks of that answer get a `status_update` that says what became of them.
+        This can race with accepting the offer. In that case, `status_update` reports the outcome
+        for each task.
         """
 
     def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
-        """Something is asked of this framework, for each agent that is named.
+        """Handle requests to release resources, for revocation or maintenance.
 
-        With `unavailability`: the machine is to be absent from its `start` on, and this
-        framework has something there (`resources`).  With `revocation`: the `resources`
-        are wanted back for another framework.  `mesos_py.asked_back(offer)` shows what,
-        until when, in which role, and which tasks were chosen; end these or others of that
-        role on that agent before the deadline, or those chosen are killed
-        (`mesos_py.is_preempted(status)`).  Accepting says that you will; declining saves nothing.
+        If `revocation` is set, another framework needs the resources. `mesos_py.asked_back(offer)`
+        gives the quantity, role, deadline and selected tasks. End those or other tasks of the role
+        on that agent before the deadline, or the selected tasks are killed (see
+        `mesos_py.is_preempted`). Declining does not prevent this.
 
-        Of absences: answer with `driver.accept_inverse_offers` (it will have left by then) or
-        `decline_inverse_offers`: operators see that.  To leave is to end the tasks there
-        and start them elsewhere; offers of such machines say when as well
-        (`offer.unavailability`).  Nothing is taken before an operator does so by hand.
+        Otherwise, `unavailability` is a maintenance window of a machine that the framework uses.
+        Move the tasks elsewhere, and inform operators with `driver.accept_inverse_offers` or
+        `decline_inverse_offers`. Nothing is killed until an operator starts the maintenance.
+        Regular offers from such machines also carry `unavailability`.
         """
 
     def needs_answered(self, driver: SchedulerDriver, answer: Event.Needs) -> None:
-        """What became of the needs that were stated (`driver.request_resources`).
+        """Handle the master's response to `driver.request_resources`.
 
-        Called after each statement, and again when that changes.  `answer.accepted` are
-        those that count, `answer.admitted` says whether all mandatory ones can be met
-        (nothing is offered before), `answer.message` in words what was cut and why, or why
-        the framework is not admitted.
+        Called after each request and whenever the result changes. `answer.accepted` lists the needs
+        in effect. `answer.admitted` is true if all mandatory needs can be met; until then the
+        framework gets no offers. `answer.message` explains any reduction or refusal.
         """
 
     def guarantee_changed(self, driver: SchedulerDriver, share: Resources) -> None:
-        """`driver.guaranteed_share()` is `share` now."""
+        """Handle a change of `driver.guaranteed_share()` to `share`."""
 
     def inverse_offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
-        """The question is void: the time is another one now, or the machine stays or is
-        away, or it was not answered in time."""
+        """Handle withdrawal of an inverse offer.
+
+        Causes include a timeout, and maintenance that was rescheduled, cancelled or started.
+        """
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        """A task has a new state, or is reported once more.
+        """Handle a task status update.
 
-        For one task the updates come in order; the next comes after this one was
-        acknowledged, which happens when this method returns (unless the driver was made
-        with `implicit_acknowledgements=False`: then call `driver.acknowledge`).  Until
-        then an update is sent again, also to a successor of this scheduler: at least
-        once, so handle one that comes twice.  One that this driver has acknowledged is
-        not shown again.
+        Updates for a task arrive in order, each after the previous one is acknowledged. The driver
+        acknowledges when this method returns; with `implicit_acknowledgements=False`, call
+        `driver.acknowledge`. Delivery is at least once, also across scheduler failover, so handle
+        duplicates. The driver filters out updates that it has already acknowledged.
 
-        A status without a uuid is the master's own word (`reason` says why: an answer
-        to a reconciliation, a launch that could not be) and needs no acknowledgement.
-        `mesos_py.is_terminal(status.state)` tells whether the task has ended.
+        A status without a UUID comes from the master, for example after reconciliation or a failed
+        launch (see `status.reason`), and needs no acknowledgement. Use
+        `mesos_py.is_terminal(status.state)` to check whether the task has ended.
         """
 
     def operation_update(self, driver: SchedulerDriver, status: OperationStatus) -> None:
-        """What became of an operation that has an id (`mesos_py.reserve`, `create_volume` ...).
+        """Handle the result of an offer operation that was given an `operation_id`.
 
-        OPERATION_FINISHED is told once its agent has written it down, and again until it
-        is acknowledged, which happens when this method returns (or by
-        `driver.acknowledge_operation`, as with `status_update`): handle one that comes
-        twice.  OPERATION_ERROR, by the master: it was not carried out, `status.message`
-        says why.  OPERATION_DROPPED: it did not reach its agent.  OPERATION_UNREACHABLE and
-        OPERATION_GONE_BY_OPERATOR: its agent is away, or gone.
+        - OPERATION_FINISHED: the agent has checkpointed the operation.
+        - OPERATION_ERROR: the master rejected it; see `status.message`.
+        - OPERATION_DROPPED: it did not reach the agent.
+        - OPERATION_UNREACHABLE, OPERATION_GONE_BY_OPERATOR: the agent is unreachable or gone.
+
+        OPERATION_FINISHED is repeated until acknowledged, so handle duplicates. The driver
+        acknowledges when this method returns; with `implicit_acknowledgements=False`, call
+        `driver.acknowledge_operation`.
         """
 
     def framework_message(
         self, driver: SchedulerDriver, agent_id: str, executor_id: str, data: bytes
     ) -> None:
-        """An executor has sent `data`.  Best effort: it may be lost, never altered."""
+        """Handle a message from an executor. Delivery is best effort."""
 
     def agent_lost(self, driver: SchedulerDriver, agent_id: str) -> None:
-        """An agent is gone.  Its tasks are reported by `status_update`, reliably; this
-        notice is not reliable."""
+        """Handle the loss of an agent.
+
+        This notification is best effort. The agent's tasks are reported through `status_update`.
+        """
 
     def executor_lost(
         self, driver: SchedulerDriver, agent_id: str, executor_id: str, status: int
     ) -> None:
-        """A custom executor has ended with this wait status, -1 if that is unknown.
+        """Handle the exit of a custom executor. `status` is its wait status, or -1 if unknown.
 
-        Its tasks are reported by `status_update`; this notice is not reliable.
+        This notification is best effort. The executor's tasks are reported through `status_update`.
         """
 
     def call_refused(self, driver: SchedulerDriver, refusal: Event.Refused) -> None:
-        """A call was not carried out: `refusal.message` says why in words, `code` is a
-        stable word, `field` and `value` name what was at fault.
+        """Handle a rejected call. The default implementation logs a warning.
 
-        Tasks of a refused launch get a `status_update` as well.  By default the refusal
-        is logged as a warning.
+        `refusal` has a readable `message`, a stable `code`, and the offending `field` and `value`.
+        The tasks of a rejected launch also get a `status_update`.
         """
         log.warning(
             "call refused",
@@ -197,15 +188,15 @@ class Scheduler:
         )
 
     def error(self, driver: SchedulerDriver, message: str) -> None:
-        """The driver cannot go on: the master refused the subscription for good or gave
-        it to another instance, or no master was found in the time allowed.
+        """Handle a fatal error.
 
-        Called at most once, as the last method; `run` and `join` raise the same.
+        The master rejected the subscription, another instance took over, or no master was found in
+        time. Called at most once, as the last callback. `run` and `join` raise the same error.
         """
 
 
 def call_name(kind: Call.Type.ValueType) -> str:
-    """The name of a call's type, also of one that only a later protocol has."""
+    """Return the name of a call type, or its number as a string if it is unknown."""
     return Call.Type.Name(kind) if kind in Call.Type.values() else str(kind)
 
 

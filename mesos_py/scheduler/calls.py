@@ -1,4 +1,4 @@
-"""What a scheduler can ask for: the calls that driver and asyncio client share."""
+"""The scheduler calls shared by `SchedulerDriver` and `SchedulerClient`."""
 
 from __future__ import annotations
 
@@ -38,17 +38,16 @@ from mesos_py.v1.types_pb2 import (
 
 
 class SharedSession:
-    """A session with its lock; `with shared as session:` for one step of it.
+    """A lock-protected scheduler session, accessed as `with shared as session:`.
 
-    `wake` is called after each step, on the thread that made it: there may be
-    something to write or to show.
+    Leaving the block calls `wake` on the same thread, so that queued calls and events get flushed.
     """
 
     def __init__(self, session: SchedulerSession, default_user: str, default_hostname: str) -> None:
         self.session = session
         self.lock = threading.Lock()
         self.wake: Callable[[], None] = lambda: None
-        # Why it has failed; calls raise it from then on.
+        # Once set, entering the block raises Unavailable.
         self.failure: BaseException | None = None
         self.default_user = default_user
         self.default_hostname = default_hostname
@@ -65,44 +64,42 @@ class SharedSession:
 
 
 class SchedulerCalls:
-    """The calls.  From any thread, at any time; none waits for the master.
+    """The calls that a scheduler can make. All are thread-safe and non-blocking.
 
-    Each is checked here and raises InvalidValue or TooLarge, naming the field and the
-    value, before anything is sent.  What the master refuses comes back as
-    `Scheduler.call_refused`, what becomes of tasks as `Scheduler.status_update`.
+    Invalid arguments raise InvalidValue or TooLarge before anything is sent. Rejections by the
+    master arrive through `Scheduler.call_refused`, and task outcomes through
+    `Scheduler.status_update`. Calls do nothing after `stop` or `abort`, and raise Unavailable after
+    a fatal error.
 
-    After `stop` or `abort` calls do nothing; after a failure they raise Unavailable.
-
-    Wherever an offer, agent, task or executor is named, its id as a text will do as
-    well as the id message; for an offer also the Offer itself.
+    Ids may be strings or id messages. An `Offer` is also accepted in place of its id.
     """
 
     def __init__(self, shared: SharedSession, implicit_acknowledgements: bool) -> None:
         self._shared = shared
         self._implicit = implicit_acknowledgements
 
-    # ---- What is known -------------------------------------------------------
+    # --- State -----------------------------------------------------------------------------------
 
     @property
     def framework_id(self) -> str:
-        """The framework's id; empty before the first subscription of a new one."""
+        """The framework id, which is empty until a new framework first subscribes."""
         return self._shared.session.framework_id
 
     @property
     def connected(self) -> bool:
-        """Whether there is a subscription at this moment."""
+        """Whether this instance is currently subscribed as the active scheduler."""
         return self._shared.session.subscribed
 
     @property
     def standing_by(self) -> bool:
-        """Whether a master has taken this instance in as a standby, at this moment."""
+        """Whether this instance is currently connected as a standby."""
         return self._shared.session.standing_by
 
     def guaranteed_share(self) -> Resources:
-        """What the framework is guaranteed, as the master said last: nothing is taken back
-        below it, and it gets that much whenever it needs it.
+        """Return the framework's guaranteed resources, as last reported by the master.
 
-        Empty before the first subscription, and where nothing is guaranteed.
+        The framework can get this much on demand, and revocation never takes it below that. The
+        result is empty before the first subscription or if nothing is guaranteed.
         """
         return self._shared.session.guaranteed_share
 
@@ -114,17 +111,21 @@ class SchedulerCalls:
         tasks: TaskInfo | Iterable[TaskInfo],
         filters: FiltersLike = None,
     ) -> None:
-        """Launch tasks on the resources of one or several offers of one agent.
+        """Launch tasks on one or more offers, and decline the unused remainder.
 
-        What the tasks leave goes back to the master and is refused for the seconds in
-        `filters` (a number, or Filters; None: 5 s).  No tasks: the offers are declined.
-        A task's agent id is filled in.  The offers cannot be used again.
+        If an offer was rescinded or belongs to an earlier subscription, each task gets TASK_DROPPED
+        (TASK_LOST without PARTITION_AWARE) with REASON_INVALID_OFFERS.
 
-        Raises InvalidValue for offers that are unknown, used before or of different
-        agents or roles, and for tasks with unusable, equal or missing ids; TooLarge if
-        all the tasks together do not fit into one message.  For an offer that has been
-        rescinded or whose subscription ended, each task gets a `status_update` with
-        TASK_DROPPED (TASK_LOST without PARTITION_AWARE), reason INVALID_OFFERS.
+        Args:
+            offers: Offers for the same agent and role. Each can be used only once.
+            tasks: Tasks to launch. Missing agent ids are filled in. An empty list declines the
+                offers.
+            filters: Seconds for which the remainder is not offered again (default 5), or `Filters`.
+
+        Raises:
+            InvalidValue: The offers are unknown, already used or incompatible, or a task id is
+                missing, invalid or duplicated.
+            TooLarge: The tasks exceed the message size limit.
         """
         listed = [tasks] if isinstance(tasks, TaskInfo) else list(tasks)
         launch = Offer.Operation(
@@ -139,17 +140,16 @@ class SchedulerCalls:
         tasks: Iterable[TaskInfo],
         filters: FiltersLike = None,
     ) -> None:
-        """Launch tasks as a group, all or none, with one executor for all of them.
+        """Launch a task group atomically in one executor.
 
-        Its type says whose: CUSTOM, or DEFAULT for that of the agent (see
-        `default_executor`).  An executor with the same description that runs there takes
-        the group as well.  Otherwise as `launch_tasks`, but what is wrong with one task is
-        wrong with all: each gets TASK_ERROR, reason TASK_GROUP_INVALID.
+        `executor` comes from `default_executor` or `custom_executor`. If an identical executor is
+        already running on the agent, it receives the group. If any task is invalid, all get
+        TASK_ERROR with REASON_TASK_GROUP_INVALID. Otherwise this behaves like `launch_tasks`.
         """
         group = Offer.Operation(type=Offer.Operation.LAUNCH_GROUP)
         group.launch_group.executor.CopyFrom(executor)
         if not executor.framework_id.value:
-            # A master of Apache Mesos fills it in for single tasks only.
+            # Apache Mesos fills this in only for single tasks.
             group.launch_group.executor.framework_id.value = self.framework_id
         group.launch_group.task_group.tasks.extend(tasks)
         self.accept_offers(offers, [group], filters)
@@ -160,15 +160,15 @@ class SchedulerCalls:
         operations: Sequence[Offer.Operation],
         filters: FiltersLike = None,
     ) -> None:
-        """Like `launch_tasks`, with operations; they are carried out in order.
+        """Accept offers and apply `operations` in order.
 
-        `mesos_py.launch`, `reserve`, `unreserve`, `create_volume`, `destroy_volume`,
-        `grow_volume` and `shrink_volume` make them; each may rest on what those before it
-        have made, also a launch on what is reserved, or on a volume that is made, here.  What
-        is wrong with one concerns it alone: its tasks get a `status_update`, others a
-        `call_refused`, and an `operation_update` with OPERATION_ERROR if they have an id.
-        What is reserved is offered again at once; it stays reserved when the framework is
-        gone.
+        Build operations with `mesos_py.launch`, `reserve`, `unreserve`, `create_volume`,
+        `destroy_volume`, `grow_volume` and `shrink_volume`. Each may use the results of earlier
+        ones. New reservations are offered again immediately and outlive the framework.
+
+        Operations fail individually. A failed launch is reported through `status_update`. Other
+        failures go to `call_refused`, and also to `operation_update` if the operation has an id.
+        `offers`, `filters` and the exceptions are as for `launch_tasks`.
         """
         ids, checked = validation.offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
@@ -177,23 +177,27 @@ class SchedulerCalls:
     def decline_offers(
         self, offers: OfferLike | Iterable[OfferLike], filters: FiltersLike = None
     ) -> None:
-        """Give offers back.  The same resources are not offered again for the seconds in
-        `filters` (None: 5 s; infinity: a year, or until `set_needs_offers(True)`).
+        """Decline offers. Declining a rescinded offer is harmless.
 
-        An offer that is gone is passed over; InvalidValue for one that was used before.
+        Args:
+            offers: One or more offers.
+            filters: Seconds for which the resources are not offered again (default 5), or
+                `Filters`. Infinity means one year. `set_needs_offers(True)` clears the filter.
+
+        Raises:
+            InvalidValue: An offer is unknown or was already used.
         """
         ids, checked = validation.offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
             session.decline(ids, checked)
 
     def reconcile_operations(self, operations: Iterable[OperationLike] = ()) -> None:
-        """Ask what became of operations that have an id; each answer is an
-        `operation_update`.
+        """Request the status of operations. Results arrive through `operation_update`.
 
-        Name them by id, by `(operation id, agent id)` or by their last status.  None named:
-        all that wait for their acknowledgement.  OPERATION_UNKNOWN is the answer for one
-        that never arrived, and for one whose outcome was acknowledged: ask after a lost link
-        about those without an outcome, and look at what is offered.
+        Identify each operation by id, `(operation_id, agent_id)` or its last status. By default,
+        all unacknowledged operations are reported. After a reconnect, reconcile the operations that
+        have no result yet. OPERATION_UNKNOWN means either never received or already acknowledged;
+        inspect the offers to see whether the operation took effect.
         """
         entries = validation.operation_entries(operations)
         with self._shared as session:
@@ -201,11 +205,9 @@ class SchedulerCalls:
             session.say(Call.RECONCILE_OPERATIONS, reconcile_operations=asked)
 
     def acknowledge_operation(self, status: OperationStatus) -> None:
-        """As `acknowledge`, of an `operation_update`."""
+        """Acknowledge an operation update, under the same rules as `acknowledge`."""
         if self._implicit:
-            raise Conflict(
-                "updates are acknowledged implicitly here: pass implicit_acknowledgements=False"
-            )
+            raise Conflict("explicit acknowledgement requires implicit_acknowledgements=False")
         self._acknowledge_operation(status)
 
     def _acknowledge_operation(self, status: OperationStatus) -> None:
@@ -222,12 +224,11 @@ class SchedulerCalls:
         offers: InverseOfferLike | Iterable[InverseOfferLike],
         filters: FiltersLike = None,
     ) -> None:
-        """Say that this framework will have left the machines in time.
+        """Signal that the framework will release the requested resources in time.
 
-        A promise that operators see, and nothing else: end the tasks there yourself.  The
-        same of an inverse offer that asks for something back (`asked_back`).  While
-        something is left there the question comes again after the seconds in `filters`
-        (None: 5 s), or with `set_needs_offers(True)`.
+        This only informs operators; the scheduler must still end its tasks. While tasks remain, the
+        inverse offer is repeated after `filters` seconds (default 5) or after
+        `set_needs_offers(True)`.
         """
         ids, checked = validation.inverse_offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
@@ -238,20 +239,24 @@ class SchedulerCalls:
         offers: InverseOfferLike | Iterable[InverseOfferLike],
         filters: FiltersLike = None,
     ) -> None:
-        """Say that this framework will not have left in time; `filters` as above."""
+        """Signal that the framework will not release the requested resources in time.
+
+        `filters` is as for `accept_inverse_offers`.
+        """
         ids, checked = validation.inverse_offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
             session.answer_inverse(ids, False, checked)
 
-    # ---- Wants ---------------------------------------------------------------
+    # --- Offer preferences -----------------------------------------------------------------------
 
     def set_needs_offers(self, needs: bool, roles: str | Iterable[str] | None = None) -> None:
-        """Whether offers are wanted, for these roles (None: all).
+        """Revive or suppress offers. The setting persists across reconnects.
 
-        False (SUPPRESS) costs nothing and lets other frameworks have what there is: say
-        it whenever nothing waits.  True (REVIVE) also forgets all refusals made by
-        `decline_offers` and `launch_tasks`, so that everything free is offered at once.
-        Kept over a lost link.
+        Args:
+            needs: False sends SUPPRESS, which leaves resources to other frameworks; use it whenever
+                no work is pending. True sends REVIVE, which also clears the decline filters from
+                `decline_offers` and `launch_tasks`.
+            roles: Roles to change. Defaults to all roles of the framework.
         """
         with self._shared as session:
             session.set_needs_offers(needs, roles)
@@ -262,55 +267,61 @@ class SchedulerCalls:
         min_free: Resources | Sequence[Resources] | None = None,
         constraints: RoleConstraints | None = None,
     ) -> None:
-        """Which offers are wanted at all, for all roles; replaces what was set before.
+        """Restrict which agents are offered, in all roles.
 
-        `hosts`: agents with one of these host names only.  `min_free`: agents with at
-        least this much free (of several bundles: one of them).  `constraints`: conditions
-        on attributes (`mesos_py.constraints`).  All that are given must hold; None
-        clears.  Kept over a lost link.
+        Each call replaces the previous filters, and None clears one. An agent must satisfy all of
+        them. The filters persist across reconnects.
 
-        Raises InvalidValue for an empty list of hosts, for a `min_free` that is not made
-        of amounts, and for malformed constraints.
+        Args:
+            hosts: Allowed host names.
+            min_free: Minimum free resources, or a list of alternatives.
+            constraints: Conditions on agent attributes; see `mesos_py.constraints`.
+
+        Raises:
+            InvalidValue: `hosts` is empty, or `min_free` or `constraints` is invalid.
         """
         with self._shared as session:
             session.set_filters(hosts, min_free, constraints)
 
     def request_resources(self, needs: Iterable[NeedLike]) -> None:
-        """State the least that the framework needs to hold in all, as a whole: `Need`, or
-        `(what for, resources of one, how many)`.  What it holds already counts.
+        """Declare the framework's minimum total demand, including resources that it holds.
 
-        While it lacks some of that, others may be made to give up what they hold above
-        what is theirs; and its own, up to its needs, is taken back last.  The answer is
-        `Scheduler.needs_answered`: operators may allow less.  State other needs at any
-        time; an empty list: no more than one gets by fair sharing.  Sent only when it
-        differs from the last time.  Kept over a lost link.  What waits beyond what is
-        needed is said by `state_waiting`.
+        While needs are unmet, the master may revoke resources from frameworks that exceed their
+        share. Resources within the needs are revoked last. Operators can cap needs; the result
+        arrives through `Scheduler.needs_answered`. Use `state_waiting` for demand beyond the
+        minimum.
 
-        Raises InvalidValue for a count below one, a need of nothing, and more than 1000, and
-        TooLarge for more than a MiB.
+        Each call replaces the previous needs. They are sent only when changed, and persist across
+        reconnects.
+
+        Args:
+            needs: `Need` objects or `(name, resources, count)` tuples. An empty list reverts to
+                plain fair sharing.
+
+        Raises:
+            InvalidValue: A need is empty or has a count below 1, or there are more than 1000.
+            TooLarge: The request exceeds 1 MiB.
         """
         listed = list(needs)
         with self._shared as session:
             session.request(listed)
 
     def state_waiting(self, waiting: Iterable[NeedLike]) -> None:
-        """State what waits, as a whole, in the form of `request_resources`.
+        """Report pending work for diagnostics, in the format of `request_resources`.
 
-        It allocates nothing and takes nothing from anybody; it lets the cluster explain
-        why nothing fits ("needs 100 cpus, the largest agent has 2").  An empty list:
-        nothing is waiting.  Sent only when it differs from the last time.  Kept over a
-        lost link.
+        This does not affect allocation. It lets `mesos-py explain` show why work does not fit. Each
+        call replaces the previous list, which is sent only when changed and persists across
+        reconnects.
         """
         listed = list(waiting)
         with self._shared as session:
             session.wait_for(listed)
 
     def update_framework(self, framework: FrameworkInfo) -> None:
-        """Change name, roles, labels, failover time-out and so on.
+        """Replace the framework's name, roles, labels, failover timeout and other settings.
 
-        Replaces the description as a whole, the filters of `set_filters` excepted; what
-        is not set gets the same defaults as at the start.  Raises InvalidValue for
-        another id, user, principal or checkpoint, which cannot change.
+        Unset fields get the same defaults as at start-up. Filters from `set_filters` are preserved.
+        Raises InvalidValue if the id, user, principal or checkpoint flag differs.
         """
         info = validation.complete_framework(
             framework, self._shared.default_user, self._shared.default_hostname
@@ -323,11 +334,15 @@ class SchedulerCalls:
     def kill_task(
         self, task: TaskLike, agent: AgentLike | None = None, *, grace_s: float | None = None
     ) -> None:
-        """End a task: SIGTERM, after the grace (None: the task's own) SIGKILL.
+        """Kill a task with SIGTERM, followed by SIGKILL after the grace period.
 
-        Said again after a lost link until the task is known to have ended.  A task that
-        the master does not know is answered as `reconcile_tasks` would be; name the
-        agent where you know it.
+        The request is resent after reconnects until the task has ended. For an unknown task, the
+        master responds as for `reconcile_tasks`.
+
+        Args:
+            task: Task id.
+            agent: Id of the task's agent. Pass it if known.
+            grace_s: Grace period in seconds. Defaults to the task's kill policy.
         """
         kill = Call.Kill(
             task_id=TaskID(value=check_id("task_id", text_of(task))),
@@ -338,26 +353,24 @@ class SchedulerCalls:
             session.kill(kill)
 
     def reconcile_tasks(self, tasks: Iterable[ReconcileLike] = ()) -> None:
-        """Ask for the state of tasks; each answer is a `status_update`.
+        """Request the current state of tasks. Results arrive through `status_update`.
 
-        Name tasks by id, by `(task id, agent id)` or by their last status.  None named:
-        all that the master knows.  A task on an agent that has not come back after a
-        change of master gets no answer: ask again later, with growing pauses.
+        Identify each task by id, `(task_id, agent_id)` or its last status. By default, all tasks
+        known to the master are reported. After a master failover, a task gets no response until its
+        agent re-registers, so retry with backoff.
         """
         listed = list(tasks)
         with self._shared as session:
             session.reconcile(listed)
 
     def acknowledge(self, status: TaskStatus | Iterable[TaskStatus]) -> None:
-        """Say that an update has been dealt with, so that the next of its task may come.
+        """Acknowledge one or more status updates, which releases each task's next update.
 
-        Only with `implicit_acknowledgements=False`; raises Conflict otherwise.  A status
-        without a uuid needs none and is passed over.
+        Statuses without a UUID are ignored. Raises Conflict unless the driver was created with
+        `implicit_acknowledgements=False`.
         """
         if self._implicit:
-            raise Conflict(
-                "updates are acknowledged implicitly here: pass implicit_acknowledgements=False"
-            )
+            raise Conflict("explicit acknowledgement requires implicit_acknowledgements=False")
         self._acknowledge([status] if isinstance(status, TaskStatus) else status)
 
     def _acknowledge(self, statuses: Iterable[TaskStatus]) -> None:
@@ -365,9 +378,9 @@ class SchedulerCalls:
             session.acknowledge(statuses)
 
     def send_framework_message(self, executor: ExecutorLike, agent: AgentLike, data: bytes) -> None:
-        """Send `data` to a custom executor.  Best effort: it may be lost.
+        """Send `data` to a custom executor on an agent. Delivery is best effort.
 
-        Without a link to the master it is refused (`Scheduler.call_refused`).
+        While disconnected, the call is rejected through `Scheduler.call_refused`.
         """
         message = Call.Message(
             executor_id=ExecutorID(value=check_id("executor_id", text_of(executor))),
@@ -378,7 +391,7 @@ class SchedulerCalls:
             session.message(message)
 
     def shutdown_executor(self, executor: ExecutorLike, agent: AgentLike) -> None:
-        """Ask a custom executor to end, tasks included; after its grace it is killed."""
+        """Shut down a custom executor and its tasks. It is killed after its grace period."""
         shutdown = Call.Shutdown(
             executor_id=ExecutorID(value=check_id("executor_id", text_of(executor))),
             agent_id=_agent(agent),

@@ -1,4 +1,4 @@
-"""The scheduler's driver: callbacks on a thread, calls from any thread."""
+"""The `Scheduler` callback interface and the threaded driver that runs it."""
 
 from __future__ import annotations
 
@@ -16,19 +16,18 @@ from mesos_py.v1.types_pb2 import FrameworkInfo
 
 
 class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
-    """Runs a `Scheduler` against the master that leads.
+    """A driver that connects a `Scheduler` to the leading master.
 
-    ::
+    ```python
+    SchedulerDriver(MyScheduler(), FrameworkInfo(name="mine"), "10.0.0.1:5060").run()
+    ```
 
-        SchedulerDriver(MyScheduler(), FrameworkInfo(name="mine"), "10.0.0.1:5060").run()
+    The driver finds the master, subscribes, and reconnects indefinitely. It provides the methods of
+    `SchedulerCalls`.
 
-    It finds the master, subscribes, watches the link, and renews it without end; the
-    callbacks are those of `Scheduler`, the calls those of `SchedulerCalls`.
-
-    It ends when asked to (`stop`, `abort`), and by itself when a callback raises, when
-    the master refuses the subscription for good or gives it to another instance, and
-    when no master was found in `connect_timeout_s`.  In these cases `run` and `join`
-    raise the reason: a driver never looks alive while it does nothing.
+    It ends normally after `stop` or `abort`. It fails if a callback raises, the master rejects the
+    subscription, another instance takes over, or `connect_timeout_s` expires; `run` and `join` then
+    raise the cause.
     """
 
     def __init__(
@@ -45,25 +44,28 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         timeouts: LinkTimeouts = LINK_TIMEOUTS,
         clock: Clock | None = None,
     ) -> None:
-        """Starts nothing yet; calls may be made already.
+        """Create a driver, which connects on `start` or `run`. Calls may be made before that.
 
-        framework: needs a name; user, host name and failover time-out (an hour) get
-            defaults, an id makes this the successor of an earlier scheduler.
-        master: `host:port`, `h1:p1,h2:p2` of which one leads, or `zk://h1:p1,h2:p2/path`
-            by which the leader is found; or a Detector.  `http://host:port` (or more of
-            them, also `http://principal:secret@...`) and `http+zk://...` speak the Mesos v1
-            HTTP API to the master, which may be one of Apache Mesos.
-        implicit_acknowledgements: an update is acknowledged when `status_update`
-            returns; else the scheduler calls `acknowledge` itself.
-        standby: this is one of several instances of the framework, all started alike, of
-            which one is active and the others wait to take over (`Scheduler.standby`).
-            The framework's id must be given, the same in all of them.
-        election_timeout_s: added to `connect_timeout_s` if an election is in progress.
-        connect_timeout_s: give up (MasterUnreachable) when the first subscription (or the
-            place among the standbys) takes longer; None: never.
-        stop_timeout_s: how long `stop` tries to deliver TEARDOWN.
+        Args:
+            scheduler: Receiver of the callbacks.
+            framework: Framework description. `name` is required. The user, host name and failover
+                timeout (one hour) have defaults. Set `id` to take over from an earlier scheduler.
+            master: `host:port[,host:port...]`, `zk://h1:p1,h2:p2/path` or a `Detector`. Use
+                `http://[principal:secret@]host:port[,...]` or `http+zk://...` for the v1 HTTP API,
+                which also works with Apache Mesos.
+            implicit_acknowledgements: Acknowledge each update when `status_update` returns. If
+                false, the scheduler must call `acknowledge`.
+            standby: Wait while another instance is active; see `Scheduler.standby`. All instances
+                must set this and use the same `framework.id`.
+            connect_timeout_s: Timeout for first subscribing or becoming a standby, after which the
+                driver fails with MasterUnreachable. None waits indefinitely.
+            election_timeout_s: Added to `connect_timeout_s` if an election is in progress.
+            stop_timeout_s: How long `stop` tries to deliver TEARDOWN.
+            timeouts: Connection, heartbeat and backoff settings.
+            clock: Time source. Defaults to the system clock.
 
-        Raises InvalidValue for a framework or master text that cannot be.
+        Raises:
+            InvalidValue: `framework`, `master` or a timeout is invalid.
         """
         self._client = SchedulerClient(
             framework,
@@ -82,31 +84,34 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         self._registered = False
         self._acks = Acknowledgements(self._client._acknowledge)
 
-    # ---- Life ----------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     def run(self) -> None:
-        """`start`, then `join`.  KeyboardInterrupt stops the driver (TEARDOWN) and is
-        raised again."""
+        """Start the driver and block until it ends.
+
+        KeyboardInterrupt tears the framework down and is re-raised.
+        """
         super().run()
 
     def stop(self, failover: bool = False) -> None:
-        """End; returns at once, `join` waits.  From any thread, also in a callback.
+        """Stop the driver. Returns immediately; use `join` to wait.
 
-        Without `failover` the framework ends with all its tasks: the master is told
-        TEARDOWN, and is tried to be reached for `stop_timeout_s` if it is away.  With
-        `failover` the tasks go on, and a scheduler with the framework's id can take over
-        within the failover time-out.  An instance that stands by leaves, and the framework
-        goes on, whatever is said.  No callback is made any more.
+        By default, this tears down the framework and kills its tasks, trying to reach the master
+        for up to `stop_timeout_s`. With `failover`, tasks keep running and a scheduler with the
+        same framework id can take over within the failover timeout. Stopping a standby never
+        affects the framework.
+
+        No further callbacks are made. This is safe to call from a callback or any other thread.
         """
         self._quiet = True
         self._outside_callback(lambda: self._client.stop(failover))
 
     def abort(self) -> None:
-        """End at once, sending nothing more; the framework stays as with `failover`."""
+        """Disconnect without sending queued calls. Tasks keep running, as with `failover`."""
         self._quiet = True
         self._client.abort()
 
-    # ---- The threads' work ---------------------------------------------------
+    # --- CallbackDriver hooks --------------------------------------------------------------------
 
     async def _link(self) -> None:
         async with self._client:
@@ -120,7 +125,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
                     break
                 self._tell(item)
         finally:
-            # Also after a failed callback: the ones before it have been dealt with.
+            # Even if a callback raised, acknowledge the updates handled before it.
             self._acks.flush()
             self._settle_callback()
 

@@ -1,4 +1,4 @@
-"""Calls and events by how the session treats them."""
+"""Classification of call and event types for the scheduler session."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from typing import Final
 
 from mesos_py.v1.scheduler_pb2 import Call, Event
 
-# Calls that still make sense on the next subscription.
+# Calls that stay queued across a reconnect.
 KEPT: Final = frozenset(
     {Call.KILL, Call.ACKNOWLEDGE, Call.RECONCILE, Call.SHUTDOWN, Call.RECONCILE_OPERATIONS}
 )
-# Calls about what every SUBSCRIBE states.
+# Calls whose effect is included in every SUBSCRIBE.
 STATE: Final = frozenset({Call.SUPPRESS, Call.REVIVE, Call.UPDATE_FRAMEWORK})
-# Events for the framework to see as they are.
+# Events that are delivered to the framework unchanged.
 SHOWN: Final = frozenset(
     {
         Event.OFFERS,

@@ -1,6 +1,6 @@
-"""The scheduler's link to the master that leads: found, watched, lost, renewed.
+"""Connection and reconnection of a scheduler to the leading master.
 
-One loop, one stream at a time.  Decisions about calls and events are the session's.
+At most one stream is open at a time. Protocol decisions belong to `SchedulerSession`.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ from mesos_py.v1 import scheduler_pb2 as pb
 log = logs.get("scheduler.link")
 T = TypeVar("T")
 
-# A subscription that was ended before it began, by an answer that will not change.
+# Subscription errors that are not worth retrying.
 FINAL = (InvalidValue, UnsupportedProtocol, Refused)
-# Masters that name each other as the leader are followed this often without a pause.
+# Maximum number of redirects to follow without backing off.
 MAX_HINTS = 3
-# For written bytes to leave when nothing more is waited for.
+# Time allowed for flushing writes on close.
 LEAVE_S = 1.0
 
 
 class Stop(enum.Enum):
-    """How the link is to end; later members overrule earlier ones."""
+    """The shutdown mode. A higher value overrides a lower one."""
 
     TEARDOWN = 1
     LEAVE = 2
@@ -52,11 +52,10 @@ class Stop(enum.Enum):
 
 
 class SchedulerLink:
-    """Keeps a session subscribed until told to stop.
+    """The loop that keeps a scheduler session subscribed until it is stopped.
 
-    `deliver` is given what the framework is to see, on the loop's thread, and may wait
-    to hold the master back; `dial` makes the line to a master that the detector has found.
-    All methods are for the loop's thread.
+    `dial` creates the transport to a master, `deliver` receives events, and `room` is awaited for
+    backpressure. Use this class only on the event loop's thread.
     """
 
     def __init__(
@@ -85,7 +84,7 @@ class SchedulerLink:
         self._electing = False
         self._stop_timeout_s = stop_timeout_s
         self._backoff = Backoff(timeouts.backoff_first_s, timeouts.backoff_cap_s, random)
-        # A master that has thousands of agents to answer may be this late.
+        # A master that is re-registering thousands of agents can be this slow.
         self._patience = Patience(timeouts.connect_s, timeouts.agent_silence_s)
         self._stop: Stop | None = None
         self._interrupt = asyncio.Event()
@@ -98,10 +97,10 @@ class SchedulerLink:
         self._tried: dict[str, str] = {}
         self._timers: list[asyncio.TimerHandle] = []
 
-    # ---- From outside --------------------------------------------------------
+    # --- Control ---------------------------------------------------------------------------------
 
     def awake(self) -> None:
-        """Calls were made: write and show what there is."""
+        """Deliver pending events and wake the writer after calls were queued."""
         with self._shared.lock:
             items, writable = self._session.take_items(), self._session.writable
         self._pass_on(items, writable)
@@ -123,7 +122,7 @@ class SchedulerLink:
             self._finish(conversation)
 
     async def run(self) -> None:
-        """Until stopped.  Raises what ends the subscription for good."""
+        """Maintain the subscription until stopped. Raises fatal errors."""
         if self._connect_timeout_s is not None:
             loop = asyncio.get_running_loop()
             self._timers.append(loop.call_later(self._connect_timeout_s, self._expire))
@@ -132,7 +131,7 @@ class SchedulerLink:
                 if (address := await self._unless_interrupted(self._detector.leader())) is None:
                     continue
                 if not isinstance(self._detector, StandaloneDetector):
-                    # A coordinator names a leader, so another may follow if it is dead.
+                    # With ZooKeeper, a dead leader will be replaced by an election.
                     self._electing = True
                 pause_s = self._judge(address, await self._converse(address))
                 if pause_s:
@@ -166,7 +165,7 @@ class SchedulerLink:
                 self._patience.exhausted()
             await line.close()
             with self._shared.lock:
-                self._session.lost("the link was given up" if error is None else error.message)
+                self._session.lost("the connection was closed" if error is None else error.message)
                 items = self._session.take_items()
             self._pass_on(items, writable=False)
         return error
@@ -191,12 +190,12 @@ class SchedulerLink:
         elif self._session.linked and self._linked_at is None:
             self._linked(conversation)
         if waited and self._session.subscribed:
-            log.info("active now", framework=self._session.framework_id)
+            log.info("promoted from standby to active", framework=self._session.framework_id)
         self._pass_on(items, writable)
         await self._room()
 
     def _linked(self, conversation: Conversation[pb.Calls, pb.Events]) -> None:
-        """A master has taken us in."""
+        """Handle acceptance by a master, as the active instance or a standby."""
         self._linked_at = asyncio.get_running_loop().time()
         self._patience.answered()
         self._ever = True
@@ -208,7 +207,7 @@ class SchedulerLink:
         if self._stop is Stop.TEARDOWN and subscribed:
             self._finish(conversation)
         elif self._stop is Stop.TEARDOWN:
-            log.warning("another instance is active: the framework goes on")
+            log.warning("skipping teardown: another instance is active")
             conversation.cut(None)
         elif self._stop is not None:
             conversation.cut(None)
@@ -216,15 +215,15 @@ class SchedulerLink:
     async def _watch_leader(
         self, conversation: Conversation[pb.Calls, pb.Events], address: Address
     ) -> None:
-        """Leave for another master as soon as it is known to lead."""
+        """Close the stream as soon as another master is elected."""
         async for leader in self._detector.watch():
-            # None: nobody is known to lead.  A link that works is kept; silence ends it.
+            # While the leader is unknown, keep the stream until heartbeats stop.
             if leader is not None and leader != address:
                 conversation.cut(NotLeader(str(leader)))
 
     def _finish(self, conversation: Conversation[pb.Calls, pb.Events]) -> None:
-        # After TEARDOWN a master that lives ends the stream at once.  If this one does
-        # not, there is as much time again to try it over.
+        # A healthy master closes the stream right after TEARDOWN. Use half of the timeout, to leave
+        # time for a retry.
         teardown = self._stop is Stop.TEARDOWN
         conversation.finish(self._stop_timeout_s / 2 if teardown else LEAVE_S)
 
@@ -237,15 +236,14 @@ class SchedulerLink:
     # ---- Between streams -----------------------------------------------------
 
     def _wanted(self) -> bool:
-        """Whether to look for a master (again)."""
+        """Return whether to make another connection attempt. Raises after the connect timeout."""
         match self._stop:
             case None:
                 if self._expired:
                     raise self._unreachable()
                 return True
             case Stop.TEARDOWN:
-                # A framework that no master has named has nothing to be torn down, and
-                # another instance, should there be one, goes on.
+                # There is nothing to tear down without an id, or if another instance is active.
                 wanted = self._session.tearing_down and bool(self._session.framework_id)
                 return wanted and not self._torn_down
             case _:
@@ -259,10 +257,10 @@ class SchedulerLink:
         )
 
     def _judge(self, address: Address, error: MesosPyError | None) -> float:
-        """What the end of a stream means: raises if it is the end of all, else the pause."""
+        """Handle the end of a stream: raise a fatal error or return the reconnect delay."""
         if self._stop is not None:
             self._judge_stopped(error)
-            # Teardown goes on trying until its time is over.
+            # Retry TEARDOWN until its timeout.
             return self._timeouts.backoff_first_s if self._wanted() else 0
         if error is None:
             error = Unavailable(f"{address} ended the subscription")
@@ -272,7 +270,7 @@ class SchedulerLink:
         if lasted_s is None and isinstance(error, FINAL):
             raise error
         if self._expired:
-            # "No time left" says less than how an earlier attempt has ended.
+            # An earlier error is more informative than the timeout.
             self._tried.setdefault(str(address), error.message)
         else:
             self._tried[str(address)] = error.message
@@ -284,7 +282,9 @@ class SchedulerLink:
             self._backoff.reset()
         pause_s = self._backoff.next()
         log.warning(
-            "no link to a master" if lasted_s is None else "the link to the master is lost",
+            "cannot connect to the master"
+            if lasted_s is None
+            else "lost the connection to the master",
             master=str(address),
             why=error.message,
             again_in_s=round(pause_s, 3),
@@ -296,11 +296,11 @@ class SchedulerLink:
             # "Framework has been removed": an earlier TEARDOWN has arrived.
             self._torn_down = True
         elif self._torn_down and isinstance(error, Unavailable):
-            # It may not have arrived.
+            # TEARDOWN may have been lost.
             self._torn_down = False
 
     def _follow(self, error: NotLeader, asked: Address) -> bool:
-        """Go where a master that does not lead sends us; False if that leads nowhere."""
+        """Follow a redirect to the leader. Return False if it is missing, invalid or loops."""
         if error.leader is None:
             return False
         self._hints += 1
@@ -310,7 +310,7 @@ class SchedulerLink:
         if leader == asked or self._hints > MAX_HINTS:
             self._hints = 0
             return False
-        log.info("another master leads", asked=str(asked), leader=str(leader))
+        log.info("redirected to the leading master", asked=str(asked), leader=str(leader))
         self._detector.hint(leader)
         return True
 
@@ -320,7 +320,7 @@ class SchedulerLink:
         return asyncio.get_running_loop().time() - self._linked_at
 
     async def _unless_interrupted(self, work: Awaitable[T]) -> T | None:
-        """The result of `work`, or None as soon as something changes how to go on."""
+        """Await `work`, or return None if a stop or the connect timeout interrupts it."""
         task = asyncio.ensure_future(work)
         interrupt = asyncio.ensure_future(self._interrupt.wait())
         try:
@@ -333,7 +333,7 @@ class SchedulerLink:
             await asyncio.gather(task, interrupt, return_exceptions=True)
 
     def _expire(self) -> None:
-        """The time for the first subscription is over."""
+        """Handle the connect timeout, extending it once if an election is in progress."""
         if self._ever:
             return
         if self._electing and self._election_timeout_s:
@@ -344,13 +344,13 @@ class SchedulerLink:
         self._expired = True
         self._interrupt.set()
         if self._conversation is not None:
-            late = Unavailable(f"no answer in the {self._connect_timeout_s:g} s allowed")
+            late = Unavailable(f"no response within {self._connect_timeout_s:g} s")
             self._conversation.cut(late)
 
     def _too_late(self) -> None:
-        """The time for TEARDOWN is over."""
+        """Abort when TEARDOWN could not be delivered in time."""
         log.warning(
-            "TEARDOWN did not reach a master: the tasks end with the failover time-out",
+            "TEARDOWN did not reach a master: tasks will run until the failover timeout",
             framework=self._session.framework_id,
             failover_timeout_s=self._session.wants.info().failover_timeout,
         )

@@ -1,4 +1,4 @@
-"""What the driver answers in place of a master that cannot be asked.  Pure."""
+"""Updates and refusals that the driver generates locally for calls that it cannot send."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _LAUNCHES: Final = (Offer.Operation.LAUNCH, Offer.Operation.LAUNCH_GROUP)
 def lost_launches(
     accept: pb.Call.Accept, message: str, *, partition_aware: bool, wall_s: float
 ) -> list[TaskStatus]:
-    """What a master says of each task of an ACCEPT when it no longer has an offer of it."""
+    """Build a TASK_DROPPED or TASK_LOST status for each task of an ACCEPT with invalid offers."""
     statuses: list[TaskStatus] = []
     for operation in accept.operations:
         for task in validation.tasks_of(operation):
@@ -43,8 +43,10 @@ def lost_launches(
 
 
 def lost_others(accept: pb.Call.Accept, offer_id: str, why: str) -> list[pb.Event]:
-    """The same of operations that no status of a task can answer: those that have an id in
-    the way of a master, and a word about all."""
+    """Build the failure events for the non-launch operations of an ACCEPT with invalid offers.
+
+    The result is one REFUSED, plus OPERATION_ERROR for each operation that has an id.
+    """
     others = [each for each in accept.operations if each.type not in _LAUNCHES]
     if not others:
         return []
@@ -67,7 +69,7 @@ def refused(kind: pb.Call.Type.ValueType, field: str, value: str, why: str) -> p
 
 
 def subject_of(call: pb.Call) -> tuple[str, str]:
-    """What a call is about: the field that names it, and its value."""
+    """Return the field name and value that identify the target of a call."""
     if call.type == Call.KILL:
         return "task_id", call.kill.task_id.value
     if call.type == Call.SHUTDOWN:
@@ -82,7 +84,7 @@ def subject_of(call: pb.Call) -> tuple[str, str]:
 
 
 def error_of(refusal: pb.Event.Refused) -> MesosPyError:
-    """A refused subscription as the error that ends it."""
+    """Convert the refusal of a subscription to an exception."""
     if refusal.code == UnsupportedProtocol.code:
         return UnsupportedProtocol(refusal.message)
     if refusal.code in (InvalidValue.code, InvalidResources.code):

@@ -1,4 +1,4 @@
-"""What a framework needs or waits for, and what it is asked to give back.  Pure."""
+"""Types for declaring resource needs and interpreting revocation requests."""
 
 from __future__ import annotations
 
@@ -11,18 +11,23 @@ from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import InverseOffer, Request
 
-# What the master takes of REQUEST (master.core.needs), needs and what waits together.
+# The master's limits for one REQUEST, counting needs and waiting work together.
 MAX_NEEDS: Final = 1000
 MAX_BYTES: Final = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """`count` times `resources`, each on one agent: on `agent_id`, or on any ("").
+    """One part of a framework's demand, for `request_resources` and `state_waiting`.
 
-    `name` says in words what for.  `role`: one of the framework's ("": its first).
-    `mandatory`: the framework is of no use with less, and is to be offered nothing before
-    all of its mandatory needs can be met.
+    Attributes:
+        name: Description of what the resources are for.
+        resources: Size of one unit, which must fit on a single agent.
+        count: Number of units.
+        role: One of the framework's roles. Defaults to its first role.
+        agent_id: Required agent, or empty for any agent.
+        mandatory: Whether the framework cannot run with less. It gets no offers until all of its
+            mandatory needs can be met.
     """
 
     name: str
@@ -33,19 +38,19 @@ class Need:
     mandatory: bool = False
 
 
-# (what for, what one of them needs, how many) will do.
+# The tuple form is (name, resources, count).
 NeedLike: TypeAlias = Need | tuple[str, Resources, int]
 
 
 def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Request]:
-    """The wire form.  `waiting`: they only explain.  Raises InvalidValue."""
+    """Validate needs and convert them to protobuf. `waiting` marks them as diagnostic only."""
     requests = []
     for item in needs:
         need = item if isinstance(item, Need) else Need(*item)
         if type(need.count) is not int or not 0 < need.count < 2**32:
-            raise InvalidValue("count", need.count, "must be a whole number above zero")
+            raise InvalidValue("count", need.count, "must be a positive integer")
         if not waiting and not need.resources:
-            raise InvalidValue("resources", "", f"need {need.name!r} must be of something")
+            raise InvalidValue("resources", "", f"need {need.name!r} must not be empty")
         request = Request(name=need.name, resources=need.resources.to_proto(), count=need.count)
         if need.role:
             request.role = need.role
@@ -63,11 +68,19 @@ def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Req
 
 @dataclass(frozen=True, slots=True)
 class AskedBack:
-    """An inverse offer that asks for resources, not for the absence of a machine.
+    """A revocation request, decoded from an inverse offer by `asked_back`.
 
-    Until `deadline_s` (seconds since the epoch) the framework may end tasks of its choice
-    on the agent, launched in `role` ("": it has one only); then those of `task_ids` that
-    still run are killed, as many as it takes.
+    Before the deadline, the framework may free the resources by ending any of its tasks in the role
+    on that agent.
+
+    Attributes:
+        offer_id: Id of the inverse offer.
+        agent_id: Agent on which resources must be freed.
+        resources: Resources to free.
+        task_ids: Tasks that are killed after the deadline, as far as still necessary.
+        deadline_s: Deadline as a Unix timestamp.
+        reason: Human-readable reason for the revocation.
+        role: Role of the resources. Empty for a single-role framework.
     """
 
     offer_id: str
@@ -80,7 +93,7 @@ class AskedBack:
 
 
 def asked_back(offer: InverseOffer) -> AskedBack | None:
-    """What an inverse offer asks to be given back; None for one about maintenance."""
+    """Return the revocation request in an inverse offer, or None if it concerns maintenance."""
     if not offer.HasField("revocation"):
         return None
     return AskedBack(

@@ -1,4 +1,4 @@
-"""Which offers a scheduler holds, and what became of those it held.  Pure."""
+"""Tracking of a scheduler's outstanding and recently ended offers."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from mesos_py.base.bounded_set import Recent
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import Offer
 
-# Of this many ended offers it is still known how they ended.
+# Number of ended offers whose outcome is remembered.
 REMEMBERED: Final = 10_000
 
 
 class Held(NamedTuple):
-    """`short`: it is kept for short tasks."""
+    """An outstanding offer. `short` is true if it is restricted to short tasks."""
 
     agent_id: str
     role: str
@@ -22,13 +22,13 @@ class Held(NamedTuple):
 
 
 class OfferBook:
-    """Offers by id: held now, gone (not by our doing), or used by a call of ours."""
+    """A table of offers by id: outstanding, invalidated, or used by the scheduler."""
 
     def __init__(self) -> None:
         self.held: dict[str, Held] = {}
         self._gone: Recent[str, str] = Recent(REMEMBERED)
         self._used: Recent[str, str] = Recent(REMEMBERED)
-        # Rescinded on this stream, and not answered by us.
+        # Offers that were rescinded on this stream before the scheduler responded.
         self._late: Recent[str, None] = Recent(REMEMBERED)
 
     def add(self, offers: Iterable[Offer]) -> None:
@@ -40,19 +40,21 @@ class OfferBook:
             )
 
     def lose(self, offer_id: str, why: str) -> None:
-        """The offer ended without us."""
+        """Invalidate an outstanding offer and record the reason."""
         if self.held.pop(offer_id, None) is not None:
             self._gone.add(offer_id, why)
 
     def rescind(self, offer_id: str) -> None:
-        """The master has taken it back, perhaps since we did not answer."""
+        """Record that the master rescinded an offer."""
         if offer_id in self.held:
             self._late.add(offer_id, None)
         self.lose(offer_id, "rescinded by the master")
 
     def decline(self, offer_ids: Iterable[str]) -> list[str]:
-        """Those to be said: of the ones that are held, which is their end, and of the ones
-        that were taken back on this stream, each once."""
+        """Mark offers as declined and return the ids to send to the master.
+
+        Offers that were rescinded on the current stream are also included, once each.
+        """
         said = []
         for offer_id in offer_ids:
             if offer_id in self.held:
@@ -70,16 +72,15 @@ class OfferBook:
         self.held.clear()
 
     def use(self, offer_ids: Iterable[str], how: str) -> None:
-        """A call of ours consumes them."""
+        """Mark offers as used. `how` is the verb for later error messages, such as "declined"."""
         for offer_id in offer_ids:
             if self.held.pop(offer_id, None) is not None:
                 self._used.add(offer_id, how)
 
     def gone(self, offer_ids: Iterable[str]) -> tuple[str, str] | None:
-        """The first that is gone, and why.
+        """Return the id of the first invalidated offer and the reason, or None.
 
-        Raises InvalidValue for one that was never offered or that a call has used:
-        a mistake of the caller, where a gone offer is bad luck.
+        Raises InvalidValue for unknown or already used offers, which are caller errors, not races.
         """
         found: tuple[str, str] | None = None
         for offer_id in offer_ids:
@@ -87,15 +88,15 @@ class OfferBook:
                 continue
             how = self._used.get(offer_id)
             if how is not None:
-                raise InvalidValue("offer_ids", offer_id, f"has been {how} before")
+                raise InvalidValue("offer_ids", offer_id, f"was already {how}")
             why = self._gone.get(offer_id)
             if why is None:
-                raise InvalidValue("offer_ids", offer_id, "is not known here")
+                raise InvalidValue("offer_ids", offer_id, "is not a known offer")
             found = found or (offer_id, why)
         return found
 
     def common(self, offer_ids: list[str]) -> Held:
-        """Agent and role of offers that are all held; raises InvalidValue if they differ."""
+        """Return the agent, role and kind shared by outstanding offers, or raise InvalidValue."""
         first = self.held[offer_ids[0]]
         for offer_id in offer_ids[1:]:
             other = self.held[offer_id]
@@ -103,22 +104,21 @@ class OfferBook:
                 raise InvalidValue(
                     "offer_ids",
                     offer_id,
-                    f"is of agent {other.agent_id}, {offer_ids[0]} of {first.agent_id}: "
-                    "one call takes offers of one agent",
+                    f"is from agent {other.agent_id} but {offer_ids[0]} is from {first.agent_id}: "
+                    "all offers must be from one agent",
                 )
             if other.role != first.role:
                 raise InvalidValue(
                     "offer_ids",
                     offer_id,
-                    f"is of role {other.role}, {offer_ids[0]} of {first.role}: "
-                    "one call takes offers of one role",
+                    f"is for role {other.role} but {offer_ids[0]} is for {first.role}: all offers "
+                    "must be for one role",
                 )
             if other.short != first.short:
                 short, long = (offer_id, offer_ids[0])[:: 1 if other.short else -1]
                 raise InvalidValue(
                     "offer_ids",
                     offer_id,
-                    f"{short} is kept for short tasks, {long} is not: "
-                    "one call takes offers of one kind",
+                    f"{short} is for short tasks but {long} is not: all offers must be of one kind",
                 )
         return first

@@ -1,7 +1,4 @@
-"""What a framework has said of itself and of what it wants.  Pure.
-
-All of it is state, not message: a new subscription states it again.
-"""
+"""Framework settings that are resent on every subscription."""
 
 from __future__ import annotations
 
@@ -16,22 +13,22 @@ from mesos_py.v1.types_pb2 import FrameworkInfo, OfferFilters, Request
 
 
 class Wants:
-    """A framework's description, its suppressed roles, its filters, its stated needs."""
+    """A framework's `FrameworkInfo`, suppressed roles, offer filters and declared needs."""
 
     def __init__(self, info: FrameworkInfo) -> None:
         self._info = info
         self.suppressed: set[str] = set()
-        # What is needed, and what only waits.
+        # Set by `request_resources` and `state_waiting` respectively.
         self.needs: list[Request] = []
         self.waiting: list[Request] = []
-        # Whether any were ever stated: a master may hold them yet.
+        # Whether a REQUEST was ever made, in which case the master may still have it.
         self.stated = False
         self._min_free: OfferFilters | None = None
         self._constraints: pb.OfferConstraints.RoleConstraints | None = None
 
     @property
     def requests(self) -> list[Request]:
-        """All that REQUEST states."""
+        """The entries of a REQUEST call."""
         return [*self.needs, *self.waiting]
 
     @property
@@ -51,7 +48,7 @@ class Wants:
         return validation.is_partition_aware(self._info)
 
     def info(self) -> FrameworkInfo:
-        """The description as the master gets it, filters included."""
+        """Return a copy of the `FrameworkInfo` with the offer filters added."""
         info = FrameworkInfo()
         info.CopyFrom(self._info)
         if self._min_free is not None:
@@ -60,9 +57,11 @@ class Wants:
         return info
 
     def replace_info(self, info: FrameworkInfo) -> None:
-        """Take over a completed description; raises InvalidValue for what cannot change."""
+        """Replace the `FrameworkInfo`. Raises InvalidValue if an immutable field differs."""
         if info.id.value not in ("", self.framework_id):
-            raise InvalidValue("framework.id", info.id.value, f"is {self.framework_id} here")
+            raise InvalidValue(
+                "framework.id", info.id.value, f"cannot change from {self.framework_id!r}"
+            )
         for field in ("user", "principal", "checkpoint"):
             old, new = getattr(self._info, field), getattr(info, field)
             if old != new:
@@ -72,7 +71,7 @@ class Wants:
         self.suppressed.intersection_update(self.roles)
 
     def checked_roles(self, given: str | Iterable[str] | None) -> list[str]:
-        """The roles that a call names (none: all).  Raises InvalidValue for a foreign one."""
+        """Return `given` as a list, or all roles for None. Raises InvalidValue for other roles."""
         if given is None:
             return list(self.roles)
         named = [given] if isinstance(given, str) else list(given)
@@ -87,7 +86,7 @@ class Wants:
         min_free: Resources | Sequence[Resources] | None,
         constraints: validation.RoleConstraints | None,
     ) -> None:
-        """Replace the filters of the whole framework; None clears.  All or nothing."""
+        """Validate and then replace all offer filters. None clears a filter."""
         filters = None if min_free is None else validation.min_free_of(min_free)
         wanted = validation.role_constraints_of(hosts, constraints)
         if wanted is not None:

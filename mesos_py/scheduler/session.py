@@ -1,27 +1,21 @@
-"""The scheduler's side of a subscription, without IO.
+"""The I/O-free protocol state of a scheduler.
 
-A shell opens a stream, writes `opening()`, gives what arrives to `receive`, says
-`lost` when the stream has ended, writes what `take_calls` returns, and hands what
-`take_items` returns to the framework in that order.  Streams come and go; one session
-lives as long as the framework's scheduler.
+The shell opens a stream and writes `opening()`. It passes incoming events to `receive`, writes the
+batches from `take_calls`, delivers `take_items` in order, and calls `lost` when the stream ends.
+One session spans all reconnects:
 
-What is proof against a lost link, and how:
+- Offers expire with their subscription. A launch on an expired offer fails locally, with the status
+  that the master would have sent.
+- A launch that may have been lost is reconciled until an update for the task arrives.
+- Kills are resent until the task is known to have ended.
+- Acknowledgements and reconciliations are queued while disconnected. Reconciliations that may have
+  been lost are resent (see `unconfirmed_calls`).
+- Needs, suppressed roles and filters are resent on each subscription (see `preferences`).
+- A duplicate of an acknowledged update is acknowledged again but not delivered.
 
-- Offers die with their subscription.  A launch on a dead one is answered here, with
-  the status that a master would send, so that no task vanishes without a word.
-- A launch that may not have arrived is asked for by RECONCILE until the task is heard of.
-- Kills are said again until the task is known to have ended.
-- Acknowledgements and reconciliations made while there is no stream wait for the next;
-  reconciliations that may not have arrived are asked for again (`written.py`).
-- Needs, suppressed roles and filters are state (`wants.py`) and are stated anew.
-- An update that comes again although it was acknowledged is acknowledged again, and
-  not shown a second time: the first acknowledgement has been lost.
-
-A standby (STANDBY in place of SUBSCRIBED) makes no calls: another instance is active,
-and to that one belongs what there is to do.  So nothing waits for its promotion, which
-may be weeks away, when a kill would hit another task: what waited when it became a
-standby, and what is called for since, is answered with REFUSED, launches as above.
-Acknowledgements are left out, since the agent sends the update to the active one.
+A standby neither sends nor queues calls, because promotion may come weeks later, when a queued kill
+could hit a different task. Its pending and new calls get REFUSED, and its launches fail as above.
+Its acknowledgements are dropped, because the agent resends updates to the active instance.
 """
 
 from __future__ import annotations
@@ -56,25 +50,24 @@ from mesos_py.v1.types_pb2 import (
 Call = pb.Call
 Event = pb.Event
 
-# A batch has room for its own frame around the largest call.
+# Leave space for the batch envelope around the largest call.
 MAX_CALL_BYTES: Final = rpc.MAX_MESSAGE_BYTES - 64 * 1024
 BATCH_CALLS: Final = 10_000
 BATCH_BYTES: Final = 4 * 1024 * 1024
-# Calls that wait for a subscription; more are refused, except acknowledgements,
-# which may be dropped: the agent sends the update again.
+# Maximum number of calls queued while disconnected. Further calls raise, except that
+# acknowledgements are dropped because the agent resends the update.
 MAX_KEPT: Final = 100_000
 RECONCILE_AT_ONCE: Final = 1_000
-# Mesos: DEFAULT_HEARTBEAT_INTERVAL, for a master that names none.
+# Mesos DEFAULT_HEARTBEAT_INTERVAL, used if the master reports no interval.
 DEFAULT_HEARTBEAT_S: Final = 15.0
 
 _SMALL: Final = 256
-_STANDS_BY: Final = "another instance of the framework is active, this one stands by"
+_STANDS_BY: Final = "this instance is a standby; another instance of the framework is active"
 
 
 @dataclass(frozen=True, slots=True)
 class Disconnected:
-    """The subscription, or the place among the standbys, has ended, for `reason`; it is
-    being renewed."""
+    """Notification that the connection to the master was lost and is being re-established."""
 
     reason: str
 
@@ -83,7 +76,7 @@ Item: TypeAlias = pb.Event | Disconnected
 
 
 class SchedulerSession:
-    """See the module's docstring.  Not thread-safe: its owner locks."""
+    """A scheduler's offers, pending calls and undelivered events. The owner must lock around it."""
 
     def __init__(
         self,
@@ -96,29 +89,29 @@ class SchedulerSession:
         standby: bool = False,
         max_call_bytes: int = MAX_CALL_BYTES,
     ) -> None:
-        # Half: filters of the whole framework may come on top.
+        # Leave half of the limit for offer filters.
         validation.checked_size("framework", framework.ByteSize(), max_call_bytes // 2)
         self.wants = Wants(framework)
         self.offers = OfferBook()
-        # At most one of the two: this instance is active, or it waits at a master to be.
+        # Mutually exclusive: active or standby.
         self.subscribed = False
         self.standing_by = False
-        # Which of the two it was last.
+        # Whether this instance was active, not a standby, when last connected.
         self.was_active = False
         self.heartbeat_s = DEFAULT_HEARTBEAT_S
         self.guaranteed_share: Resources = EMPTY
-        # Why there can never be another subscription.
+        # The error that rules out resubscribing.
         self.fatal: MesosPyError | None = None
-        # No call does anything any more.
+        # Once closed, calls are ignored.
         self.closed = False
         self.tearing_down = False
         self.ignored = 0
         self._standby = standby
-        # Whether our state has changed since a SUBSCRIBE stated it.
+        # Whether the framework's settings changed after the last SUBSCRIBE was built.
         self._unsaid = False
         self._clock = clock
         self._client = client
-        # Names this process, so that none of its streams is taken for another one's.
+        # Lets the master distinguish this process from other instances of the framework.
         self._instance = instance
         self._attempts = 0
         self._max_call_bytes = max_call_bytes
@@ -134,18 +127,18 @@ class SchedulerSession:
 
     @property
     def linked(self) -> bool:
-        """Whether a master has taken us in, as the active instance or as a standby."""
+        """Whether a master has accepted this instance, as active or standby."""
         return self.subscribed or self.standing_by
 
     @property
     def writable(self) -> bool:
-        """Whether `take_calls` has something to give."""
+        """Whether `take_calls` would return a batch."""
         return self.subscribed and bool(self._out)
 
     # ---- The stream ---------------------------------------------------------
 
     def opening(self) -> pb.Calls:
-        """What a new stream begins with."""
+        """Return the SUBSCRIBE call that starts a new stream."""
         self._attempts += 1
         subscribe = self.wants.subscribe(self._client)
         subscribe.instance, subscribe.attempt = self._instance, self._attempts
@@ -175,12 +168,13 @@ class SchedulerSession:
                 self._note(event)
                 self._items.append(event)
             else:
-                # An addition of a later protocol, which its master may only send
-                # to clients that know it; nothing can be done about it here.
+                # An unknown event type from a newer protocol version.
                 self.ignored += 1
 
     def lost(self, reason: str) -> None:
-        """The stream has ended (or could not be had)."""
+        """Handle a closed or failed stream: invalidate offers, and requeue or fail pending
+        calls.
+        """
         was_linked = self.linked
         self.subscribed = self.standing_by = False
         self.offers.lose_all("its subscription has ended")
@@ -189,14 +183,14 @@ class SchedulerSession:
         waiting, self._out = [*again, *self._out], deque()
         for call, size in waiting:
             if not self.tearing_down:
-                self._keep(call, size, "the link to the master was lost", taken=True)
+                self._keep(call, size, "the connection to the master was lost", taken=True)
         if was_linked and self.fatal is None:
             self._items.append(Disconnected(reason))
 
     def take_calls(
         self, max_calls: int = BATCH_CALLS, max_bytes: int = BATCH_BYTES
     ) -> pb.Calls | None:
-        """The next batch to write, None when there is nothing."""
+        """Remove and return the next batch of calls to write, or None if there is none."""
         if not self.writable:
             return None
         batch: list[pb.Call] = []
@@ -214,11 +208,11 @@ class SchedulerSession:
         return pb.Calls(calls=batch)
 
     def take_items(self) -> list[Item]:
-        """What the framework is to be told, in order."""
+        """Remove and return the events to deliver to the framework, in order."""
         items, self._items = self._items, []
         return items
 
-    # ---- What arrives -------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def _receive_subscribed(self, event: pb.Event) -> None:
         subscribed = event.subscribed
@@ -241,14 +235,14 @@ class SchedulerSession:
             self._unsaid = False
             self._update_framework()
         if self.wants.stated:
-            # Also none: the master keeps what it heard last for us.
+            # Send even an empty list, because the master keeps the previous needs.
             self._request()
         self._items.append(event)
 
     def _receive_standby(self, event: pb.Event) -> None:
         self.heartbeat_s = event.standby.heartbeat_interval_seconds or DEFAULT_HEARTBEAT_S
         self.standing_by = True
-        # What was to be torn down belongs to another instance now.
+        # Cancel any pending teardown: another instance now owns the framework.
         self.subscribed = self.was_active = self.tearing_down = False
         waiting, self._out = self._out, deque()
         kills, self._tasks.kills = self._tasks.kills, {}
@@ -258,7 +252,7 @@ class SchedulerSession:
         self._items.append(event)
 
     def _receive_update(self, status: TaskStatus) -> bool:
-        """Note a status; says whether the framework is to see it."""
+        """Record a status update. Return whether to deliver it to the framework."""
         news = self._tasks.look_at(status)
         if news is News.ACKNOWLEDGED:
             self._acknowledge(status)
@@ -267,7 +261,7 @@ class SchedulerSession:
         return news is News.NEW
 
     def _settle(self, status: TaskStatus) -> None:
-        """Something was heard of the task."""
+        """Clear the pending launch, kill and reconciliation that `status` resolves."""
         self._tasks.heard(status)
         self._written.heard(status)
 
@@ -283,8 +277,8 @@ class SchedulerSession:
 
     def _heartbeat(self) -> None:
         self._heartbeats += 1
-        # Not at the first one, which comes right after SUBSCRIBED: a master that has
-        # just started knows no agents yet, and would declare their tasks lost.
+        # Skip the first heartbeat, which directly follows SUBSCRIBED. A new master has no agents
+        # yet and would report their tasks as lost.
         doubtful = self._tasks.doubtful
         if self.subscribed and doubtful and self._heartbeats > 1:
             self.reconcile(list(doubtful.items()))
@@ -303,7 +297,7 @@ class SchedulerSession:
         operations: Sequence[Offer.Operation],
         filters: Filters | None,
     ) -> None:
-        """ACCEPT; without any task or other operation, DECLINE."""
+        """Queue an ACCEPT, or a DECLINE if there are no tasks or other operations."""
         accept = Call.Accept(
             offer_ids=[OfferID(value=offer_id) for offer_id in offer_ids],
             operations=operations,
@@ -330,7 +324,7 @@ class SchedulerSession:
         self._decline(offer_ids, filters)
 
     def _decline(self, offer_ids: Iterable[str], filters: Filters | None) -> None:
-        # Also those that were waited for in vain, so that the master sees that we answer.
+        # Decline rescinded offers too, to show the master that the framework is responsive.
         said = self.offers.decline(offer_ids)
         if not said:
             return
@@ -357,7 +351,7 @@ class SchedulerSession:
             self._tasks.killing(call)
 
     def acknowledge(self, statuses: Iterable[TaskStatus]) -> None:
-        """Those without a uuid need none and are passed over."""
+        """Queue an acknowledgement for each status that has a UUID."""
         for status in statuses:
             if status.uuid:
                 self._tasks.acknowledged(status)
@@ -370,7 +364,7 @@ class SchedulerSession:
         self._send(self._call(Call.ACKNOWLEDGE, acknowledge=acknowledge))
 
     def reconcile(self, tasks: Sequence[validation.ReconcileLike]) -> None:
-        """Empty: all that the master knows."""
+        """Queue RECONCILE calls for `tasks`. An empty list reconciles all tasks."""
         entries = validation.reconcile_entries(tasks)
         for start in range(0, len(entries), RECONCILE_AT_ONCE) or (0,):
             part = entries[start : start + RECONCILE_AT_ONCE]
@@ -382,7 +376,7 @@ class SchedulerSession:
         self._send(self._call(Call.MESSAGE, message=message), _SMALL + size)
 
     def say(self, kind: pb.Call.Type.ValueType, **parts: object) -> None:
-        """A call on which nothing here rests."""
+        """Queue a call that does not affect the session's state."""
         self._send(self._call(kind, **parts))
 
     # ---- Calls about the framework ------------------------------------------
@@ -403,9 +397,9 @@ class SchedulerSession:
         self._state(self.wants.needs, needs.requests_of(waiting, waiting=True))
 
     def _state(self, stated: list[Request], waiting: list[Request]) -> None:
-        """One call states both, since it replaces all that was stated."""
+        """Update needs and waiting work together, because each REQUEST replaces both."""
         if len(stated) + len(waiting) > needs.MAX_NEEDS:
-            most = f"must be at most {needs.MAX_NEEDS} with what waits"
+            most = f"must be at most {needs.MAX_NEEDS} including waiting work"
             raise InvalidValue("needs", len(stated) + len(waiting), most)
         size = Call.Request(requests=[*stated, *waiting]).ByteSize()
         validation.checked_size("needs", size, min(needs.MAX_BYTES, self._max_call_bytes))
@@ -428,7 +422,7 @@ class SchedulerSession:
         self._update_framework()
 
     def update_framework(self, info: FrameworkInfo) -> None:
-        """`info` is complete (checks.complete_framework), except for the id."""
+        """Queue an UPDATE_FRAMEWORK. `info` must come from `validation.complete_framework`."""
         validation.checked_size("framework", info.ByteSize(), self._max_call_bytes // 2)
         self.wants.replace_info(info)
         self._update_framework()
@@ -439,8 +433,10 @@ class SchedulerSession:
         self._send(call, call.ByteSize())
 
     def close(self, *, teardown: bool) -> None:
-        """Later calls do nothing.  `teardown`: say TEARDOWN, after what waits to be written,
-        and if need be on a subscription to come."""
+        """Ignore all further calls.
+
+        With `teardown`, send TEARDOWN after the queued calls, resubscribing first if necessary.
+        """
         if self.closed:
             return
         if teardown:
@@ -462,11 +458,14 @@ class SchedulerSession:
         if self.subscribed:
             self._out.append((call, size))
         else:
-            why = _STANDS_BY if self.standing_by else "there is no link to a master"
+            why = _STANDS_BY if self.standing_by else "not connected to a master"
             self._keep(call, size, why)
 
     def _keep(self, call: pb.Call, size: int, why: str, taken: bool = False) -> None:
-        """A call without a subscription (`taken` while there was one) waits, or is answered."""
+        """Queue, fail or drop a call that cannot be sent now, depending on its type.
+
+        `requeued` calls were accepted before the disconnect and are exempt from the queue limit.
+        """
         kind = call.type
         if kind in STATE:
             self._unsaid = True
@@ -481,10 +480,10 @@ class SchedulerSession:
             if taken or len(self._out) < MAX_KEPT:
                 self._out.append((call, size))
             elif kind != Call.ACKNOWLEDGE:
-                raise Unavailable(f"{why}, and {MAX_KEPT} calls wait for it already")
+                raise Unavailable(f"{why}, and {MAX_KEPT} calls are already queued")
 
     def _answer_gone(self, accept: pb.Call.Accept, offer_id: str, why: str) -> None:
-        """Answer an ACCEPT as a master does that no longer has one of its offers."""
+        """Fail an ACCEPT locally, with the events that the master sends for an invalid offer."""
         for status in local_updates.lost_launches(
             accept,
             f"offer {offer_id} is gone: {why}",
@@ -494,7 +493,7 @@ class SchedulerSession:
             self._settle(status)
             self._items.append(Event(type=Event.UPDATE, update=Event.Update(status=status)))
         self._items.extend(local_updates.lost_others(accept, offer_id, f"is gone: {why}"))
-        # The rest of the call's offers comes back at once, as the master does it.
+        # Like the master, release the call's other offers without a filter.
         self._decline([item.value for item in accept.offer_ids], Filters(refuse_seconds=0))
 
 

@@ -1,6 +1,4 @@
-"""What a session remembers of tasks: launches and kills that nobody has confirmed, and
-which updates were seen.  Pure.
-"""
+"""Tracking of a scheduler's unconfirmed launches, pending kills and duplicate updates."""
 
 from __future__ import annotations
 
@@ -19,24 +17,24 @@ REMEMBERED_ACKS: Final = 50_000
 
 
 class News(Enum):
-    """What an update is to the framework."""
+    """Whether a status update is new or a duplicate."""
 
     NEW = "new"
-    # It is being shown, or has been: it will be acknowledged.
+    # Already delivered, with the acknowledgement still to be sent.
     SHOWN = "shown"
-    # It was acknowledged, and that has been lost on its way.
+    # Already acknowledged, so the acknowledgement must have been lost.
     ACKNOWLEDGED = "acknowledged"
 
 
 class TaskBook:
-    """`implicit`: updates are acknowledged once they have been shown."""
+    """Per-task state that survives reconnects. `implicit` means automatic acknowledgements."""
 
     def __init__(self, implicit: bool) -> None:
         self._implicit = implicit
-        # Launches that were written: on this stream, and on one that was lost since.
+        # Task id -> agent id of unconfirmed launches, on the current and on earlier streams.
         self._launched: dict[str, str] = {}
         self.doubtful: dict[str, str] = {}
-        # By task, until it is known to have ended.
+        # KILL calls by task id, until the task is known to have ended.
         self.kills: dict[str, pb.Call] = {}
         self._shown: Recent[bytes, None] = Recent(REMEMBERED_ACKS)
         self._acked: Recent[bytes, None] = Recent(REMEMBERED_ACKS)
@@ -47,7 +45,7 @@ class TaskBook:
                 self._launched[task.task_id.value] = task.agent_id.value
 
     def lost(self) -> None:
-        """The stream has ended: what was written may not have arrived."""
+        """Mark unconfirmed launches for reconciliation after the stream has ended."""
         self.doubtful.update(self._launched)
         self._launched.clear()
 
@@ -67,7 +65,7 @@ class TaskBook:
         self._shown.discard(status.uuid)
 
     def heard(self, status: TaskStatus) -> None:
-        """Something was said of the task."""
+        """Confirm the task's launch, and drop its pending kill if it has ended or is unknown."""
         task_id = status.task_id.value
         self._launched.pop(task_id, None)
         self.doubtful.pop(task_id, None)
@@ -80,7 +78,7 @@ class TaskBook:
             del self.kills[next(iter(self.kills))]
 
     def launching(self, tasks: Iterable[TaskInfo]) -> None:
-        """A kill of an earlier task with this id must not hit the new one."""
+        """Drop pending kills for reused task ids, so that they do not hit the new tasks."""
         for task in tasks:
             self.kills.pop(task.task_id.value, None)
 

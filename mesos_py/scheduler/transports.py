@@ -1,7 +1,6 @@
-"""How a scheduler talks to a master: over gRPC, or over the HTTP API of Mesos.
+"""Scheduler transports: gRPC and the Mesos v1 HTTP API.
 
-The text that names the master decides which of the two.  Only who uses HTTP pays for
-loading it.
+The master URL selects the transport. The HTTP client is imported only when needed.
 """
 
 from __future__ import annotations
@@ -30,15 +29,15 @@ Take: TypeAlias = Callable[[], pb.Calls | None]
 Receive: TypeAlias = Callable[[pb.Events], Awaitable[None]]
 
 HTTP: Final = "http://"
-# The leader's HTTP is found through ZooKeeper.
+# HTTP transport with leader detection through ZooKeeper.
 HTTP_ZOOKEEPER: Final = "http+zk://"
 PATH: Final = "/api/v1/scheduler"
 
 
 class Line(ABC):
-    """To one master, for one conversation."""
+    """A connection to one master that carries one subscription."""
 
-    # So many calls leave together; what is with the line has left, as far as a session knows.
+    # Maximum calls per batch. The session treats a batch as sent once the transport takes it.
     batch_calls: int = BATCH_CALLS
 
     @abstractmethod
@@ -49,7 +48,7 @@ class Line(ABC):
     @property
     @abstractmethod
     def is_up(self) -> bool:
-        """Whether somebody is at the other end."""
+        """Whether a connection to the master was established."""
 
     @abstractmethod
     async def close(self) -> None: ...
@@ -59,6 +58,8 @@ Dial: TypeAlias = Callable[[Address], Line]
 
 
 class RpcLine(Line):
+    """A gRPC connection to a master."""
+
     def __init__(self, address: Address) -> None:
         self._address = address
         self._channel: grpc.aio.Channel = rpc.open_channel(address)
@@ -84,13 +85,15 @@ class RpcLine(Line):
 
 
 class HttpLine(Line):
-    # A request takes one call.
+    """A connection to a master's HTTP scheduler API."""
+
+    # Each HTTP request carries one call.
     batch_calls = 1
 
     def __init__(self, address: Address, headers: Mapping[str, str]) -> None:
         from mesos_py.http import exchange
 
-        # What ZooKeeper says of a master has both addresses in it.
+        # An address from ZooKeeper includes both the gRPC and the HTTP port.
         http = address.http if isinstance(address, MasterAddress) else None
         self._address = http or address
         self._headers = headers
@@ -128,18 +131,17 @@ class HttpLine(Line):
 
 
 def _refused(call: pb.Call, why: str) -> pb.Event:
-    """What a master of ours says on the stream, one of Mesos in its answer to the call."""
+    """Convert a rejected HTTP call to the REFUSED event that gRPC would deliver."""
     event = pb.Event.Refused(call=call.type, code=Refused.code, message=why)
     return pb.Event(type=pb.Event.REFUSED, refused=event)
 
 
 def parse(master: str | Detector) -> tuple[Detector, Dial]:
-    """How to find the master that leads, and how to talk to it.
+    """Return the leader detector and transport factory for a master location.
 
-    `host:port`, `h1:p1,h2:p2` and `zk://h1:p1/path` are masters of ours, spoken to over gRPC,
-    as is what a Detector finds; `http://[principal:secret@]h1:p1,h2:p2` and
-    `http+zk://h1:p1/path` are spoken to over HTTP.  Raises InvalidValue, in which no secret
-    is shown.
+    `host:port[,...]`, `zk://...` and `Detector` objects use gRPC.
+    `http://[principal:secret@]host:port[,...]` and `http+zk://...` use HTTP. Raises InvalidValue,
+    with credentials masked.
     """
     if not isinstance(master, str):
         return master, RpcLine
@@ -148,10 +150,12 @@ def parse(master: str | Detector) -> tuple[Detector, Dial]:
     if scheme.startswith(HTTP_ZOOKEEPER):
         return parse_master("zk://" + text[len(HTTP_ZOOKEEPER) :]), partial(HttpLine, headers={})
     if scheme.startswith("https://"):
-        raise InvalidValue("master", hide_credentials(text), "must be http://: there is no TLS")
+        raise InvalidValue(
+            "master", hide_credentials(text), "must be http://: TLS is not supported"
+        )
     if not scheme.startswith(HTTP):
         if "@" in text and not scheme.startswith("zk://"):
-            # Whatever was meant, a secret may stand before it.
+            # The part before "@" may be a secret.
             reason = "must be host:port, http://..., zk://... or http+zk://..."
             raise InvalidValue("master", "...@" + text.rpartition("@")[2], reason)
         return parse_master(master), RpcLine

@@ -1,7 +1,6 @@
-"""Calls that were written and that nothing confirms.  Pure.
+"""Recovery of RECONCILE and SHUTDOWN calls that may have been lost with a broken stream.
 
-A stream that breaks does not say how much of it has arrived.  Launches and kills are
-asked for until something is heard of them; of these here nobody would notice the loss.
+These calls have no acknowledgement. Launches and kills are tracked separately, in `tasks`.
 """
 
 from __future__ import annotations
@@ -17,17 +16,17 @@ from mesos_py.v1.types_pb2 import TaskStatus
 
 Call = pb.Call
 
-# By then a write has arrived, or the link's keepalive has noticed that nothing does.
+# After this long, a write has either arrived or the keepalive has failed.
 ARRIVED_S: Final = 3.0 * rpc.KEEPALIVE_S
 MAX_NOTED: Final = 1_000
 
 
 class Written:
-    """Notes what is written on a stream, and says what to do about it when that is lost."""
+    """A log of the unconfirmed calls recently sent on the current stream."""
 
     def __init__(self) -> None:
         self._noted: deque[tuple[float, pb.Call, int]] = deque(maxlen=MAX_NOTED)
-        # Tasks that were asked for and not answered.
+        # Ids of tasks with an outstanding reconciliation request.
         self._asked: set[str] = set()
 
     def note(self, call: pb.Call, size: int, now_s: float) -> None:
@@ -36,10 +35,9 @@ class Written:
             self._asked.update(task.task_id.value for task in call.reconcile.tasks)
 
     def heard(self, status: TaskStatus) -> None:
-        """Something is told of a task.  A question that this answers is not put again.
+        """Stop retrying reconciliation of a task once it has a response or has ended.
 
-        Nor is one about a task that has ended: a master that has forgotten it would say
-        that it is gone, to a framework that knows how it ended.
+        The master may have forgotten an ended task and would then wrongly report it as lost.
         """
         if self._asked and (
             status.reason == TaskStatus.REASON_RECONCILIATION or status.state in TERMINAL
@@ -47,10 +45,10 @@ class Written:
             self._asked.discard(status.task_id.value)
 
     def lost(self, now_s: float, told: list[Any]) -> list[tuple[pb.Call, int]]:
-        """The stream has broken: the calls to write once more; of others, `told` gets a word.
+        """Return the RECONCILE calls to resend after the stream broke.
 
-        A question may be asked twice.  An executor must not be shut down twice, since the
-        second order could meet another one with its id.
+        SHUTDOWN is not resent, because it could hit a new executor with the same id. A REFUSED
+        event is appended to `told` instead.
         """
         again: list[tuple[pb.Call, int]] = []
         for since_s, call, size in self._noted:
@@ -60,14 +58,14 @@ class Written:
                 if not call.reconcile.tasks or self._unanswered(call):
                     again.append((call, size))
             else:
-                why = "the link to the master was lost, and it may not have arrived"
+                why = "the connection to the master was lost; the call may not have arrived"
                 told.append(local_updates.refused(call.type, *local_updates.subject_of(call), why))
         self._noted.clear()
         self._asked.clear()
         return again
 
     def _unanswered(self, call: pb.Call) -> bool:
-        """Whether some tasks of the question are open; the others are taken out of it."""
+        """Remove resolved tasks from a RECONCILE call. Return whether any tasks remain."""
         left = [task for task in call.reconcile.tasks if task.task_id.value in self._asked]
         del call.reconcile.tasks[:]
         call.reconcile.tasks.extend(left)

@@ -1,7 +1,6 @@
-"""What a framework gives us, checked and brought into the form of the wire.
+"""Validation of scheduler call arguments and their conversion to protobuf.
 
-Pure.  Raises InvalidValue or TooLarge that names the field and the value; nothing
-has been sent or changed then.
+Invalid input raises InvalidValue or TooLarge, naming the field and value, before anything is sent.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ from mesos_py.v1.types_pb2 import (
     Value,
 )
 
-# An offer or an id, as messages or as texts: wherever one is asked for.
+# Accepted argument types. Every id may be a message or a string.
 OfferLike: TypeAlias = Offer | OfferID | str
 InverseOfferLike: TypeAlias = InverseOffer | OfferID | str
 AgentLike: TypeAlias = AgentID | str
@@ -47,7 +46,7 @@ OperationLike: TypeAlias = (
 )
 RoleConstraints: TypeAlias = pb.OfferConstraints.RoleConstraints
 
-# Mesos: the longest time for which resources can be refused.
+# The maximum filter duration in Mesos.
 MAX_REFUSE_S: Final = 365 * 86400.0
 DEFAULT_FAILOVER_S: Final = 3600.0
 
@@ -62,7 +61,7 @@ def text_of(value: TaskID | AgentID | ExecutorID | OfferID | OperationID | str) 
 
 
 def offer_ids_of(offers: OfferLike | Iterable[OfferLike]) -> list[str]:
-    """The ids of one or several offers; raises InvalidValue for none or one given twice."""
+    """Return the ids of one or more offers. Raises InvalidValue if empty or duplicated."""
     if isinstance(offers, (Offer, OfferID, str)):
         offers = (offers,)
     ids = [offer.id.value if isinstance(offer, Offer) else text_of(offer) for offer in offers]
@@ -70,7 +69,7 @@ def offer_ids_of(offers: OfferLike | Iterable[OfferLike]) -> list[str]:
 
 
 def inverse_offer_ids_of(offers: InverseOfferLike | Iterable[InverseOfferLike]) -> list[str]:
-    """The same of inverse offers."""
+    """Return the ids of one or more inverse offers. Raises InvalidValue if empty or duplicated."""
     if isinstance(offers, (InverseOffer, OfferID, str)):
         offers = (offers,)
     ids = [each.id.value if isinstance(each, InverseOffer) else text_of(each) for each in offers]
@@ -87,7 +86,7 @@ def _distinct(field: str, ids: list[str]) -> list[str]:
 
 
 def tasks_of(operation: Offer.Operation) -> Sequence[TaskInfo]:
-    """The tasks that an operation launches."""
+    """Return the tasks of a LAUNCH or LAUNCH_GROUP operation, or () for other types."""
     if operation.type == Offer.Operation.LAUNCH:
         return operation.launch.task_infos
     if operation.type == Offer.Operation.LAUNCH_GROUP:
@@ -96,11 +95,10 @@ def tasks_of(operation: Offer.Operation) -> Sequence[TaskInfo]:
 
 
 def settle_tasks(operations: Iterable[Offer.Operation], agent_id: str | None) -> list[TaskInfo]:
-    """All tasks of the operations, which are ours to complete: the agent is filled in.
+    """Validate and return the tasks of `operations`, filling in missing agent ids in place.
 
-    None: the offers are gone, and with them whose they were; each task's own word stands.
-    Raises InvalidValue for an unusable id, one that is there twice, and a task that
-    names another agent than the offers'.
+    `agent_id` is None if the offers are no longer known, which leaves agent ids unchanged. Raises
+    InvalidValue for an invalid or duplicate task id, or a task for a different agent.
     """
     found: dict[str, TaskInfo] = {}
     for operation in operations:
@@ -114,14 +112,14 @@ def settle_tasks(operations: Iterable[Offer.Operation], agent_id: str | None) ->
                 raise InvalidValue(
                     f"task {task_id}: agent_id",
                     task.agent_id.value,
-                    f"the offers are of agent {agent_id}",
+                    f"the offers are from agent {agent_id}",
                 )
             found[task_id] = task
     return list(found.values())
 
 
 def reconcile_entries(tasks: Iterable[ReconcileLike]) -> list[pb.Call.Reconcile.Task]:
-    """What RECONCILE asks about: statuses, ids, or (task id, agent id)."""
+    """Convert statuses, task ids or (task id, agent id) pairs to RECONCILE entries."""
     entries = []
     for item in tasks:
         agent: AgentLike | None = None
@@ -141,7 +139,7 @@ def reconcile_entries(tasks: Iterable[ReconcileLike]) -> list[pb.Call.Reconcile.
 def operation_entries(
     operations: Iterable[OperationLike],
 ) -> list[pb.Call.ReconcileOperations.Operation]:
-    """What RECONCILE_OPERATIONS asks about: statuses, ids, or (operation id, agent id)."""
+    """Convert statuses, ids or (operation id, agent id) pairs to RECONCILE_OPERATIONS entries."""
     entries = []
     for item in operations:
         agent: AgentLike | None = None
@@ -159,11 +157,11 @@ def operation_entries(
     return entries
 
 
-# ---- Amounts and times -------------------------------------------------------
+# --- Durations and sizes -------------------------------------------------------------------------
 
 
 def filters_of(filters: FiltersLike) -> Filters | None:
-    """The wire form of filters, or of the seconds to refuse for (infinity: a year)."""
+    """Validate filters or a number of seconds, and return `Filters` capped at one year."""
     if filters is None:
         return None
     if not isinstance(filters, Filters):
@@ -176,7 +174,7 @@ def filters_of(filters: FiltersLike) -> Filters | None:
 
 
 def seconds(field: str, value: float) -> float:
-    """`value` if it is a time span; raises InvalidValue for a negative one or NaN."""
+    """Return `value` if it is a non-negative number, or raise InvalidValue."""
     if isinstance(value, bool) or not isinstance(value, float | int):
         raise InvalidValue(field, value, "must be a number of seconds")
     if math.isnan(value) or value < 0:
@@ -197,7 +195,7 @@ def kill_policy_of(grace_s: float | None) -> KillPolicy | None:
 def checked_size(what: str, size: int, limit: int) -> int:
     if size > limit:
         raise TooLarge(
-            f"{what}: {size} bytes, at most {limit} fit into one message", size=size, limit=limit
+            f"{what}: {size} bytes; the message limit is {limit}", size=size, limit=limit
         )
     return size
 
@@ -206,11 +204,11 @@ def checked_size(what: str, size: int, limit: int) -> int:
 
 
 def complete_framework(given: FrameworkInfo, user: str, hostname: str) -> FrameworkInfo:
-    """A copy of `given` with our defaults where it says nothing.
+    """Validate `given` and return a copy with the SDK's defaults filled in.
 
-    The failover time-out is an hour (zero on the wire: a framework whose link drops
-    for a moment would lose its tasks).  `checkpoint` is on: executors wait for an agent
-    that is started again.  `roles` brings the capability that they need.
+    The failover timeout defaults to one hour, because the protocol default of zero kills all tasks
+    on a brief disconnect. `checkpoint` defaults to true, so that executors survive agent restarts.
+    Setting `roles` adds the MULTI_ROLE capability.
     """
     info = FrameworkInfo()
     info.CopyFrom(given)
@@ -229,7 +227,7 @@ def complete_framework(given: FrameworkInfo, user: str, hostname: str) -> Framew
     if not info.HasField("checkpoint"):
         info.checkpoint = True
     if info.roles and info.HasField("role"):
-        raise InvalidValue("framework.role", info.role, "give either role or roles")
+        raise InvalidValue("framework.role", info.role, "set either role or roles")
     if info.roles and not _has(info, Capability.MULTI_ROLE):
         info.capabilities.add(type=Capability.MULTI_ROLE)
     return info
@@ -249,21 +247,23 @@ def _has(info: FrameworkInfo, capability: Capability.Type.ValueType) -> bool:
     return any(item.type == capability for item in info.capabilities)
 
 
-# ---- Filters of the whole framework ------------------------------------------
+# --- Offer filters -------------------------------------------------------------------------------
 
 
 def min_free_of(min_free: Resources | Sequence[Resources]) -> OfferFilters:
-    """The wire form of "only offers with at least this": one bundle, or alternatives."""
+    """Convert a minimum offer size, or a list of alternatives, to `OfferFilters`."""
     alternatives = [min_free] if isinstance(min_free, Resources) else list(min_free)
     filters = OfferFilters()
     entries = filters.min_allocatable_resources.quantities
     for bundle in alternatives:
         if bundle.ranges or bundle.sets or not bundle.scalars:
-            raise InvalidValue("min_free", str(bundle), "must be amounts such as cpus:1;mem:64")
+            raise InvalidValue(
+                "min_free", str(bundle), "must be scalar resources such as cpus:1;mem:64"
+            )
         entry = entries.add()
         for name, milli in bundle.scalars.items():
             entry.quantities[name].CopyFrom(Value.Scalar(value=milli / MILLI))
-    # No alternatives: any offer will do, also one below the master's own minimum.
+    # An empty list must still be set, because it disables the master's default minimum.
     filters.min_allocatable_resources.SetInParent()
     return filters
 
@@ -271,7 +271,7 @@ def min_free_of(min_free: Resources | Sequence[Resources]) -> OfferFilters:
 def role_constraints_of(
     hosts: Sequence[str] | None, given: RoleConstraints | None
 ) -> RoleConstraints | None:
-    """`given` and "only these hosts" together; None if there is neither."""
+    """Combine a host allowlist with other constraints. Return None if both are None."""
     if isinstance(hosts, str):
         raise InvalidValue("hosts", hosts, "must be a list of host names")
     if hosts is not None and not hosts:
@@ -291,7 +291,7 @@ def role_constraints_of(
 
 
 def check_constraints(wanted: RoleConstraints) -> None:
-    """Raises InvalidValue for what the master would refuse, such as a bad pattern."""
+    """Raise InvalidValue for constraints that the master would reject."""
     constraints.from_proto(
         "constraints", pb.OfferConstraints(role_constraints={"*": wanted}), ("*",)
     )

@@ -1,4 +1,4 @@
-"""How much is logged, and for how long: the operator's word, which ends by itself."""
+"""Temporary log level changes requested by operators."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from mesos_py.telemetry import logs
 
 log = logs.get("log")
 
-# Above what the flags say there is one step: all.
+# Every Mesos verbosity level above 0 maps to this.
 _ALL: Final = "debug"
 _LONGEST_S: Final = 365 * 86400.0
 
 
 class Verbosity:
-    """One who may ask for more; of several in a process the newest word counts.
+    """A temporary override of the process-wide log level.
 
-    Used from one event loop.
+    With several instances, the latest override wins. Use them from one event loop only.
     """
 
-    # Who has changed what is logged, as long as that holds.
+    # The instance whose override is in effect.
     _newest: ClassVar[Verbosity | None] = None
 
     def __init__(self) -> None:
@@ -31,13 +31,13 @@ class Verbosity:
 
     @property
     def level(self) -> int:
-        """Of the process; as in Mesos, 0 is what the flags say."""
+        """The process's verbosity. As in Mesos, 0 means the configured log level."""
         return 0 if Verbosity._newest is None else Verbosity._newest._level
 
     def set(self, level: int, duration_s: float) -> None:
-        """Log all (any level above 0) until the duration has passed.
+        """Enable debug logging for `duration_s`, or end the override if `level` is 0.
 
-        Raises InvalidValue for a duration that is none.
+        Raises InvalidValue unless the duration is between zero and one year.
         """
         if not 0 <= duration_s <= _LONGEST_S:
             raise InvalidValue("duration", duration_s, "must be from 0 to a year, in seconds")
@@ -48,10 +48,10 @@ class Verbosity:
             self._level, self._usual = level, logs.level()
             logs.set_level(_ALL)
             self._ending = asyncio.get_running_loop().call_later(duration_s, self.end)
-        log.info("logging level", level=level, duration_s=duration_s)
+        log.info("logging level changed", level=level, duration_s=duration_s)
 
     def end(self) -> None:
-        """Back to what the flags say, if this one's word has counted.  Idempotent."""
+        """Restore the configured level if this instance's override is in effect. Idempotent."""
         if self._ending is not None:
             self._ending.cancel()
             self._ending = None

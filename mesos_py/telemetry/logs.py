@@ -1,17 +1,16 @@
-"""Structured logs on the standard library's logging.
+"""Structured logging on top of the standard `logging` module.
 
-::
+```python
+log = logs.get("master.api")
+log.info("agent registered", agent=agent_id, cpus=4.0)
+agent_log = log.bind(agent=agent_id)
+```
 
-    log = logs.get("master.api")
-    log.info("agent registered", agent=agent_id, cpus=4.0)
-    link = log.bind(agent=agent_id)
+Messages are constant, lower case and have no final period; variable data goes in fields. Every
+record is a single line. Fields whose names suggest a secret are masked.
 
-The message is constant, lower case and without a final period; what varies is in
-the fields.  One record is always one line, whatever the values hold.  Values of
-fields whose names look like secrets never get out.
-
-Libraries call `get` only; `setup` is for the main function of a program.  Without it
-the records go to whatever handlers the program has, fields included.
+Libraries call only `get`, and programs call `setup` once. Without `setup`, records go to the
+application's own handlers with their fields included.
 """
 
 from __future__ import annotations
@@ -40,15 +39,15 @@ MAX_TRACEBACK_CHARS: Final = 20_000
 
 _SECRET = re.compile(r"token|passw|secret|credential|api_?key|private_?key", re.IGNORECASE)
 _NOT_IN_NAME = re.compile(r"[^A-Za-z0-9_.-]")
-# Text that can stand without quotes and still be told apart from its neighbours.
+# Values that need no quoting in key=value output.
 _BARE = re.compile(r"""[^\s"'=\\]+""")
 HIDDEN: Final = "***"
 
 
 class Event:
-    """The `msg` of our records: a constant message with its fields.
+    """The `msg` object of a structured record: a constant message and its fields.
 
-    Its text form is complete, so that handlers that know nothing of us show all.
+    `str()` includes the fields, so that ordinary handlers show them too.
     """
 
     __slots__ = ("fields", "message")
@@ -64,7 +63,7 @@ class Event:
 
 
 class Logger:
-    """A logger with fields that every record of it carries."""
+    """A structured logger with bound fields that are added to every record."""
 
     __slots__ = ("_bound", "_logger")
 
@@ -73,11 +72,11 @@ class Logger:
         self._bound = bound
 
     def bind(self, **fields: object) -> Logger:
-        """A logger that adds `fields` to each record; the later of two equal names wins."""
+        """Return a logger that adds `fields` to every record. Later values override earlier."""
         return Logger(self._logger, {**self._bound, **fields})
 
     def enabled(self, level: int) -> bool:
-        """Whether a record of this level would go anywhere: for fields that cost something."""
+        """Return whether `level` is enabled, so that callers can skip expensive fields."""
         return self._logger.isEnabledFor(level)
 
     def debug(self, message: str, /, **fields: object) -> None:
@@ -97,7 +96,7 @@ class Logger:
             self._log(logging.ERROR, message, fields)
 
     def exception(self, message: str, /, **fields: object) -> None:
-        """An error with the exception that is being handled, and where it came from."""
+        """Log an error with the traceback of the current exception."""
         if self._logger.isEnabledFor(logging.ERROR):
             self._log(logging.ERROR, message, fields, exc_info=True)
 
@@ -105,20 +104,20 @@ class Logger:
         self, level: int, message: str, fields: dict[str, object], exc_info: bool = False
     ) -> None:
         event = Event(message, {**self._bound, **fields} if self._bound else fields)
-        # Level 3: this method, the one for the level, and then the caller's line.
+        # Attribute the record to the caller of `info`, `debug` and so on.
         self._logger.log(level, event, exc_info=exc_info, stacklevel=3)
 
 
 def get(name: str) -> Logger:
-    """The logger for a part of the system, such as "master.api"."""
+    """Return the logger for a component, such as "master.api"."""
     return Logger(logging.getLogger(f"{ROOT}.{name}"), {})
 
 
 def setup(level: str = "info", fmt: str = "text", stream: TextIO | None = None) -> None:
-    """Send the records of this process to `stream` (stderr), ours from `level` on.
+    """Configure process-wide logging to `stream` (default stderr), replacing any earlier setup.
 
-    Those of other libraries from "warning" on.  Called again, it replaces what it
-    set up before.  Raises InvalidValue for an unknown level or format.
+    `level` applies to mesos-py loggers; other libraries log warnings and above. Raises InvalidValue
+    for an unknown level or format.
     """
     if level.lower() not in LEVELS:
         raise InvalidValue("log-level", level, f"must be one of {', '.join(LEVELS)}")
@@ -134,25 +133,25 @@ def setup(level: str = "info", fmt: str = "text", stream: TextIO | None = None) 
 
 
 def set_level(level: str) -> None:
-    """Change from which level on our records are kept; for the operator's call."""
+    """Set the level of all mesos-py loggers. Raises InvalidValue for an unknown name."""
     if level.lower() not in LEVELS:
         raise InvalidValue("log-level", level, f"must be one of {', '.join(LEVELS)}")
     logging.getLogger(ROOT).setLevel(level.upper())
 
 
 def level() -> str:
-    """From which level on our records are kept."""
+    """Return the name of the current mesos-py log level."""
     number = logging.getLogger(ROOT).getEffectiveLevel()
     known = {each: logging.getLevelNamesMapping()[each.upper()] for each in LEVELS}
     return next((each for each, least in known.items() if number <= least), LEVELS[-1])
 
 
 class _Handler(logging.StreamHandler[TextIO]):
-    """Our own type, so that `setup` finds what it has set up before."""
+    """A marker subclass that lets `setup` find and replace its own handler."""
 
 
 class TextFormatter(logging.Formatter):
-    """`2024-05-06T07:08:09.123Z INFO master.api agent registered agent=S0 cpus=4.0`."""
+    """Formatter for `2024-05-06T07:08:09.123Z INFO master.api agent registered agent=S0`."""
 
     def format(self, record: logging.LogRecord) -> str:
         text = str(record.msg) if isinstance(record.msg, Event) else one_line(_message(record))
@@ -162,7 +161,7 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """One object per line: time, level, logger, message, and the fields beside them."""
+    """Formatter for JSON lines with time, level, logger, message and the record's fields."""
 
     def format(self, record: logging.LogRecord) -> str:
         line: dict[str, object] = {
@@ -173,26 +172,26 @@ class JsonFormatter(logging.Formatter):
         if isinstance(record.msg, Event):
             line["message"] = record.msg.message
             for name, value in record.msg.fields.items():
-                # A field never hides what every line has.
+                # Rename fields that collide with the standard keys.
                 key = f"{name}_" if name in line else name
                 line[key] = HIDDEN if _SECRET.search(name) else _plain(value)
         else:
             line["message"] = _message(record)
         line.update(_trouble(record))
-        # Pure ASCII: no terminal, file or shipper takes U+2028 for a new line.
+        # ASCII output keeps log shippers from treating U+2028 as a line break.
         return json.dumps(line)
 
 
 def quoted(text: str) -> str:
-    """`text` as a value of key=value: bare if that is plain, else a JSON string."""
+    """Format a value for key=value output, quoting it as JSON if necessary."""
     if _BARE.fullmatch(text) and text.isprintable():
         return text
-    # Characters that print are kept as they are, for people who read the log.
+    # Leave printable non-ASCII text readable.
     return json.dumps(text, ensure_ascii=not text.isprintable())
 
 
 def one_line(text: str) -> str:
-    """`text` itself if it is printable, else with its control characters escaped."""
+    """Escape control characters so that `text` fits on one line."""
     return text if text.isprintable() else json.dumps(text)[1:-1]
 
 
@@ -215,7 +214,7 @@ def _text(name: str, value: object) -> str:
 
 
 def _plain(value: object) -> object:
-    """`value` made of what JSON knows; never raises, never long, no secrets inside."""
+    """Convert a field value to a size-limited JSON value, masking secret keys in mappings."""
     if value is None or isinstance(value, bool):
         return value
     # Python refuses to print an int of thousands of digits.
@@ -242,8 +241,8 @@ def _safe_str(value: object) -> str:
     try:
         return str(value)
     except Exception:
-        # A value that cannot be shown must not cost us the record.
-        return f"<{type(value).__name__} that cannot be shown>"
+        # A failing __str__ must not lose the record.
+        return f"<unprintable {type(value).__name__}>"
 
 
 def _clipped(text: str) -> str:
@@ -259,17 +258,17 @@ def _message(record: logging.LogRecord) -> str:
     try:
         return record.getMessage()
     except Exception:
-        # Another library's format string and arguments that do not fit.
+        # Another library passed arguments that do not match its format string.
         return _safe_str(record.msg)
 
 
 def _trouble(record: logging.LogRecord) -> dict[str, str]:
-    """The exception of a record as fields: what it says, and where it came from."""
+    """Return `error` and `traceback` fields for the record's exception, if it has one."""
     if not record.exc_info or record.exc_info[1] is None:
         return {}
     error = record.exc_info[1]
     out = io.StringIO()
     traceback.print_exception(error, file=out)
-    # The end is what matters: the innermost frame and the error.
+    # Keep the end, which has the innermost frame and the error.
     trace = out.getvalue().strip()[-MAX_TRACEBACK_CHARS:]
     return {"error": _clipped(f"{type(error).__name__}: {_safe_str(error)}"), "traceback": trace}

@@ -1,7 +1,6 @@
-"""Numbers about a running daemon: a thin layer on prometheus-client.
+"""A thin wrapper around prometheus-client.
 
-The registry is the caller's, so that two masters in one process (tests, the
-simulator) do not share counters.
+There is no global registry, so that several masters in one process do not share counters.
 """
 
 from __future__ import annotations
@@ -16,10 +15,10 @@ from prometheus_client.metrics_core import Metric
 
 CONTENT_TYPE: Final = CONTENT_TYPE_LATEST
 
-# Seconds: from one wake-up of the event loop to a call that somebody notices.
+# In seconds, from one event loop iteration to a noticeably slow call.
 LATENCY_BUCKETS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0)
 
-# Reasons are constant texts of ours; the bound is for the day that one is not.
+# Bounds label cardinality in case a caller passes a non-constant reason.
 MAX_DROP_REASONS: Final = 200
 OTHER: Final = "other"
 
@@ -27,10 +26,10 @@ M = TypeVar("M", bound=MetricWrapperBase)
 
 
 class Metrics:
-    """Makes and finds metrics by name, in the registry that it is given.
+    """A factory and cache for the metrics of one registry.
 
-    Asking again for a name returns the metric that is there; asking for it with
-    another type or other labels is a ValueError.
+    Requesting a name again returns the existing metric, or raises ValueError if the type or labels
+    differ.
     """
 
     def __init__(self, registry: CollectorRegistry | None = None, prefix: str = "") -> None:
@@ -41,9 +40,9 @@ class Metrics:
         self._reasons: dict[str, Counter] = {}
 
     def counter(self, name: str, help: str, labels: Sequence[str] = ()) -> Counter:
-        """A number that only grows.  `name` ends in _total."""
+        """Get or create a counter. `name` must end in _total."""
         if not name.endswith("_total"):
-            raise ValueError(f"the name of a counter ends in _total: {name!r}")
+            raise ValueError(f"a counter name must end in _total: {name!r}")
         return self._metric(
             Counter,
             name,
@@ -52,7 +51,7 @@ class Metrics:
         )
 
     def gauge(self, name: str, help: str, labels: Sequence[str] = ()) -> Gauge:
-        """A number that goes up and down."""
+        """Get or create a gauge."""
         return self._metric(
             Gauge,
             name,
@@ -67,7 +66,7 @@ class Metrics:
         labels: Sequence[str] = (),
         buckets: Sequence[float] = LATENCY_BUCKETS,
     ) -> Histogram:
-        """How amounts (usually seconds: `..._seconds`) are spread."""
+        """Get or create a histogram. The default buckets are for latencies in seconds."""
         return self._metric(
             Histogram,
             name,
@@ -78,19 +77,19 @@ class Metrics:
         )
 
     def watch(self, name: str, help: str, read: Callable[[], float]) -> None:
-        """A gauge that is read when somebody asks.  If `read` raises, it is NaN."""
+        """Register a gauge that calls `read` on each scrape and reports NaN if it raises."""
 
         def guarded() -> float:
             try:
                 return float(read())
             except Exception:
-                # One bad number must not take all others from the operator.
+                # One failing gauge must not break the whole scrape.
                 return float("nan")
 
         self.gauge(name, help).set_function(guarded)
 
     def drop(self, reason: str, count: int = 1) -> None:
-        """Count inputs that were ignored.  `reason` is a constant text, without ids."""
+        """Count ignored inputs. `reason` becomes a label, so it must be a constant string."""
         child = self._reasons.get(reason)
         if child is None:
             kept = reason if len(self._reasons) < MAX_DROP_REASONS else OTHER
@@ -100,9 +99,9 @@ class Metrics:
         child.inc(count)
 
     def snapshot(self) -> dict[str, float]:
-        """All numbers by name: `offers_total`, `drops_total{reason="unknown task"}`.
+        """Return sample values by series, such as `drops_total{reason="unknown task"}`.
 
-        Of a histogram the count and the sum.  What is not a number is left out.
+        Histograms contribute only their count and sum. NaN values are omitted.
         """
         numbers: dict[str, float] = {}
         for metric in self.registry.collect():
@@ -114,7 +113,7 @@ class Metrics:
         return numbers
 
     def render(self) -> bytes:
-        """All numbers in the Prometheus text format (`CONTENT_TYPE`)."""
+        """Return all metrics in the Prometheus text format."""
         return generate_latest(_WithoutCreated(self.registry))
 
     def _metric(
@@ -132,7 +131,7 @@ class Metrics:
 
 
 def rendered(families: Iterable[Metric]) -> bytes:
-    """Families of metrics that were made for this one answer, in the text format."""
+    """Render metric families that have no registry in the Prometheus text format."""
     return generate_latest(_Made(families))
 
 

@@ -1,4 +1,4 @@
-"""`/metrics` over HTTP, for Prometheus and whoever reads its text format."""
+"""The Prometheus `/metrics` endpoint."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ Render: TypeAlias = Callable[[], Awaitable[bytes]]
 
 
 def mount(app: web.Application, render: Render) -> None:
-    """Have `app` answer GET /metrics with what `render` gives.  It is called each time."""
+    """Register GET /metrics on `app`. Each request calls `render`."""
     app.router.add_get(PATH, answering(render))
 
 
 def answering(render: Render) -> Callable[[web.Request], Awaitable[web.Response]]:
-    """What answers GET, and refuses all else, for a server that is not aiohttp's own."""
+    """Return a `/metrics` request handler that rejects methods other than GET and HEAD."""
 
     async def answer(request: web.Request) -> web.Response:
         if request.method not in ("GET", "HEAD"):
@@ -32,7 +32,7 @@ def answering(render: Render) -> Callable[[web.Request], Awaitable[web.Response]
         try:
             text = await render()
         except Exception as error:
-            log.exception("metrics cannot be read")
+            log.exception("failed to collect metrics")
             return web.Response(status=500, text=f"{type(error).__name__}: {error}\n")
         return web.Response(body=text, headers={"Content-Type": CONTENT_TYPE})
 
@@ -40,7 +40,7 @@ def answering(render: Render) -> Callable[[web.Request], Awaitable[web.Response]
 
 
 class MetricsServer:
-    """A small server of its own, for a daemon that has no other."""
+    """A standalone HTTP server for `/metrics`."""
 
     def __init__(self, render: Render) -> None:
         app = web.Application()
@@ -51,7 +51,7 @@ class MetricsServer:
         self.port = 0
 
     async def start(self, ip: str, port: int) -> int:
-        """Bind and serve; the port (0 picks one).  Raises PortInUse."""
+        """Start listening and return the port. Port 0 picks a free one. Raises PortInUse."""
         await self._runner.setup()
         try:
             await web.TCPSite(self._runner, ip, port).start()
@@ -61,7 +61,7 @@ class MetricsServer:
             text = f"metrics-port {port} on {ip}: {reason}"
             raise PortInUse(text, ip=ip, port=port) from None
         self.port = self._runner.addresses[0][1]
-        log.info("metrics served", ip=ip, port=self.port)
+        log.info("serving metrics", ip=ip, port=self.port)
         return self.port
 
     async def close(self) -> None:

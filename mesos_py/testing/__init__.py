@@ -1,6 +1,7 @@
-"""For people who write frameworks, executors and allocators: fakes, builders, contracts.
+"""Test support for authors of frameworks, executors and plug-ins.
 
-`fake_master.FakeMaster` and `fake_agent.FakeAgent` do what a test tells them, over real
-gRPC; `fake_cluster.FakeCluster` runs tasks that take no time; `builders` make messages;
-`allocator_contract` is the suite that every allocator must pass.
+- `fake_master`, `fake_agent`: scriptable peers that use real gRPC.
+- `fake_cluster`: a simulated cluster whose tasks finish instantly.
+- `builders`: test messages with useful defaults.
+- `allocator_contract`, `isolator_contract`, `victims_contract`: pytest suites for plug-ins.
 """

@@ -1,16 +1,15 @@
-"""The contract of allocators, as tests.  For people who write one.
+"""The pytest suite that every allocator must pass.
 
-Subclass it in a test module of yours, name your factory, and let pytest collect it::
+```python
+from mesos_py.testing.allocator_contract import AllocatorContract
 
-    from mesos_py.testing.allocator_contract import AllocatorContract
+class TestMyAllocator(AllocatorContract):
+    def make(self, options):
+        return MyAllocator(options)
+```
 
-    class TestMyAllocator(AllocatorContract):
-        def make(self, options):
-            return MyAllocator(options)
-
-Every allocator must pass; only one that keeps room free on purpose may leave out a
-test, by setting it to None in the subclass and saying why beside it.  What an
-allocator is *for*, such as fair shares, is not tested here.
+An allocator that deliberately leaves resources idle may skip a test by setting it to None in the
+subclass, with a comment. The suite does not test policy goals such as fairness.
 """
 
 from __future__ import annotations
@@ -41,13 +40,13 @@ from mesos_py.testing.allocator_runs import RandomRun
 
 
 class AllocatorContract(ExplainingContract):
-    """See the module's docstring."""
+    """Conformance tests for every allocator. Subclass this and implement `make`."""
 
     # Steps of the random runs; each takes well under a millisecond.
     steps = 3000
     seeds = (1, 2, 3)
 
-    # ---- Whoever wants and may, gets ----------------------------------------
+    # --- Eligible frameworks get offers ----------------------------------------------------------
 
     def test_a_new_agent_reaches_a_waiting_framework(self) -> None:
         h = self.harness()
@@ -109,7 +108,7 @@ class AllocatorContract(ExplainingContract):
         for _ in roles:
             h.agent(f"a{len(h.agents)}")
             (grant,) = h.cycles()
-            # The next agent is for another.
+            # Leave the next agent for another framework.
             h.suppress(grant.framework_id)
         assert {grant.framework_id for grant in h.held} == set(h.frameworks)
 
@@ -127,7 +126,7 @@ class AllocatorContract(ExplainingContract):
         h.remove_framework("f")
         assert h.cycle() == []
 
-    # ---- Whoever may not, does not ------------------------------------------
+    # --- Ineligible frameworks get nothing -------------------------------------------------------
 
     def test_an_inactive_framework_gets_nothing_until_it_is_back(self) -> None:
         h = self.harness()
@@ -361,7 +360,7 @@ class AllocatorContract(ExplainingContract):
         for _ in range(1010):
             h.cycles()
             h.advance(1)
-        assert h.held, "refused for longer than was said"
+        assert h.held, "a refusal outlasted its duration"
 
     def test_decliners_do_not_keep_an_agent_from_one_with_work(self) -> None:
         h = self.harness()
@@ -374,9 +373,9 @@ class AllocatorContract(ExplainingContract):
             if grants[0].framework_id == "work":
                 return
             h.decline(grants[0])
-        raise AssertionError("nobody else was left to ask")
+        raise AssertionError("the only framework that did not decline got no offer")
 
-    # ---- Robust ---------------------------------------------------------------
+    # --- Robustness ------------------------------------------------------------------------------
 
     def test_unknown_ids_are_ignored(self) -> None:
         h = self.harness()
@@ -418,7 +417,7 @@ class AllocatorContract(ExplainingContract):
             h.agent(f"a{number}")
         assert {name for name, _ in winners(h.cycle())} == {"good"}
         assert h.allocator.failures()["bad"].count >= 1
-        assert "it burst" in h.allocator.failures()["bad"].reason
+        assert "constraint failed" in h.allocator.failures()["bad"].reason
         h.remove_framework("bad")
         assert "bad" not in h.allocator.failures()
 
@@ -429,7 +428,7 @@ class AllocatorContract(ExplainingContract):
                 h.allocator.tell(PolicyChanged("r", RolePolicy(weight=weight)))
             except InvalidValue:
                 continue
-            raise AssertionError(f"took the weight {weight}")
+            raise AssertionError(f"accepted the invalid weight {weight}")
 
     def test_the_same_events_give_the_same_grants(self) -> None:
         assert self._history(7) == self._history(7)

@@ -1,4 +1,4 @@
-"""The part of the contract of allocators that is about telling: `allocator_contract`."""
+"""The tests of `explain`, `shares` and `standings` that `AllocatorContract` inherits."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ from mesos_py.testing.allocator_runs import RandomRun
 
 
 class ExplainingContract:
-    """That an allocator tells the truth of what it does, and changes nothing by it."""
+    """Tests that an allocator's diagnostics are accurate and have no side effects."""
 
     def make(self, options: AllocatorOptions) -> Allocator:
-        """A new allocator; called several times per test."""
+        """Return a new instance of the allocator under test. A test may call this repeatedly."""
         raise NotImplementedError
 
     def harness(self, **options: Any) -> AllocatorHarness:
+        """Return a harness around a new allocator with these `AllocatorOptions` fields."""
         chosen = AllocatorOptions(**options)
         return AllocatorHarness(self.make(chosen), chosen)
 
@@ -102,7 +103,7 @@ class ExplainingContract:
         for skip in skips:
             assert isinstance(skip, Skip)
             assert skip.message
-            assert skip.code in SKIP_CODES, f"{skip.code!r} is no known code"
+            assert skip.code in SKIP_CODES, f"{skip.code!r} is not in SKIP_CODES"
         return {skip.code for skip in skips}
 
     def _history(self, seed: int, explain: bool = False) -> list[list[Grant]]:

@@ -1,8 +1,8 @@
-"""A master in small, to try an allocator on: an exact ledger and the rules for grants.
+"""A minimal master for testing allocators.
 
-`AllocatorHarness` tells the allocator what happens, runs its cycles, checks every
-grant against the rules of `mesos_py.allocation` and books it as an offer.  It keeps
-its own simple models (refusals; rules: `allocator_rules`) to say who could use what.
+`AllocatorHarness` sends events, runs allocation cycles, validates each grant and records it as an
+offer. It validates against independent models of decline filters and of role policies
+(`allocator_rules`).
 """
 
 from __future__ import annotations
@@ -34,13 +34,12 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.testing.allocator_rules import Rules
 
-# With more refusals in force for one framework, role and agent, an allocator may
-# have forgotten some.
+# An allocator may drop refusals beyond this number per framework, role and agent.
 REFUSALS_KEPT = 8
 
 
 class BookedCluster:
-    """A `ClusterView` that can be changed: totals, and who holds what."""
+    """A mutable in-memory implementation of `ClusterView`."""
 
     def __init__(self) -> None:
         self._total: dict[str, Resources] = {}
@@ -50,7 +49,7 @@ class BookedCluster:
         self._by_role: dict[str, dict[str, int]] = {}
         self._under: dict[str, dict[str, int]] = {}
         self._long: dict[str, dict[str, int]] = {}
-        # Tasks that may be revoked, and offers, by agent: whoever plays with them keeps them.
+        # Revocable tasks and offers by agent. Revocation tests maintain these themselves.
         self.tasks: dict[str, list[Tenant]] = {}
         self.offers: dict[str, list[Tenant]] = {}
 
@@ -79,26 +78,29 @@ class BookedCluster:
         return self._cluster
 
     def add_agent(self, agent_id: str, total: Resources) -> None:
+        """Add an agent with all of its resources free."""
         self._total[agent_id] = self._free[agent_id] = total
         _add(self._cluster, total.plain, 1)
 
     def remove_agent(self, agent_id: str) -> None:
-        """What is held there must have been released before."""
+        """Remove an agent. All of its grants must already be released."""
         total = self._total.pop(agent_id)
         assert self._free.pop(agent_id) == total, f"something is still held on {agent_id}"
         _add(self._cluster, total.plain, -1)
 
     def convert(self, agent_id: str, consumed: Resources, converted: Resources) -> Resources:
-        """What is free there is reserved in another way; the agent's new total."""
+        """Replace free resources `consumed` with `converted`. Return the agent's new total."""
         self._free[agent_id] = self._free[agent_id] - consumed + converted
         self._total[agent_id] = self._total[agent_id] - consumed + converted
         return self._total[agent_id]
 
     def hold(self, grant: Grant) -> None:
+        """Charge a grant to its framework and subtract it from the agent's free resources."""
         self._free[grant.agent_id] = self.free(grant.agent_id) - grant.resources
         self._count(grant, 1)
 
     def release(self, grant: Grant) -> None:
+        """Return a held grant to the agent's free resources."""
         self._free[grant.agent_id] = self.free(grant.agent_id) + grant.resources
         self._count(grant, -1)
 
@@ -119,7 +121,10 @@ def _add(amounts: dict[str, int], resources: Resources, sign: int) -> None:
 
 
 class AllocatorHarness:
-    """See the module's docstring.  Time stands still but for `advance`."""
+    """A test driver that feeds events to an allocator and validates its grants.
+
+    Time moves only through `advance` and `advance_to_wake`.
+    """
 
     def __init__(self, allocator: Allocator, options: AllocatorOptions | None = None) -> None:
         self.allocator = allocator
@@ -128,18 +133,18 @@ class AllocatorHarness:
         self.now_s = 1000.0
         self.agents: dict[str, AgentRow] = {}
         self.frameworks: dict[str, FrameworkRow] = {}
-        # What is out: grants that were neither declined nor finished, oldest first.
+        # Outstanding grants, oldest first.
         self.held: list[Grant] = []
         self._refusals: dict[tuple[str, str, str], list[Refusal]] = {}
         self.policies: dict[str, RolePolicy] = dict(self.options.policies)
-        # At the beginning of the last cycle, and who was granted something in it: by
-        # framework, agent and how long tasks may run there.
+        # Free resources at the start of the last cycle, and the (framework, agent, max_task_s) of
+        # that cycle's grants.
         self._free_before: dict[str, Resources] = {}
         self._just_granted: set[tuple[str, str, float | None]] = set()
 
     @property
     def rules(self) -> Rules:
-        """What operators allow, as things stand now."""
+        """The reference model of the current role policies."""
         ruled = {
             role: one
             for role, one in self.policies.items()
@@ -147,7 +152,7 @@ class AllocatorHarness:
         }
         return Rules(self.options, ruled, self.cluster, self.agents)
 
-    # ---- What happens ---------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def agent(
         self,
@@ -156,7 +161,7 @@ class AllocatorHarness:
         active: bool = True,
         **attributes: str,
     ) -> AgentRow:
-        """A new agent whose host name is its id."""
+        """Add an agent with the given text attributes, using its id as the host name."""
         total = resources
         if isinstance(total, str):
             total = Resources.parse_reserved(total)
@@ -167,18 +172,18 @@ class AllocatorHarness:
         return row
 
     def change_agent(self, agent_id: str, **changes: Any) -> None:
-        """`host=` counts as changed attributes, which end refusals there."""
+        """Update fields of an `AgentRow`. Changing `host` clears the agent's refusals."""
         self.agents[agent_id] = replace(self.agents[agent_id], **changes)
         if "host" in changes:
             self._forget_refusals(agent_id=agent_id)
         self.allocator.tell(AgentChanged(self.agents[agent_id], "host" in changes))
 
     def convert(self, agent_id: str, consumed: Resources, converted: Resources) -> None:
-        """What is free there is reserved in another way from now on."""
+        """Apply a reservation or volume change to an agent's free resources."""
         self.change_agent(agent_id, total=self.cluster.convert(agent_id, consumed, converted))
 
     def remove_agent(self, agent_id: str) -> None:
-        """The agent and everything on it is gone."""
+        """Remove an agent and all grants on it."""
         for grant in [grant for grant in self.held if grant.agent_id == agent_id]:
             self.held.remove(grant)
             self.cluster.release(grant)
@@ -188,13 +193,14 @@ class AllocatorHarness:
         self.allocator.tell(AgentRemoved(agent_id))
 
     def framework(self, framework_id: str, *roles: str, **fields: Any) -> FrameworkRow:
-        """A new framework; without roles its role is "*"."""
+        """Add a framework with the given roles (default "*") and `FrameworkRow` fields."""
         row = FrameworkRow(framework_id, framework_id.upper(), roles or ("*",), **fields)
         self.frameworks[framework_id] = row
         self.allocator.tell(FrameworkChanged(row))
         return row
 
     def change_framework(self, framework_id: str, **changes: Any) -> None:
+        """Update fields of a `FrameworkRow`."""
         before = self.frameworks[framework_id]
         row = self.frameworks[framework_id] = replace(before, **changes)
         for role in {*before.roles, *row.roles}:
@@ -204,7 +210,7 @@ class AllocatorHarness:
         self.allocator.tell(FrameworkChanged(row))
 
     def remove_framework(self, framework_id: str) -> None:
-        """Its offers come back; so do its tasks' resources."""
+        """Remove a framework and release its grants."""
         del self.frameworks[framework_id]
         self._forget_refusals(framework_id=framework_id)
         self.allocator.tell(FrameworkRemoved(framework_id))
@@ -212,10 +218,12 @@ class AllocatorHarness:
             self.give_back(grant)
 
     def suppress(self, framework_id: str, *roles: str) -> None:
+        """Suppress offers in the given roles, by default all roles of the framework."""
         row = self.frameworks[framework_id]
         self.change_framework(framework_id, suppressed=row.suppressed | set(roles or row.roles))
 
     def revive(self, framework_id: str, *roles: str) -> None:
+        """Revive offers and clear refusals in the given roles, by default all of them."""
         row = self.frameworks[framework_id]
         meant = roles or row.roles
         if row.suppressed & set(meant):
@@ -225,25 +233,26 @@ class AllocatorHarness:
         self.allocator.tell(Revived(framework_id, tuple(meant)))
 
     def rule(self, role: str, **fields: Any) -> RolePolicy:
-        """Operators say this of the role, and nothing else: fields of RolePolicy."""
+        """Replace a role's policy with `RolePolicy(**fields)`."""
         policy = self.policies[role] = RolePolicy(**fields)
         self.allocator.tell(PolicyChanged(role, policy))
         return policy
 
     def give_back(self, grant: Grant) -> None:
-        """An offer was rescinded, or a task that used all of it ended."""
+        """Release a grant without a filter, as when an offer is rescinded or a task ends."""
         self.held.remove(grant)
         self.cluster.release(grant)
         self.allocator.tell(Freed(grant.agent_id))
 
     def decline(self, grant: Grant, seconds: float = 5.0) -> None:
+        """Decline a grant with a filter that lasts `seconds`."""
         self.held.remove(grant)
         self.cluster.release(grant)
         self._refuse(grant, grant.resources, seconds)
         self.allocator.tell(Freed(grant.agent_id))
 
     def use(self, grant: Grant, amount: str | Resources, seconds: float = 5.0) -> Grant:
-        """Use this much of an offer and decline the rest; `give_back` ends the use."""
+        """Use `amount` of a grant and decline the rest. Return the used part, for `give_back`."""
         taken = Resources.parse(amount) if isinstance(amount, str) else amount
         used = replace(grant, resources=taken)
         rest = replace(grant, resources=grant.resources - used.resources)
@@ -255,18 +264,19 @@ class AllocatorHarness:
         return used
 
     def advance(self, seconds: float) -> None:
+        """Move the simulated clock forward."""
         self.now_s += seconds
 
     def advance_to_wake(self) -> None:
-        """To the moment for which the allocator asked."""
+        """Advance the clock to the allocator's `next_wake_s`."""
         wake_s = self.allocator.next_wake_s()
-        assert wake_s is not None, "the allocator waits for nothing"
+        assert wake_s is not None, "the allocator requested no wake-up"
         self.now_s = max(self.now_s, wake_s)
 
     # ---- Cycles ---------------------------------------------------------
 
     def cycle(self) -> list[Grant]:
-        """One cycle, its grants checked one by one and booked as offers."""
+        """Run one allocation cycle, then validate, record and return its grants."""
         self._free_before = {one: self.cluster.free(one) for one in self.agents}
         self._just_granted.clear()
         grants = self.allocator.allocate(self.cluster, self.now_s)
@@ -314,7 +324,7 @@ class AllocatorHarness:
         return None
 
     def cycles(self, most: int = 100) -> list[Grant]:
-        """Cycles until one grants nothing; all their grants."""
+        """Run up to `most` cycles, until one grants nothing, and return all grants."""
         found: list[Grant] = []
         for _ in range(most):
             grants = self.cycle()
@@ -352,11 +362,12 @@ class AllocatorHarness:
         *,
         lacking: bool = False,
     ) -> str:
-        """Why `offered` of the agent may not be granted; "" if it may.
+        """Return the reason why granting `offered` is invalid, or "" if it is valid.
 
-        `before`: what was free there when the cycle began (None: as much as now).
-        `lacking`: it holds less than it has stated to need, so that it may get several
-        parts, and what it refused when it lacked less."""
+        `before` is the agent's free resources at the start of the cycle (default: now). `lacking`
+        means that the framework has unmet needs, which exempts it from `max_offer` and from its
+        refusals.
+        """
         row = self.frameworks.get(framework_id)
         agent = self.agents.get(agent_id)
         if row is None or not row.active:
@@ -370,7 +381,7 @@ class AllocatorHarness:
         if role in row.constraints and not row.constraints[role].allows(agent.host):
             return "the constraint excludes the agent"
         if not fits_any(offered.plain, row.min_free.get(role, self.options.min_offer)):
-            return "that is less than is wanted"
+            return "below the minimum offer size"
         if not lacking and self._is_refused((framework_id, role, agent_id), offered, max_task_s):
             return "refused by the framework"
         if row.framework_id in self.allocator.waiting():
@@ -395,8 +406,9 @@ class AllocatorHarness:
         return any(milli > held.get(name, 0) for name, milli in total.items())
 
     def left_out(self) -> list[tuple[str, str, str]]:
-        """(framework, role, agent) that could be granted all that it may have of what is
-        free there; to be asked right after a cycle."""
+        """Return each (framework, role, agent) that the last cycle could have served but did
+        not.
+        """
         found = []
         rules, pairs = self.rules, list(self.competing())
         for agent_id, agent in self.agents.items():
@@ -419,7 +431,7 @@ class AllocatorHarness:
         return found
 
     def must_wake(self) -> bool:
-        """Whether somebody got a part of an agent and may get another in the next cycle."""
+        """Return whether `max_offer` deferred a grant to the next cycle."""
         if not self.options.max_offer:
             return False
         just_granted, self._just_granted = self._just_granted, set()
@@ -429,19 +441,19 @@ class AllocatorHarness:
             self._just_granted = just_granted
 
     def _had_its_part(self, framework_id: str, agent_id: str, length_s: float | None) -> bool:
-        """Whether it has to wait for the next cycle (`max_offer`)."""
+        """Return whether the framework already got its one capped grant in this cycle."""
         granted = (framework_id, agent_id, length_s) in self._just_granted
         return bool(self.options.max_offer) and granted
 
     # ---- The model of refusals --------------------------------------------
 
     def refusal_ends(self) -> list[float]:
-        """The moments to come at which a refusal ends, in order."""
+        """Return the future expiry times of all refusals, sorted."""
         ends = {one.until_s for refusals in self._refusals.values() for one in refusals}
         return sorted(end_s for end_s in ends if end_s > self.now_s)
 
     def _refuse(self, grant: Grant, resources: Resources, seconds: float) -> None:
-        """As the master does it: told before the agent is told as freed."""
+        """Record a refusal and send it to the allocator. As in the master, it precedes `Freed`."""
         until_s = self.now_s + seconds
         refusal = Refusal(
             grant.framework_id,
@@ -485,7 +497,7 @@ class AllocatorHarness:
                 del self._refusals[key]
 
     def competing(self) -> Iterator[tuple[str, str]]:
-        """(framework, role) to which offers may go."""
+        """Yield each (framework, role) that is active and not suppressed."""
         for row in self.frameworks.values():
             for role in row.roles:
                 if _competes(row, role):
@@ -510,24 +522,24 @@ def _against_rules(
     if offered.unreserved and not rules.is_enough(agent, before):
         return "too little of the agent is free"
     if max_task_s not in lengths:
-        return f"nothing is kept for tasks of {max_task_s} s"
+        return f"no capacity is set aside for tasks of {max_task_s} s"
     if not lengths[max_task_s].contains(offered):
         return f"more than {lengths[max_task_s]}, which the role may have"
     return ""
 
 
 def winners(grants: Iterable[Grant]) -> list[tuple[str, str]]:
-    """(framework, agent) of each grant, in order."""
+    """Return the (framework id, agent id) of each grant, in order."""
     return [(grant.framework_id, grant.agent_id) for grant in grants]
 
 
 def only_hosts(*hostnames: str) -> Constraint:
-    """A constraint that lets agents with these host names pass."""
+    """Return a constraint that matches only the given host names."""
     return Constraint(tuple((Term("hostname", None, "text_equals", name),) for name in hostnames))
 
 
 class RaisingConstraint(Constraint):
-    """What a broken record does: it raises wherever it is looked at."""
+    """A constraint that always raises, for testing fault isolation."""
 
     def allows(self, host: Host) -> bool:
-        raise RuntimeError("it burst")
+        raise RuntimeError("constraint failed")

@@ -1,7 +1,7 @@
-"""The contract of allocators that know what is reserved for roles, as tests.
+"""The pytest suite for allocators that support reserved resources.
 
-Beside `allocator_rules_contract`, and used like it.  Reserved amounts have names of their own
-in what is free (`mesos_py.resources.reservation_keys`).
+Use it like `allocator_contract`. `mesos_py.resources.reservation_keys` describes how reservations
+appear in `Resources`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ REFINED = (Reservation("a"), Reservation("a/x", "dynamic", "alice"))
 
 
 class ReservedRun(RuledRun):
-    """With agents that are reserved in part."""
+    """A random run whose agents have static reservations."""
 
     def _add_agent(self) -> None:
         self._born += 1
@@ -35,7 +35,7 @@ class ReservedRun(RuledRun):
 
 
 class ConvertedRun(ReservedRun):
-    """And in other parts while they run."""
+    """A random run that also creates and removes dynamic reservations."""
 
     def __init__(
         self, harness: AllocatorHarness, dice: random.Random, explain: bool = False
@@ -44,7 +44,7 @@ class ConvertedRun(ReservedRun):
         self._choices += [(3, self._convert)]
 
     def _convert(self) -> None:
-        """Something that is free is reserved, or no more."""
+        """Reserve or unreserve some free CPUs on a random agent."""
         if not self.harness.agents:
             return
         agent_id = self.dice.choice(sorted(self.harness.agents))
@@ -61,18 +61,19 @@ class ConvertedRun(ReservedRun):
 
 
 def amounts_of(text: str) -> Resources:
+    """Parse a resource string that may contain static reservations."""
     return Resources.parse_reserved(text)
 
 
 class AllocatorReservedContract:
-    """See the module's docstring."""
+    """Conformance tests for reservations. Subclass this and implement `make`."""
 
     reserved_steps = 300
-    # In the last a role below takes what is reserved for one above, and lacks less then.
+    # With seed 117, a child role reduces its unmet guarantee by using an ancestor's reservation.
     reserved_seeds = (*range(4), 117)
 
     def make(self, options: AllocatorOptions) -> Allocator:
-        """A new allocator; called several times per test."""
+        """Return a new instance of the allocator under test. A test may call this repeatedly."""
         raise NotImplementedError
 
     def _harness(self, **options: Any) -> AllocatorHarness:
@@ -152,7 +153,7 @@ class AllocatorReservedContract:
         h.decline(grant, seconds=60)
         mine = Resources({key_of("cpus", (Reservation("b", "dynamic"),)): 3000})
         h.convert("one", amounts_of("cpus:3"), mine)
-        # It was refused without that: what is reserved now is something else.
+        # The earlier refusal does not cover the new reservation.
         (again,) = h.cycle()
         assert again.resources.contains(mine)
 
@@ -233,7 +234,7 @@ class AllocatorReservedContract:
         h.framework("f", "a")
         (grant,) = h.cycle()
         h.give_back(grant)
-        # All of its own is used, which is nobody else's affair.
+        # A fully used reservation must not count against the minimum free share.
         h.cluster.hold(replace(grant, resources=amounts_of("cpus(a):6;mem(a):300")))
         h.framework("g", "b")
         (grant,) = h.cycle()

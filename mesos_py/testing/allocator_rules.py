@@ -1,8 +1,7 @@
-"""The rules of operators in their plainest form, to check allocators against.
+"""A reference model of role policies, for validating allocators.
 
-Everything is worked out from scratch each time, by trying: slow, and meant to be
-obviously right.  What the rules are is said in `mesos_py.allocation` and
-`mesos_py.policy`.
+The model recomputes everything by search, favoring obvious correctness over speed. The rules are
+specified in `mesos_py.allocation` and `mesos_py.policy`.
 """
 
 from __future__ import annotations
@@ -19,14 +18,13 @@ from mesos_py.resources.reservation_keys import before_all, plain_name, role_of,
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 _ancestors = lru_cache(maxsize=1000)(ancestors)
-# No task runs without: where a rule lets a role have no more of one, it is offered
-# nothing at all.
+# Every task needs these, so a role that may have no more of either gets no offer.
 _ESSENTIAL = ("cpus", "mem")
 
 
 @dataclass(frozen=True)
 class Rules:
-    """What may be granted, as things stand now: made anew for each question."""
+    """The limits on grants for one cluster state. Create a new instance after any change."""
 
     options: AllocatorOptions
     policies: Mapping[str, RolePolicy]
@@ -34,11 +32,12 @@ class Rules:
     agents: Mapping[str, AgentRow]
 
     def may_use(self, role: str, agent: AgentRow) -> bool:
+        """Return whether the agent is shared, or dedicated to the role or an ancestor."""
         owners = self.owners(agent)
         return not owners or any(owner in ancestors(role) for owner in owners)
 
     def is_enough(self, agent: AgentRow, free: Resources) -> bool:
-        """Whether so much is free there of what nobody has reserved that it may be offered."""
+        """Return whether the agent's free unreserved resources reach `min_offer_share`."""
         share = self.options.min_offer_share
         total, free = agent.total.unreserved.scalars, free.unreserved
         return all(free.scalars.get(name, 0) >= share * total.get(name, 0) for name in _ESSENTIAL)
@@ -46,7 +45,7 @@ class Rules:
     def bundles(
         self, role: str, agent: AgentRow, refines: bool = False
     ) -> Iterator[tuple[Resources, float | None]]:
-        """The most that the role may have there: for any task, and for short ones."""
+        """Yield the role's largest valid (resources, max_task_s) for regular and short tasks."""
         own = self.reserved(role, agent, refines)
         if not self.options.short_share:
             free = self.cluster.free(agent.agent_id).unreserved
@@ -56,7 +55,7 @@ class Rules:
         yield self.bundle(role, agent, self.for_short(agent)), self.options.short_max_s
 
     def bundle(self, role: str, agent: AgentRow, free: Resources) -> Resources:
-        """The most of `free` that the role may be granted at once."""
+        """Return the largest part of `free` that the role may get in one grant."""
         if not self.may_use(role, agent):
             return EMPTY
         most = {name: self.most(name, role, agent) for name in self._ruled_names()}
@@ -68,17 +67,17 @@ class Rules:
     # ---- Short tasks ------------------------------------------------------
 
     def for_long(self, agent: AgentRow) -> Resources:
-        """What of what is free there is for tasks of any length."""
+        """Return the agent's free unreserved resources for tasks of any duration."""
         return _cut(self.cluster.free(agent.agent_id).unreserved, self._long_room(agent))
 
     def for_short(self, agent: AgentRow) -> Resources:
-        """What of what is free there is for short tasks only."""
+        """Return the agent's free resources that are set aside for short tasks."""
         free, room = self.cluster.free(agent.agent_id).unreserved, self._long_room(agent)
         return _cut(free, {name: max(free.scalars[name] - room[name], 0) for name in free.scalars})
 
     def _long_room(self, agent: AgentRow) -> dict[str, int]:
         held = self.cluster.held_for_long(agent.agent_id)
-        # A share of what is there, whatever was reserved of it while the agent ran.
+        # Dynamic reservations do not change the size of the short-task share.
         shared = agent.total.renamed(before_all).scalars
         room = {}
         for name, total in agent.total.scalars.items():
@@ -91,8 +90,7 @@ class Rules:
     # ---- Reservations -----------------------------------------------------
 
     def reserved(self, role: str, agent: AgentRow, refines: bool) -> Resources:
-        """What is reserved there for the role, or one above it, and free: all of it may be
-        granted for any task."""
+        """Return the agent's free resources that are reserved for the role or an ancestor."""
         if not self.may_use(role, agent):
             return EMPTY
         stacks = {name: stack_of(name) for name in self.cluster.free(agent.agent_id).names()}
@@ -105,8 +103,7 @@ class Rules:
 
     @cached_property
     def _reserved_free(self) -> dict[tuple[str, str], int]:
-        """(role, resource) -> reserved for the role or one below it, and free on active
-        agents: that counts as had."""
+        """Free reservations on active agents by (role subtree, resource). They count as held."""
         found: dict[tuple[str, str], int] = {}
         for agent in self.agents.values():
             free = self.cluster.free(agent.agent_id) if agent.active else EMPTY
@@ -117,15 +114,18 @@ class Rules:
         return found
 
     def owners(self, agent: AgentRow) -> list[str]:
+        """Return the roles that the agent is dedicated to."""
         names = {agent.agent_id, *agent_names(agent.host.hostname)}
         named = [role for role, policy in self.policies.items() if policy.agents & names]
-        # Of two roles one of which is above the other it is the lower one's.
+        # A descendant's claim overrides that of its ancestor.
         return [role for role in named if not any(one.startswith(f"{role}/") for one in named)]
 
     @cached_property
     def _own_free(self) -> dict[tuple[str, str], int]:
-        """(role, resource) -> free on active agents that only the role, or one below it,
-        may use; for everybody under the role ""."""
+        """Free resources on active dedicated agents, by (role subtree, resource).
+
+        Shared agents are listed under the role "".
+        """
         found: dict[tuple[str, str], int] = {}
         for agent in self.agents.values():
             owners = self.owners(agent)
@@ -139,7 +139,7 @@ class Rules:
     # ---- Guarantees and limits --------------------------------------------
 
     def most(self, name: str, role: str, agent: AgentRow) -> int:
-        """The largest amount that breaks no limit and touches nothing that is promised."""
+        """Return the largest grant of resource `name` that respects all limits and guarantees."""
         key = name, role, bool(self.owners(agent))
         if key not in self._most:
             self._most[key] = self._try_most(*key)
@@ -160,7 +160,7 @@ class Rules:
         return low
 
     def _allowed(self, name: str, amount: int, role: str, own: bool) -> bool:
-        """Whether the role may have so much more of it (`own`: on agents of its own)."""
+        """Return whether the role may get `amount` more. `own` means on a dedicated agent."""
         for above in _ancestors(role):
             policy = self.policies.get(above)
             if policy is None or name not in policy.limit:
@@ -177,7 +177,7 @@ class Rules:
         return amount <= before - after + max(self._own_free.get(("", name), 0) - before, 0)
 
     def lacking(self, role: str, name: str) -> int:
-        """What the role lacks of its own guarantee."""
+        """Return the unmet part of the role's guarantee for resource `name`."""
         policy = self.policies[role]
         return max(policy.guarantee.get(name, 0) - self._held(role, name), 0)
 
@@ -191,13 +191,14 @@ class Rules:
         return held + self._reserved_free.get((role, name), 0)
 
     def _needed_below(self, role: str, name: str, taker: str, amount: int) -> int:
-        """What has to be kept for the roles below (of "": for all), if the taker had so
-        much more."""
+        """Return the headroom that descendants of `role` need after granting `amount` to
+        `taker`.
+        """
         return sum(self._needed(one, name, taker, amount) for one in self._below.get(role, ()))
 
     @cached_property
     def _below(self) -> dict[str, list[str]]:
-        """Roles with a policy, by the nearest one above that has one ("": none)."""
+        """Roles with a policy, grouped by their nearest ancestor with a policy ("" if none)."""
         found: dict[str, list[str]] = {}
         for role in self.policies:
             above = next((one for one in ancestors(role)[1:] if one in self.policies), "")

@@ -1,8 +1,7 @@
-"""The contract of allocators that keep the rules of operators, as tests.
+"""The pytest suite for allocators that enforce operator policies.
 
-Beside `allocator_contract`, and used like it: for allocators that know guarantees,
-limits and agents of roles (`mesos_py.policy`) and the sizes, short tasks and mandatory
-needs of `AllocatorOptions` and `Need`.  All allocators of mesos-py do.
+It covers guarantees, limits, dedicated agents, offer sizes, short-task capacity and mandatory
+needs. Use it like `allocator_contract`. All built-in allocators pass it.
 """
 
 from __future__ import annotations
@@ -20,26 +19,28 @@ from mesos_py.testing.allocator_rules_runs import RuledRun, random_options
 
 
 def amounts(**scalars: float) -> dict[str, int]:
-    """Of a policy, from amounts in their units."""
+    """Convert quantities to the thousandths that `RolePolicy` uses."""
     return {name: int(value * MILLI) for name, value in scalars.items()}
 
 
 def mandatory(cpus: float, count: int = 1, role: str = "*", **fields: Any) -> tuple[Need, ...]:
+    """Return a `needs` tuple with one mandatory need for `count` units of `cpus`."""
     return (Need(role, Resources.of(cpus=cpus), count, mandatory=True, **fields),)
 
 
 class AllocatorRulesContract:
-    """See the module's docstring."""
+    """Conformance tests for operator policies. Subclass this and implement `make`."""
 
     # Steps of the random runs; the model takes a millisecond for each.
     ruled_steps = 400
     ruled_seeds = tuple(range(12))
 
     def make(self, options: AllocatorOptions) -> Allocator:
-        """A new allocator; called several times per test."""
+        """Return a new instance of the allocator under test. A test may call this repeatedly."""
         raise NotImplementedError
 
     def harness(self, **options: Any) -> AllocatorHarness:
+        """Return a harness around a new allocator with these `AllocatorOptions` fields."""
         chosen = AllocatorOptions(**options)
         return AllocatorHarness(self.make(chosen), chosen)
 
@@ -150,12 +151,12 @@ class AllocatorRulesContract:
             self._play(h, dice, running, 40)
             for role, policy in policies.items():
                 held = h.cluster.held_under(role).get("cpus", 0)
-                assert held >= policy.guarantee["cpus"], f"{role} has but {held}, seed {seed}"
+                assert held >= policy.guarantee["cpus"], f"{role} holds only {held}, seed {seed}"
 
     def _play(
         self, h: AllocatorHarness, dice: random.Random, running: list[Grant], rounds: int
     ) -> list[Grant]:
-        """In each round one task ends; whatever is offered is filled with tasks again."""
+        """Run rounds in which one task ends and all offers are filled with new tasks."""
         for _ in range(rounds):
             if running:
                 h.give_back(running.pop(dice.randrange(len(running))))
@@ -165,7 +166,7 @@ class AllocatorRulesContract:
         return running
 
     def _filled(self, h: AllocatorHarness, grant: Grant) -> list[Grant]:
-        """Tasks of one cpu on all that was offered."""
+        """Replace a grant with as many one-CPU tasks as fit."""
         h.held.remove(grant)
         h.cluster.release(grant)
         tasks = []
@@ -231,7 +232,7 @@ class AllocatorRulesContract:
         tasks = []
         while grants := h.cycle():
             tasks.append(h.use(grants[0], "cpus:1;mem:100", seconds=0))
-        assert len(tasks) == 2, "with one task more the large one would not fit again"
+        assert len(tasks) == 2, "a third small task would leave too little for the large one"
         h.framework("large", min_free={"*": [Resources.of(cpus=3, mem=300)]})
         for _ in range(10):
             if tasks:
@@ -240,7 +241,7 @@ class AllocatorRulesContract:
                 if grant.framework_id == "large":
                     return
                 tasks.append(h.use(grant, "cpus:1;mem:100", seconds=0))
-        raise AssertionError("the large task has not found room")
+        raise AssertionError("the large task was starved")
 
     def test_a_large_agent_is_dealt_out_in_parts(self) -> None:
         h = self.harness(max_offer=Resources.of(cpus=4, mem=400))

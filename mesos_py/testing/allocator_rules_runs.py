@@ -1,4 +1,4 @@
-"""Random histories in which operators make rules and change them."""
+"""Randomized allocator tests with changing role policies."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from mesos_py.testing.allocator_runs import RandomRun
 
 
 class RuledRun(RandomRun):
-    """As RandomRun, with guarantees, limits, reservations and mandatory needs."""
+    """A random run that adds guarantees, limits, dedicated agents and mandatory needs."""
 
     roles = ("a", "a/x", "a/x/u", "a/y", "b/z", "c")
     ruled_above = ("b",)
-    # What is granted on agents of its own lets a role need less elsewhere.
+    # A grant on a dedicated agent can release quota headroom within the same cycle.
     passing = frozenset({"outranked", "quota"})
 
     def __init__(
@@ -68,7 +68,7 @@ class RuledRun(RandomRun):
 
 
 def random_options(dice: random.Random) -> AllocatorOptions:
-    """Some of the rules that hold for all roles alike."""
+    """Return options with random offer size limits and short-task share."""
     chosen: dict[str, Any] = {"seed": dice.randint(0, 1000)}
     if dice.random() < 0.3:
         chosen["min_offer_share"] = dice.choice((0.1, 0.5, 1.0))

@@ -1,4 +1,4 @@
-"""Random histories for allocators, with the rules checked after each cycle."""
+"""Randomized allocator tests that check invariants after every cycle."""
 
 from __future__ import annotations
 
@@ -15,16 +15,15 @@ _FRAMEWORKS = 6
 
 
 class RandomRun:
-    """One random event after the other, and a cycle now and then.
+    """A random sequence of cluster events and allocation cycles.
 
-    After each cycle nobody is left out who could use what is free: that finds lost
-    wake-ups.  With `explain` everybody is explained before each cycle, and what is
-    explained must agree with what then happens.
+    After each cycle, no eligible framework may be left without an offer, which detects lost
+    wake-ups. With `explain`, explanations must also agree with the next cycle's grants.
     """
 
-    # Reasons that may be over within a cycle, since others are served before.
+    # Skip reasons that can stop applying during a cycle.
     passing: Set[str] = frozenset({"outranked"})
-    # Some are above others, one is below a role that nobody names.
+    # Includes nested roles and one whose parent has no frameworks.
     roles: Sequence[str] = ("r", "r/x", "r/x/deep", "s/z", "t")
     ruled_above: Sequence[str] = ("s",)
 
@@ -36,7 +35,7 @@ class RandomRun:
         self.explain = explain
         self.history: list[list[Grant]] = []
         self._born = 0
-        # (how often, what)
+        # (weight, action)
         self._choices: list[tuple[int, Callable[[], None]]] = [
             (2, self._add_agent),
             (1, self._remove_agent),
@@ -56,6 +55,7 @@ class RandomRun:
         ]
 
     def go(self, steps: int) -> None:
+        """Perform `steps` random actions, followed by a final cycle."""
         weights = [weight for weight, _ in self._choices]
         actions = [action for _, action in self._choices]
         for action in self.dice.choices(actions, weights, k=steps):
@@ -63,6 +63,7 @@ class RandomRun:
         self.cycle()
 
     def cycle(self) -> None:
+        """Run one allocation cycle and assert the invariants."""
         h = self.harness
         waiting = self._waiting() if self.explain else set()
         if self.explain:
@@ -74,14 +75,14 @@ class RandomRun:
         left_out = h.left_out()
         assert not left_out, f"could be granted and were not: {left_out}"
         wake_s = h.allocator.next_wake_s()
-        assert wake_s is None or wake_s > h.now_s, "wakes up for what is over"
+        assert wake_s is None or wake_s > h.now_s, "the wake-up time is not in the future"
         if h.must_wake():
             assert wake_s is not None, "no wake-up though more may be granted at once"
         if self.dice.random() < 0.1:
             self._check_wake(wake_s)
 
     def _waiting(self) -> set[str]:
-        """Who is said to get nothing, whatever the order in which agents are taken."""
+        """Return the frameworks that `explain` says get nothing, regardless of agent order."""
         h = self.harness
         waiting = set()
         for framework_id in h.frameworks:
@@ -91,7 +92,7 @@ class RandomRun:
         return waiting
 
     def _check_wake(self, wake_s: float | None) -> None:
-        """If time alone lets somebody in, the wake-up must not come after that."""
+        """Assert that the allocator wakes no later than the first expiry that allows a grant."""
         h = self.harness
         now_s = h.now_s
         for end_s in h.refusal_ends():
@@ -193,7 +194,7 @@ class RandomRun:
             self.harness.give_back(self._grant())
 
     def _spurious(self) -> None:
-        """Something was freed, says somebody, and it is not so."""
+        """Send `Freed` for every agent although nothing was freed."""
         for agent_id in self.harness.agents:
             self.harness.allocator.tell(Freed(agent_id))
 

@@ -1,7 +1,7 @@
-"""The contract of allocators that know of persistent volumes, as tests.
+"""The pytest suite for allocators that support persistent volumes.
 
-Beside `allocator_reserved_contract`, and used like it.  A volume is an amount of reserved disk
-with a name of its own (`mesos_py.resources.volume_info`), which is granted whole or not at all.
+Use it like `allocator_contract`. A volume is reserved disk with its own resource key, and must
+never be split across grants.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _MINE: Final = (Reservation("a"),)
 
 
 class VolumesRun(ConvertedRun):
-    """With agents whose reserved disk is made volumes, and unmade, while they run."""
+    """A random run that also creates, resizes and destroys persistent volumes."""
 
     def __init__(
         self, harness: AllocatorHarness, dice: random.Random, explain: bool = False
@@ -47,7 +47,7 @@ class VolumesRun(ConvertedRun):
         self.harness.agent(f"v{self._born}", ";".join(parts), rack=self.dice.choice("xyz"))
 
     def _change_volume(self) -> None:
-        """One is made of disk that is free, or one that nobody uses is another then."""
+        """Create a volume from free disk, or destroy, grow or shrink an unused one."""
         if not self.harness.agents:
             return
         agent_id = self.dice.choice(sorted(self.harness.agents))
@@ -84,23 +84,23 @@ class VolumesRun(ConvertedRun):
 
 
 def volume(disk_mb: float, *stack: Reservation, volume_id: str = "v1") -> Resources:
-    """One of disk that is reserved so; for the role a if nothing is said."""
+    """Return a volume with the given reservations, by default a static one for role "a"."""
     made = key_of("disk", stack or _MINE, Volume(volume_id, "data"))
     return Resources.of(disk=disk_mb).renamed(lambda _: made)
 
 
 class AllocatorVolumesContract:
-    """See the module's docstring."""
+    """Conformance tests for persistent volumes. Subclass this and implement `make`."""
 
     volumes_steps = 300
     volumes_seeds = range(4)
 
     def make(self, options: AllocatorOptions) -> Allocator:
-        """A new allocator; called several times per test."""
+        """Return a new instance of the allocator under test. A test may call this repeatedly."""
         raise NotImplementedError
 
     def _scene(self, **options: Any) -> AllocatorHarness:
-        """With an agent on which there is a volume of the role a."""
+        """Return a harness with one agent that has a volume for role "a"."""
         chosen = AllocatorOptions(**options)
         h = AllocatorHarness(self.make(chosen), chosen)
         h.agent("one", amounts_of("cpus:4;mem:400;disk:100;cpus(a):1;disk(a):10") + volume(40))
@@ -171,7 +171,7 @@ class AllocatorVolumesContract:
         assert again.resources.contains(volume(30))
         h.decline(again, seconds=60)
         h.convert("one", volume(30) + amounts_of("disk(a):10"), volume(40))
-        # That was refused, when there was more beside it.
+        # The first refusal covers these resources again.
         assert h.cycle() == []
 
     def test_it_counts_as_disk_in_the_share_of_who_holds_it(self) -> None:

@@ -1,4 +1,4 @@
-"""Messages for tests, complete enough to be real, from few words."""
+"""Builders for valid protocol messages with defaults suited to tests."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _numbers = itertools.count(1)
 
 
 def make_framework(name: str = "test", **fields: object) -> FrameworkInfo:
-    """A framework; `fields` are those of FrameworkInfo, `id` as a text."""
+    """Build a `FrameworkInfo` from keyword fields. Pass `id` as a string."""
     framework_id = fields.pop("id", None)
     info = FrameworkInfo(name=name, **fields)  # type: ignore[arg-type]
     if framework_id is not None:
@@ -49,7 +49,7 @@ def make_offer(
     framework_id: str = "framework-1",
     executor_ids: Iterable[str] = (),
 ) -> Offer:
-    """An offer of 4 cpus, 1024 MB and ports, unless `resources` says otherwise."""
+    """Build an offer, by default with a new id, 4 CPUs, 1024 MB and ports 31000-31999."""
     what = resources or Resources.parse("cpus:4;mem:1024;ports:[31000-31999]")
     allocation = Resource.AllocationInfo(role=role)
     offer = Offer(
@@ -75,7 +75,7 @@ def make_inverse_offer(
     duration_s: float | None = None,
     framework_id: str = "framework-1",
 ) -> InverseOffer:
-    """The question whether to leave the agent before `start_s` (seconds since the epoch)."""
+    """Build a maintenance inverse offer for a window that starts at Unix time `start_s`."""
     offer = InverseOffer(
         id=OfferID(value=offer_id or f"inverse-offer-{next(_numbers)}"),
         framework_id=FrameworkID(value=framework_id),
@@ -97,8 +97,7 @@ def make_asking_back(
     reason: str = "another framework lacks what it needs",
     framework_id: str = "framework-1",
 ) -> InverseOffer:
-    """The question to give resources there back before `deadline_s` (seconds since the
-    epoch), or those tasks are killed."""
+    """Build a revocation inverse offer for `task_ids`, due at Unix time `deadline_s`."""
     offer = make_inverse_offer(offer_id, agent_id, resources=resources, framework_id=framework_id)
     offer.ClearField("unavailability")
     offer.revocation.deadline.nanoseconds = round(deadline_s * 1e9)
@@ -116,7 +115,7 @@ def make_task(
     executor: ExecutorInfo | None = None,
     data: bytes = b"",
 ) -> TaskInfo:
-    """A command task, or one for `executor`; 0.1 cpus and 16 MB unless said otherwise."""
+    """Build a command task, or a task for `executor`. It defaults to 0.1 CPUs and 16 MB."""
     task_id = task_id or f"task-{next(_numbers)}"
     task = TaskInfo(
         name=task_id,
@@ -135,6 +134,7 @@ def make_task(
 
 
 def make_executor(executor_id: str = "executor-1", command: str = "true") -> ExecutorInfo:
+    """Build a custom executor with 0.1 CPUs and 32 MB."""
     return ExecutorInfo(
         executor_id=ExecutorID(value=executor_id),
         type=ExecutorInfo.CUSTOM,
@@ -153,7 +153,10 @@ def make_status(
     source: TaskStatus.Source.ValueType = TaskStatus.SOURCE_EXECUTOR,
     reason: TaskStatus.Reason.ValueType | None = None,
 ) -> TaskStatus:
-    """A status; with a fresh uuid unless `acknowledged` is false (the master's own word)."""
+    """Build a status update with a new UUID.
+
+    With `acknowledged=False`, it comes from the master, has no UUID and needs no acknowledgement.
+    """
     status = TaskStatus(
         task_id=TaskID(value=task_id),
         state=state,

@@ -1,16 +1,14 @@
-"""An agent for tests of executors: real gRPC on a Unix socket, does what it is told.
+"""A scriptable agent for testing executors, using real gRPC on a Unix socket.
 
-::
-
-    with FakeAgent(tmp_path) as agent:
-        driver = ExecutorDriver(MyExecutor(), agent.environment)
-        driver.start()
-        agent.wait_for_subscription()
-        agent.launch(make_task("t1", executor=make_executor()))
-        agent.wait_for_status("t1", TASK_FINISHED)
-        agent.shutdown()
-
-Statuses are acknowledged at once unless `acknowledging` is set to False.
+```python
+with FakeAgent(tmp_path) as agent:
+    driver = ExecutorDriver(MyExecutor(), agent.environment)
+    driver.start()
+    agent.wait_for_subscription()
+    agent.launch(make_task("t1", executor=make_executor()))
+    agent.wait_for_status("t1", TASK_FINISHED)
+    agent.shutdown()
+```
 """
 
 from __future__ import annotations
@@ -47,7 +45,15 @@ from mesos_py.v1.types_pb2 import (
 
 
 class FakeAgent(FakeServer[Call, Event]):
-    """See the module's docstring.  `directory` holds the socket and should have a short path."""
+    """An agent that records an executor's calls and sends the events that a test requests.
+
+    Use it as a context manager. `directory` holds the Unix socket, so its path must be short. The
+    other arguments are fields of `ExecutorEnvironment`.
+
+    Attributes:
+        environment: Settings to pass to an in-process `ExecutorDriver`.
+        acknowledging: Whether status updates are acknowledged automatically (default true).
+    """
 
     def __init__(
         self,
@@ -78,7 +84,7 @@ class FakeAgent(FakeServer[Call, Event]):
 
     @property
     def environ(self) -> dict[str, str]:
-        """What an executor that is a process of its own is to find in its environment."""
+        """The environment variables for an executor that runs as a subprocess."""
         known = self.environment
         return {
             "MESOS_PY_EXECUTOR_ENDPOINT": known.agent_endpoint,
@@ -91,17 +97,17 @@ class FakeAgent(FakeServer[Call, Event]):
             "MESOS_SANDBOX": known.sandbox,
         }
 
-    # ---- What came -----------------------------------------------------------
+    # --- Received calls --------------------------------------------------------------------------
 
     def statuses(self, task_id: str | None = None) -> list[TaskStatus]:
-        """All statuses so far, of one task or of all; repeated ones come repeatedly."""
+        """Return the updates received so far, including duplicates, optionally for one task."""
         found = [call.update.status for call in self.calls if call.type == Call.UPDATE]
         return [s for s in found if task_id is None or s.task_id.value == task_id]
 
     def wait_for_status(
         self, task_id: str, state: TaskState.ValueType, timeout_s: float = PATIENCE_S
     ) -> TaskStatus:
-        """The task's status with this state, once it is there."""
+        """Wait for and return the task's update in `state`. Raises AssertionError on timeout."""
 
         def wanted(call: Call) -> bool:
             status = call.update.status
@@ -114,17 +120,20 @@ class FakeAgent(FakeServer[Call, Event]):
         found: Call = self._log.wait(wanted, 1, timeout_s)[0]
         return found.update.status
 
-    # ---- What is said --------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def launch(self, *tasks: TaskInfo) -> None:
+        """Send a LAUNCH event for each task."""
         self.send(*(Event(type=Event.LAUNCH, launch=Event.Launch(task=task)) for task in tasks))
 
     def launch_group(self, *tasks: TaskInfo) -> None:
+        """Send the tasks in one LAUNCH_GROUP event."""
         group = TaskGroupInfo(tasks=tasks)
         launch = Event.LaunchGroup(task_group=group)
         self.send(Event(type=Event.LAUNCH_GROUP, launch_group=launch))
 
     def kill(self, task_id: str, grace_s: float | None = None) -> None:
+        """Send KILL, optionally with a grace period in seconds."""
         kill = Event.Kill(task_id=TaskID(value=task_id))
         if grace_s is not None:
             grace = DurationInfo(nanoseconds=int(grace_s * 1e9))
@@ -132,16 +141,19 @@ class FakeAgent(FakeServer[Call, Event]):
         self.send(Event(type=Event.KILL, kill=kill))
 
     def message(self, data: bytes) -> None:
+        """Send a framework message to the executor."""
         self.send(Event(type=Event.MESSAGE, message=Event.Message(data=data)))
 
     def shutdown(self) -> None:
+        """Send SHUTDOWN to the executor."""
         self.send(Event(type=Event.SHUTDOWN))
 
     def acknowledge(self, status: TaskStatus) -> None:
+        """Acknowledge a status update, for tests that turn off `acknowledging`."""
         self.send(_acknowledged(status))
 
     def error(self, message: str) -> None:
-        """Say ERROR and end the stream."""
+        """Send ERROR and close the stream."""
         self.end_with(Event(type=Event.ERROR, error=Event.Error(message=message)))
 
     # ---- On the loop ---------------------------------------------------------

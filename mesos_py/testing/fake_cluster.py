@@ -1,13 +1,9 @@
-"""A master with agents that run tasks, all of them pretended: for trying out a framework.
+"""A simulated cluster for testing schedulers end to end.
 
-::
-
-    with FakeCluster({"a1": Resources.of(cpus=4, mem=512)}) as cluster:
-        SchedulerDriver(MyScheduler(), framework, cluster.address).run()
-
-Tasks take no time: each status follows when the one before it was acknowledged.  Offers
-are made as soon as something is free and nothing of that agent is on offer; what was
-refused comes back when something else becomes free there, or with REVIVE.
+```python
+with FakeCluster({"a1": Resources.of(cpus=4, mem=512)}) as cluster:
+    SchedulerDriver(MyScheduler(), framework, cluster.address).run()
+```
 """
 
 from __future__ import annotations
@@ -55,11 +51,17 @@ class _Task:
 
 
 class FakeCluster(FakeMaster):
-    """See the module's docstring.
+    """A fake master that makes offers and simulates tasks without running them.
 
-    agents: what each has, by id; the id is its host name too.
-    outcome: the states that a task goes through, the last one terminal (or none: it
-        stays where it is until it is killed).
+    Each status update is sent as soon as the previous one is acknowledged. Free resources are
+    offered immediately, with at most one offer per agent. Declined resources are offered again
+    after REVIVE or when a task on that agent ends.
+
+    Args:
+        agents: Resources by agent id. The id is also the host name.
+        outcome: Function that returns the states a task goes through. If the last one is not
+            terminal, the task stays in it until killed. By default, tasks finish successfully.
+        heartbeat_s: Heartbeat interval reported to the scheduler.
     """
 
     def __init__(
@@ -81,9 +83,9 @@ class FakeCluster(FakeMaster):
     def _on_subscribed(self) -> None:
         for agent in self._agents.values():
             self._take_back(agent)
-            agent.refused = False  # by a subscription that has ended
+            agent.refused = False  # filters end with their subscription
         for task in self._tasks.values():
-            # It may have been lost with the last stream: an agent repeats it.
+            # Resend unacknowledged updates, as a real agent does.
             if task.status is not None:
                 self.reply(update_event(task.status))
         self._offer()
@@ -126,7 +128,7 @@ class FakeCluster(FakeMaster):
             self.reply(Event(type=Event.OFFERS, offers=Event.Offers(offers=offers)))
 
     def _take_back(self, agent: _Agent) -> None:
-        """The agent's offer, if there is one, has ended."""
+        """Return the agent's outstanding offer, if any, to its free resources."""
         if agent.offer_id is not None:
             _, resources = self._offered.pop(agent.offer_id)
             agent.free = agent.free + resources

@@ -1,17 +1,15 @@
-"""A master for tests of frameworks: real gRPC on loopback, and it does what it is told.
+"""A scriptable master for testing schedulers, using real gRPC on loopback.
 
-::
+```python
+with FakeMaster() as master:
+    driver = SchedulerDriver(MyScheduler(), framework, master.address)
+    driver.start()
+    master.wait_for_subscription()
+    master.offer(make_offer("o1"))
+    [accept] = master.wait_for(Call.ACCEPT)
+```
 
-    with FakeMaster() as master:
-        driver = SchedulerDriver(MyScheduler(), framework, master.address)
-        driver.start()
-        master.wait_for_subscription()
-        master.offer(make_offer("o1"))
-        [accept] = master.wait_for(Call.ACCEPT)
-
-It decides nothing by itself, but that of several instances that stand by (SUBSCRIBE with
-`standby`) the first is subscribed and the next when it goes.  One that runs tasks is
-`fake_cluster.FakeCluster`.
+Use `fake_cluster.FakeCluster` for automatic offers and status updates.
 """
 
 from __future__ import annotations
@@ -45,10 +43,15 @@ from mesos_py.v1.types_pb2 import (
 
 
 class FakeMaster(FakeServer[Call, Event]):
-    """See the module's docstring.
+    """A master that records a scheduler's calls and sends the events that a test requests.
 
-    heartbeat_s: the interval told to schedulers; a HEARTBEAT is sent after SUBSCRIBED and
-        whenever `heartbeat` is called, so that no test depends on time.
+    Use it as a context manager. By itself, it only accepts subscriptions and promotes standby
+    instances in order of arrival.
+
+    Args:
+        heartbeat_s: Interval reported to schedulers. To keep tests deterministic, heartbeats are
+            sent only after SUBSCRIBED and when `heartbeat` is called.
+        guaranteed_share: Guarantee reported in SUBSCRIBED.
     """
 
     def __init__(
@@ -67,67 +70,75 @@ class FakeMaster(FakeServer[Call, Event]):
 
     @property
     def address(self) -> str:
+        """The `host:port` to pass to the scheduler driver."""
         return f"127.0.0.1:{self._port}"
 
-    # ---- What is said --------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def offer(self, *offers: Offer) -> None:
+        """Send the offers in one OFFERS event."""
         self.send(Event(type=Event.OFFERS, offers=Event.Offers(offers=offers)))
 
     def rescind(self, offer_id: str) -> None:
+        """Send RESCIND for an offer."""
         rescind = Event.Rescind(offer_id=OfferID(value=offer_id))
         self.send(Event(type=Event.RESCIND, rescind=rescind))
 
     def inverse_offer(self, *offers: InverseOffer) -> None:
+        """Send the inverse offers in one INVERSE_OFFERS event."""
         inverse_offers = Event.InverseOffers(inverse_offers=offers)
         self.send(Event(type=Event.INVERSE_OFFERS, inverse_offers=inverse_offers))
 
     def rescind_inverse_offer(self, offer_id: str) -> None:
+        """Send RESCIND_INVERSE_OFFER for an inverse offer."""
         rescind = Event.RescindInverseOffer(inverse_offer_id=OfferID(value=offer_id))
         self.send(Event(type=Event.RESCIND_INVERSE_OFFER, rescind_inverse_offer=rescind))
 
     def answer_needs(
         self, accepted: Iterable[Request] = (), *, admitted: bool = True, message: str = ""
     ) -> None:
-        """Say what became of the needs that the framework has stated."""
+        """Send a NEEDS event in response to `request_resources`."""
         needs = Event.Needs(accepted=accepted, admitted=admitted, message=message)
         self.send(Event(type=Event.NEEDS, needs=needs))
 
     def guarantee(self, *resources: Resource) -> None:
-        """Say that the framework is guaranteed that from now on."""
+        """Change the framework's guaranteed share and send GUARANTEE."""
         self.guaranteed_share = list(resources)
         guarantee = Event.Guarantee(resources=resources)
         self.send(Event(type=Event.GUARANTEE, guarantee=guarantee))
 
     def update(self, *statuses: TaskStatus) -> None:
+        """Send an UPDATE event for each status."""
         self.send(*(update_event(status) for status in statuses))
 
     def message(self, agent_id: str, executor_id: str, data: bytes) -> None:
+        """Send a framework message on behalf of an executor."""
         message = Event.Message(
             agent_id=AgentID(value=agent_id), executor_id=ExecutorID(value=executor_id), data=data
         )
         self.send(Event(type=Event.MESSAGE, message=message))
 
     def failure(self, agent_id: str, executor_id: str = "", status: int | None = None) -> None:
-        """An agent is lost or, with `executor_id`, an executor has ended."""
+        """Send FAILURE for a lost agent or, with `executor_id`, for an exited executor."""
         failure = Event.Failure(agent_id=AgentID(value=agent_id), status=status)
         if executor_id:
             failure.executor_id.value = executor_id
         self.send(Event(type=Event.FAILURE, failure=failure))
 
     def heartbeat(self) -> None:
+        """Send one HEARTBEAT event."""
         self.send(Event(type=Event.HEARTBEAT))
 
     def error(self, message: str) -> None:
-        """Say ERROR and end the stream: the subscription is over for good."""
+        """Send a fatal ERROR and close the stream."""
         self.end_with(Event(type=Event.ERROR, error=Event.Error(message=message)))
 
     def does_not_lead(self, leader: str | None) -> None:
-        """Send the next subscriptions away, to `leader` if that is known."""
+        """Reject new subscriptions with NotLeader, redirecting to `leader` if given."""
         self.refusal = NotLeader(leader)
 
     def wait_for_standby(self, count: int = 1, timeout_s: float = PATIENCE_S) -> None:
-        """Until `count` streams have been answered with STANDBY, since the beginning."""
+        """Wait until a total of `count` streams have received STANDBY."""
         self._stood_by.wait(lambda _: True, count, timeout_s)
 
     # ---- On the loop ---------------------------------------------------------
@@ -178,7 +189,9 @@ class FakeMaster(FakeServer[Call, Event]):
             stream.queue.put_nowait(self._batch(events))
 
     def _on_waiting_call(self, stream: Stream, call: Call) -> None:
-        refused = Event.Refused(call=call.type, code="refused", message="this instance stands by")
+        refused = Event.Refused(
+            call=call.type, code="refused", message="this instance is a standby"
+        )
         stream.queue.put_nowait(self._batch([Event(type=Event.REFUSED, refused=refused)]))
 
 
@@ -192,6 +205,7 @@ class _Service(SchedulerServiceServicer):
 
 
 def update_event(status: TaskStatus) -> Event:
+    """Wrap a task status in an UPDATE event."""
     return Event(type=Event.UPDATE, update=Event.Update(status=status))
 
 

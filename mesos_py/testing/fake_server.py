@@ -1,5 +1,4 @@
-"""What the fake master and the fake agent share: a gRPC server of streams of batches,
-on a thread of its own, that does what a test tells it."""
+"""The threaded gRPC server underlying `FakeMaster` and `FakeAgent`."""
 
 from __future__ import annotations
 
@@ -26,23 +25,25 @@ Event = TypeVar("Event")
 
 
 class Stream:
-    """One stream, begun with `call`.  Made and used on the fake's loop."""
+    """A client's stream and its opening call. Use it only on the server's event loop."""
 
     def __init__(self, call: Any) -> None:
         self.call = call
-        # Its place among those that wait, as last told to it.
+        # The standby position last sent to the client.
         self.told: int | None = None
         self.queue: asyncio.Queue[Any] = asyncio.Queue()
 
 
 class FakeServer(ABC, Generic[Call, Event]):
-    """Methods without an underscore are for the test's thread, unless they say otherwise;
-    they return when the thing is done."""
+    """Base class of scriptable fakes that record calls and send events.
+
+    Unless noted, public methods are for the test's thread and block until they take effect.
+    """
 
     def __init__(self, name: str) -> None:
-        # What the next streams get in place of an answer.
+        # If set, new streams are rejected with this event or error.
         self.refusal: Event | MesosPyError | None = None
-        # Accept streams and calls, say nothing at all.
+        # If true, accept streams but never respond to SUBSCRIBE.
         self.silent = False
         self._name = name
         self._thread: LoopThread | None = None
@@ -50,10 +51,10 @@ class FakeServer(ABC, Generic[Call, Event]):
         self._log = Log()
         self._answered = Log()
         self._current: Stream | None = None
-        # Streams that take the place of the present one when it ends, in order.
+        # Standby streams, in order of promotion.
         self._waiting: list[Stream] = []
 
-    # ---- Life ----------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     def __exit__(
         self,
@@ -69,11 +70,11 @@ class FakeServer(ABC, Generic[Call, Event]):
         self.start_server()
 
     def stop_server(self) -> None:
-        """Die: every stream ends, new ones are refused by the system."""
+        """Simulate a crash: close all streams and stop listening."""
         self._loop.wait(self._stop())
 
     def start_server(self) -> None:
-        """Come (back) at the same address."""
+        """Start or restart the server at the same address."""
         self._loop.wait(self._start())
 
     async def _start(self) -> None:
@@ -93,40 +94,43 @@ class FakeServer(ABC, Generic[Call, Event]):
             raise AssertionError(f"use the {self._name} in a `with` block")
         return self._thread
 
-    # ---- What came -----------------------------------------------------------
+    # --- Received calls --------------------------------------------------------------------------
 
     @property
     def calls(self) -> list[Call]:
-        """All calls so far, SUBSCRIBE included."""
+        """All calls received so far, including SUBSCRIBE."""
         return self._log.all()
 
     def forget_calls(self) -> None:
+        """Clear the recorded calls."""
         self._log.clear()
 
     def wait_for(self, kind: int, count: int = 1, timeout_s: float = PATIENCE_S) -> list[Call]:
-        """The calls of this type, once there are `count`; AssertionError if that is late."""
+        """Wait for `count` calls of type `kind` and return them, or raise AssertionError."""
         return self._log.wait(lambda call: call.type == kind, count, timeout_s)
 
     def wait_for_subscription(self, count: int = 1, timeout_s: float = PATIENCE_S) -> None:
-        """Until the `count`-th stream has been answered with SUBSCRIBED."""
+        """Wait until a total of `count` streams have received SUBSCRIBED."""
         self._answered.wait(lambda _: True, count, timeout_s)
 
-    # ---- What is said --------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def send(self, *events: Event) -> None:
-        """Send events on the present stream, as one batch."""
+        """Send events as one batch on the current stream."""
         self._loop.do(lambda: self._put(self._batch(list(events))))
 
     def cut(self, error: MesosPyError | None = None) -> None:
-        """End the present stream with `error` (Unavailable)."""
-        self._loop.do(lambda: self._put(error or Unavailable(f"the {self._name} cut the stream")))
+        """Abort the current stream with `error`, by default Unavailable."""
+        self._loop.do(
+            lambda: self._put(error or Unavailable(f"the {self._name} aborted the stream"))
+        )
 
     def end(self) -> None:
-        """End the present stream in order."""
+        """Close the current stream normally."""
         self._loop.do(lambda: self._put(None))
 
     def end_with(self, event: Event) -> None:
-        """Say one last thing on the present stream."""
+        """Send a final event and close the current stream."""
 
         def put() -> None:
             self._put(self._batch([event]))
@@ -135,54 +139,54 @@ class FakeServer(ABC, Generic[Call, Event]):
         self._loop.do(put)
 
     def reply(self, *events: Event) -> None:
-        """Like `send`, for subclasses on the fake's loop; nothing if there is no stream."""
+        """Send events from the server's event loop, if there is a stream. For subclasses."""
         if self._current is not None:
             self._current.queue.put_nowait(self._batch(list(events)))
 
     def _put(self, what: Any) -> None:
         if self._current is None:
-            raise AssertionError("nobody is subscribed")
+            raise AssertionError("no client is subscribed")
         self._current.queue.put_nowait(what)
 
     # ---- For subclasses: on the fake's loop ----------------------------------
 
     @abstractmethod
     def _bind(self, server: grpc.aio.Server) -> None:
-        """Add the service and the address."""
+        """Register the gRPC service and bind its address."""
 
     @abstractmethod
     def _batch(self, events: list[Event]) -> Any:
-        """The message that carries events."""
+        """Wrap events in the service's batch message."""
 
     @abstractmethod
     def _answer(self, call: Call) -> list[Event]:
-        """The first events on a stream that began with `call`."""
+        """Return the events that respond to a SUBSCRIBE call."""
 
     def _on_call(self, call: Call) -> None:
-        """A call after the first has arrived."""
+        """Handle a call that follows SUBSCRIBE."""
 
     def _on_subscribed(self) -> None:
-        """The first answer has been sent."""
+        """Handle a new subscription, after its response was sent."""
 
     def _waits(self, call: Call) -> bool:
-        """Whether the stream that begins with `call` waits for the end of the present one."""
+        """Return whether the stream opened by `call` should become a standby."""
         return False
 
     def _tell_waiting(self) -> None:
-        """The streams that wait have changed, or their order."""
+        """Send new positions to the standby streams after the queue has changed."""
 
     def _on_waiting_call(self, stream: Stream, call: Call) -> None:
-        """A call after the first, on a stream that waits."""
+        """Handle a call from a standby stream."""
 
     def _end_after(self, call: Call) -> bool:
-        """Whether the stream ends with this call."""
+        """Return whether to close the stream after this call."""
         return False
 
     async def serve(self, requests: AsyncIterator[Any], context: Any) -> AsyncIterator[Any]:
-        """One stream, to its end.  Called by gRPC."""
+        """Serve one stream until it ends. Called by gRPC."""
         first = await anext(requests, None)
         if first is None:
-            return  # it left without a word
+            return  # the client closed the stream before subscribing
         for call in first.calls:
             self._log.add(call)
         if isinstance(self.refusal, MesosPyError):
@@ -213,14 +217,14 @@ class FakeServer(ABC, Generic[Call, Event]):
             await asyncio.gather(reader, return_exceptions=True)
 
     def _left(self, stream: Stream) -> None:
-        """The stream has ended: if it was the present one, the next that waits is."""
+        """Remove a closed stream, and promote the next standby if it was the active one."""
         if stream in self._waiting:
             self._waiting.remove(stream)
             self._tell_waiting()
         if self._current is not stream:
             return
         self._current = None
-        # While the fake dies, those that wait end with it.
+        # Do not promote while the server is stopping.
         if self._waiting and self._server is not None:
             following = self._current = self._waiting.pop(0)
             following.queue.put_nowait(self._batch(self._answer(following.call)))

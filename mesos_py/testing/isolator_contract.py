@@ -1,18 +1,18 @@
-"""The contract of isolators, as tests.  For people who write one.
+"""The pytest suite that every isolator must pass.
 
-Subclass it in a test module of yours, say how one is made, and let pytest collect it::
+```python
+from agent.isolation import base
+from mesos_py.testing.isolator_contract import IsolatorContract
 
-    from agent.isolation import base
-    from mesos_py.testing.isolator_contract import IsolatorContract
+class TestMyIsolator(IsolatorContract):
+    interface = base
 
-    class TestMyIsolator(IsolatorContract):
-        interface = base
+    def make(self, facts):
+        return MyIsolator(facts)
+```
 
-        def make(self, facts):
-            return MyIsolator(facts)
-
-The tests start real processes the way an agent does.  What an isolator is *for*, such
-as a limit that holds, is not tested here; that nothing is left behind is.
+The tests start real processes as an agent does. They check the lifecycle and cleanup, but not
+whether the isolator enforces its limits.
 """
 
 from __future__ import annotations
@@ -31,30 +31,31 @@ from mesos_py.resources import Resources
 from mesos_py.testing.isolator_harness import IsolatorHarness, Running, runs, wait_for
 
 SLEEP = "sleep 1000"
-# A child that has left its parent, its session and its environment.
+# Starts a daemonized child with a new session and an empty environment.
 STRAY = "(setsid env -i sh -c 'echo $$ > stray; exec sleep 1000' &) ; exec sleep 1000"
 
 
 class IsolatorContract:
-    """See the module's docstring."""
+    """Conformance tests for isolators. Subclass this, set `interface` and implement `make`."""
 
-    # The module of the interface, agent.isolation.base: this package does not import it.
+    # Set this to the module agent.isolation.base, which the SDK must not import.
     interface: Any
-    # The agent's flags that `make` wants to find in `facts.flags`.
+    # Agent flags to pass to `make` as `facts.flags`.
     flags: Mapping[str, Any] = {}
-    # Whether `end` reaches a process that has left its container's session.
+    # Whether `end` also kills processes that have left the container's session.
     reaches_all = False
 
     def make(self, facts: Any) -> Any:
-        """A new isolator; called several times per test, also with the same agent id."""
+        """Return a new isolator. A test may call this repeatedly, even with the same agent id."""
         raise NotImplementedError
 
     def traces(self, agent_id: str) -> list[str]:
-        """What is there on this machine now that was made for the agent, by name."""
+        """List the host objects, such as cgroups, that exist for the agent, to detect leaks."""
         return []
 
     @pytest.fixture
     def h(self, tmp_path: Path) -> Iterator[IsolatorHarness]:
+        """Provide a harness, and check for leaks after the test."""
         harness = IsolatorHarness(self.interface, self.make, tmp_path, self.flags)
         yield harness
         harness.close()
@@ -62,12 +63,12 @@ class IsolatorContract:
 
     @pytest.fixture
     def isolator(self, h: IsolatorHarness) -> Any:
-        """One whose agent has just been started for the first time."""
+        """Provide an isolator for an agent with no containers to recover."""
         made = h.isolator()
         made.recover([])
         return made
 
-    # ---- The life of a container --------------------------------------------------------
+    # --- Container lifecycle ---------------------------------------------------------------------
 
     def test_a_container_runs_and_leaves_nothing(self, h: IsolatorHarness, isolator: Any) -> None:
         before = self.traces(h.agent_id)
@@ -121,7 +122,7 @@ class IsolatorContract:
             counts.append(len(os.listdir("/proc/self/fd")))  # noqa: PTH208
         assert counts[-1] == counts[0]
 
-    # ---- Limits and figures ---------------------------------------------------------------
+    # --- Limits and usage ------------------------------------------------------------------------
 
     def test_limits_may_grow_and_shrink_at_any_time(
         self, h: IsolatorHarness, isolator: Any
@@ -145,7 +146,7 @@ class IsolatorContract:
         h.finish(isolator, running)
         isolator.usage("c1")
 
-    # ---- The end ----------------------------------------------------------------------------
+    # --- Termination and cleanup -----------------------------------------------------------------
 
     def test_end_and_cleanup_are_for_what_never_was_too_and_may_be_repeated(
         self, h: IsolatorHarness, isolator: Any
@@ -195,7 +196,7 @@ class IsolatorContract:
         assert running.wait() == -signal.SIGKILL
         assert not runs(stray)
 
-    # ---- The agent starts again ------------------------------------------------------------
+    # --- Agent restart ---------------------------------------------------------------------------
 
     def test_an_agent_may_start_twice_in_a_row(self, h: IsolatorHarness) -> None:
         for _ in range(2):
@@ -255,9 +256,9 @@ class IsolatorContract:
         assert [self.traces(agent_id) for agent_id in lookalikes] == traces
 
     def test_a_kill_is_told_of_within_a_moment(self, h: IsolatorHarness, isolator: Any) -> None:
-        """`end` returns once nothing runs, and not after a time-out."""
+        """Check that `end` returns when the processes exit, without waiting for a timeout."""
         running = h.start(isolator, h.container(), SLEEP)
         os.killpg(running.pid, signal.SIGKILL)
         isolator.end("c1")
-        wait_for("the end", lambda: not runs(running.pid), within_s=5)
+        wait_for("process exit", lambda: not runs(running.pid), within_s=5)
         running.wait()

@@ -1,4 +1,4 @@
-"""What the contract of isolators needs to try one: containers with real processes."""
+"""A harness that runs real processes under an isolator, for `IsolatorContract`."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ LOOK_EVERY_S: Final = 0.005
 
 
 def wait_for(what: str, done: Callable[[], Any], within_s: float = WITHIN_S) -> Any:
-    """Wait until `done` is true; its value.  AssertionError names `what`."""
+    """Poll `done` and return its first true value, or raise AssertionError naming `what`."""
     until_s = time.monotonic() + within_s
     while not (value := done()):
-        assert time.monotonic() < until_s, f"{what}: not within {within_s:g} s"
+        assert time.monotonic() < until_s, f"{what}: timed out after {within_s:g} s"
         time.sleep(LOOK_EVERY_S)
     return value
 
 
 def runs(pid: int) -> bool:
-    """Whether the process is there and has not ended."""
+    """Return whether the process exists and is not a zombie."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except OSError:
@@ -38,32 +38,33 @@ def runs(pid: int) -> bool:
 
 
 class Running:
-    """A container whose first process was started as the agent starts one."""
+    """A test container and its main process."""
 
     def __init__(self, container: Any, process: subprocess.Popen[bytes], scratch: Path) -> None:
         self.container_id: str = container.container_id
         self.process = process
         self.scratch = scratch
-        # What `watch` has told.
+        # Limitations reported through the isolator's `watch` callback.
         self.told: list[Any] = []
 
     @property
     def pid(self) -> int:
+        """The process id of the container's main process."""
         return self.process.pid
 
     def note(self, name: str) -> str:
-        """What the script writes into the file `name` of its working directory."""
+        """Wait until the script has written a line to the sandbox file `name`, and return it."""
         file = self.scratch / name
         wait_for(name, lambda: file.exists() and file.read_text().endswith("\n"))
         return file.read_text().strip()
 
     def wait(self) -> int:
-        """Wait for the end of its first process; the exit code as subprocess has it."""
+        """Wait for the main process to exit and return its `Popen.returncode`."""
         return self.process.wait(WITHIN_S)
 
 
 class IsolatorHarness:
-    """Makes isolators of one agent, and containers; ends all that is left at the end."""
+    """A stand-in for an agent that creates isolators and containers and cleans them up."""
 
     def __init__(
         self, interface: Any, make: Callable[[Any], Any], scratch: Path, flags: Mapping[str, Any]
@@ -74,11 +75,11 @@ class IsolatorHarness:
         self._flags = flags
         self._running: list[tuple[Any, Running]] = []
         self._made: list[Any] = []
-        # No other test, and no agent of this machine, has it.
+        # Unique among all tests and agents on this machine.
         self.agent_id = f"contract-{os.getpid()}-{os.urandom(4).hex()}-S0"
 
     def isolator(self, agent_id: str | None = None) -> Any:
-        """A new one, as an agent has it that was just started; `recover` is still to be called."""
+        """Create an isolator as at agent start-up. The caller must then call its `recover`."""
         facts = self.interface.AgentFacts(
             agent_id or self.agent_id,
             str(self._scratch),
@@ -95,6 +96,7 @@ class IsolatorHarness:
         resources: str = "cpus:0.5;mem:64;disk:64",
         labels: Mapping[str, str] | None = None,
     ) -> Any:
+        """Create a sandbox directory and return a `Container` that describes it."""
         sandbox = self._scratch / container_id
         sandbox.mkdir(exist_ok=True)
         return self.interface.Container(
@@ -110,7 +112,7 @@ class IsolatorHarness:
         )
 
     def recovered(self, running: Running, resources: str = "cpus:0.5;mem:64;disk:64") -> Any:
-        """The same container as a new run of the agent finds it."""
+        """Describe a running container as a restarted agent would pass it to `recover`."""
         return self.interface.Recovered(
             running.container_id,
             "framework",
@@ -121,7 +123,7 @@ class IsolatorHarness:
         )
 
     def start(self, isolator: Any, container: Any, script: str) -> Running:
-        """Prepare, start `script` (in sh), isolate and watch."""
+        """Run a shell script in the container, calling `prepare`, `isolate` and `watch`."""
         preparation = isolator.prepare(container)
         process = subprocess.Popen(
             ["sh", "-c", script],
@@ -138,7 +140,7 @@ class IsolatorHarness:
         return running
 
     def finish(self, isolator: Any, running: Running) -> Any:
-        """End it as the agent does; what `end` returned."""
+        """Kill and clean up a container, and return the result of the isolator's `end`."""
         with contextlib.suppress(ProcessLookupError):
             os.killpg(running.pid, signal.SIGKILL)
         running.process.wait(WITHIN_S)
@@ -148,11 +150,12 @@ class IsolatorHarness:
         return limitation
 
     def stop(self, isolator: Any) -> None:
-        """Its agent ends in good order."""
+        """Close an isolator as in a clean agent shutdown."""
         self._made.remove(isolator)
         isolator.close()
 
     def close(self) -> None:
+        """Kill the remaining containers and close all isolators."""
         for isolator, running in self._running.copy():
             self.finish(isolator, running)
         for isolator in reversed(self._made.copy()):
@@ -160,7 +163,7 @@ class IsolatorHarness:
 
 
 def _enter(preparation: Any) -> None:
-    """In the new process, before its program runs."""
+    """Join the cgroups and namespaces and set rlimits, in the child process before exec."""
     for file in preparation.enter:
         fd = os.open(file, os.O_WRONLY)
         os.write(fd, b"0")

@@ -1,4 +1,4 @@
-"""An asyncio loop on a thread of its own, for fakes that plain tests drive."""
+"""Threading helpers that let synchronous tests control asyncio fakes."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
-# Nothing in a fake takes long: a test that would hang fails with this instead.
+# Default timeout, so that a stuck test fails instead of hanging.
 PATIENCE_S: Final = 10.0
 
 
 class LoopThread:
-    """Runs coroutines and functions on its loop, from any other thread."""
+    """An event loop on a background thread that other threads can submit work to."""
 
     def __init__(self, name: str) -> None:
         self.loop = asyncio.new_event_loop()
@@ -26,11 +26,11 @@ class LoopThread:
         self.loop.run_forever()
 
     def wait(self, work: Coroutine[Any, Any, T]) -> T:
-        """The result of a coroutine."""
+        """Run a coroutine on the loop and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self.loop).result(PATIENCE_S)
 
     def do(self, work: Callable[[], T]) -> T:
-        """The result of a function, called on the loop's thread."""
+        """Call a function on the loop's thread and return its result."""
 
         async def call() -> T:
             return work()
@@ -38,7 +38,7 @@ class LoopThread:
         return self.wait(call())
 
     def close(self) -> None:
-        """End the loop; what still runs on it is cancelled."""
+        """Cancel the remaining tasks and stop the loop."""
         self.wait(self._cancel_all())
         self.loop.call_soon_threadsafe(self.loop.stop)
         self._thread.join(PATIENCE_S)
@@ -53,29 +53,32 @@ class LoopThread:
 
 
 class Log:
-    """What has happened so far, in order; threads can wait for more of it."""
+    """A thread-safe list of entries that threads can wait on."""
 
     def __init__(self) -> None:
         self._entries: list[Any] = []
         self._changed = threading.Condition()
 
     def add(self, entry: Any) -> None:
+        """Append an entry and wake the waiting threads."""
         with self._changed:
             self._entries.append(entry)
             self._changed.notify_all()
 
     def all(self) -> list[Any]:
+        """Return a copy of all entries."""
         with self._changed:
             return list(self._entries)
 
     def clear(self) -> None:
+        """Remove all entries."""
         with self._changed:
             self._entries.clear()
 
     def wait(
         self, wanted: Callable[[Any], bool], count: int = 1, timeout_s: float = PATIENCE_S
     ) -> list[Any]:
-        """The entries that are wanted, once there are `count`; AssertionError if too late."""
+        """Wait for `count` matching entries and return them. Raises AssertionError on timeout."""
         with self._changed:
             found: list[Any] = []
 
@@ -85,8 +88,8 @@ class Log:
 
             if not self._changed.wait_for(enough, timeout_s):
                 raise AssertionError(
-                    f"{len(found)} of {count} wanted entries after {timeout_s} s; "
-                    f"there is: {self._entries}"
+                    f"found {len(found)} of {count} expected entries after {timeout_s} s; all "
+                    f"entries: {self._entries}"
                 )
             return list(found)
 

@@ -1,9 +1,9 @@
-"""The contract of victim policies, as tests.  For people who write one.
+"""The pytest suite that every victim policy must pass.
 
-Subclass it in a test module of yours and name your function::
-
-    class TestMyPolicy(VictimsContract):
-        policy = staticmethod(my_policy)
+```python
+class TestMyPolicy(VictimsContract):
+    policy = staticmethod(my_policy)
+```
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _VICTIMS = [
 
 
 class VictimsContract:
-    """See the module's docstring."""
+    """Conformance tests for victim policies. Subclass this and set `policy`."""
 
     policy: VictimPolicy
 

@@ -1,0 +1,1 @@
+"""gRPC settings, streams, queues and threads that carry calls and events."""

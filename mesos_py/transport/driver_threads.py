@@ -1,8 +1,7 @@
-"""What the callback drivers of schedulers and executors share: their threads.
+"""The threading model shared by the scheduler and executor drivers.
 
-Two daemon threads per driver.  One runs an asyncio loop with the link; the other runs
-the callbacks, so that slow ones never hold up heartbeats.  How it ends is kept and
-raised by `join`.
+Each driver has two daemon threads. One runs the connection on an asyncio loop. The other runs the
+callbacks, so that a slow callback does not delay heartbeats.
 """
 
 from __future__ import annotations
@@ -19,47 +18,48 @@ from mesos_py.telemetry import logs
 log = logs.get("driver")
 Item = TypeVar("Item")
 
-# With this many events waiting for the callbacks, no more are taken from the link.
+# Reading pauses when this many events are waiting for callbacks.
 MAX_WAITING: Final = 50_000
 # How long run() waits for a callback in progress when it is interrupted.
 INTERRUPTED_S: Final = 10.0
 
 
 class CallbackDriver(ABC, Generic[Item]):
-    """Threads, their beginning and their end.  Subclasses: link and callbacks."""
+    """Base class that manages a driver's connection thread and callback thread."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._inbox: SimpleQueue[list[Item] | None] = SimpleQueue()
-        # Each is written by one thread only: taken in by the link's, done by the callbacks'.
+        # No lock is needed: the connection thread writes the first, the callback thread the second.
         self._taken_in = 0
         self._done = 0
         self._started = threading.Lock()
         self._ended = threading.Event()
         self._failure: BaseException | None = None
-        # No callback is made any more.
+        # Once set, no more callbacks run.
         self._quiet = False
         self._callback_thread: int | None = None
         self._after_callback: list[Callable[[], None]] = []
         self._loop: asyncio.AbstractEventLoop | None = None
         self._drained: asyncio.Event | None = None
 
-    # ---- For users -----------------------------------------------------------
+    # --- Public API ------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Begin; returns at once.  A driver is started once."""
+        """Start the driver in the background. Raises RuntimeError if it was already started."""
         if not self._started.acquire(blocking=False):
-            raise RuntimeError("a driver is started once; make another one")
+            raise RuntimeError("a driver can only be started once")
         for part, work in (("link", self._run_link), ("callbacks", self._run_callbacks)):
             threading.Thread(target=work, name=f"{self._name} {part}", daemon=True).start()
 
     def join(self, timeout_s: float | None = None) -> bool:
-        """Wait until the driver has ended; False if it has not after `timeout_s`.
+        """Wait for the driver to end. Return True, or False if `timeout_s` expires first.
 
-        Raises what it ended with: what a callback raised, or what ended the link.
+        Re-raises the callback exception or connection error that ended the driver. Raises
+        RuntimeError if called before `start` or from a callback.
         """
         if threading.get_ident() == self._callback_thread:
-            raise RuntimeError("join() inside a callback would wait for itself")
+            raise RuntimeError("join() inside a callback would deadlock")
         if not self._started.locked():
             raise RuntimeError("the driver was not started")
         if not self._ended.wait(timeout_s):
@@ -69,7 +69,10 @@ class CallbackDriver(ABC, Generic[Item]):
         return True
 
     def run(self) -> None:
-        """`start` and `join`.  KeyboardInterrupt stops the driver and is raised again."""
+        """Start the driver and block until it ends.
+
+        KeyboardInterrupt stops the driver and is re-raised.
+        """
         self.start()
         try:
             self.join()
@@ -82,26 +85,28 @@ class CallbackDriver(ABC, Generic[Item]):
 
     @abstractmethod
     async def _link(self) -> None:
-        """Hold the link; give what comes to `_take_in`.  Raises what ends it for good."""
+        """Run the connection, passing event batches to `_enqueue`. Raise fatal errors."""
 
     @abstractmethod
     def _dispatch(self, batch: list[Item]) -> None:
-        """Make the callbacks for a batch; stop in between when `_quiet` is set."""
+        """Run the callbacks for a batch, stopping early if `_stopping` is set."""
 
     @abstractmethod
     def _cut(self) -> None:
-        """A callback has failed: end the link.  From the callback thread."""
+        """Close the connection after a callback has raised. Runs on the callback thread."""
 
     @abstractmethod
     def _interrupted(self) -> None:
-        """Ctrl-C during `run`: stop."""
+        """Stop the driver after a KeyboardInterrupt in `run`."""
 
     def _link_ended(self, error: BaseException | None) -> None:
-        """The link has ended; called on the callback thread, after all that came by it,
-        unless the user or a failure ended it.  For a last callback."""
+        """Make a final callback after the connection has ended and all events are delivered.
+
+        Not called if the user stopped the driver or a callback raised.
+        """
 
     async def _take_in(self, batch: list[Item]) -> None:
-        """Hand a batch to the callbacks; waits while very many are waiting."""
+        """Queue a batch for the callback thread, waiting while the backlog is full."""
         assert self._drained is not None
         self._taken_in += len(batch)
         self._inbox.put(batch)
@@ -110,14 +115,14 @@ class CallbackDriver(ABC, Generic[Item]):
             await self._drained.wait()
 
     def _outside_callback(self, work: Callable[[], None]) -> None:
-        """Do `work` now or, inside a callback, when that returns (and was acknowledged)."""
+        """Run `work` now or, from a callback, after it returns and its update is acknowledged."""
         if threading.get_ident() == self._callback_thread:
             self._after_callback.append(work)
         else:
             work()
 
     def _settle_callback(self) -> None:
-        """What a callback has put off until its return."""
+        """Run the work that `_run_or_defer` postponed."""
         while self._after_callback:
             self._after_callback.pop(0)()
 
@@ -156,7 +161,7 @@ class CallbackDriver(ABC, Generic[Item]):
         try:
             callbacks(given)
         except BaseException as error:
-            log.exception("a callback failed: the driver ends")
+            log.exception("stopping the driver because a callback failed")
             if self._failure is None:
                 self._failure = error
             self._quiet = True
@@ -171,7 +176,7 @@ class CallbackDriver(ABC, Generic[Item]):
             try:
                 loop.call_soon_threadsafe(drained.set)
             except RuntimeError:
-                pass  # the link has ended
+                pass  # the loop is closed
 
 
 __all__ = ["CallbackDriver"]

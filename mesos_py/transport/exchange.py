@@ -1,8 +1,7 @@
-"""One exchange of calls and events with a peer, seen from the client's side.
+"""The transport-independent client side of a stream of calls and events.
 
-Who owns the decisions (a session) gives what to send and takes what arrives; a conversation
-moves it.  What all of them share is here: the wish to write, the watch over silence, and an
-orderly or a quick end.  `stream.py` has them over gRPC, `http/conversation.py` over HTTP.
+This module handles writer wake-ups, liveness timeouts and closing. `grpc_stream` and
+`mesos_py.http.exchange` implement the transports.
 """
 
 from __future__ import annotations
@@ -17,23 +16,24 @@ from mesos_py.errors import MesosPyError, Unavailable
 Calls = TypeVar("Calls")
 Events = TypeVar("Events")
 
-# When the watch comes this late, the process itself was stopped or starved: what the
-# peer has said meanwhile still waits to be read, and silence proves nothing.
+# A check that runs this late means that this process was paused. The peer's messages may still be
+# unread, so the timeout restarts.
 LATE_S = 1.0
-# So many times is looked for something, evenly spread, before there is silence.  A machine
-# that stands still, however long, costs one of these looks.
+# The timeout is split into this many checks, so that a pause of any length costs at most one.
 LOOKS = 4
 
 
 class Conversation(ABC, Generic[Calls, Events]):
-    """From its opening message to its end.
+    """One client stream, from its opening message until it closes.
 
-    `opening` is written first; `take` is asked for the next batch (None: nothing now)
-    whenever `wake` was called; `receive` gets each batch that arrives and may wait,
-    which holds the peer back.  The first answer is due within `answer_s`; after
-    `expect(silence_s)` the stream is cut when nothing was heard for that long.
+    Use it only on the event loop's thread.
 
-    All methods are for the event loop's thread.
+    Args:
+        peer: Name of the peer, for error messages.
+        opening: First message to send.
+        take: Called after `wake` to get outgoing batches, until it returns None.
+        receive: Called with each incoming batch. It may wait, to apply backpressure.
+        answer_s: Timeout for the first response. `expect` sets the timeout after that.
     """
 
     def __init__(
@@ -60,18 +60,18 @@ class Conversation(ABC, Generic[Calls, Events]):
         self._heard = self._loop.time()
         self._held = False
         self._watch: asyncio.TimerHandle | None = None
-        # Since when, and in how many looks, nothing was heard.
+        # Start of the current idle period, and the number of checks since then.
         self._since = self._heard
         self._quiet = 0
-        # The first answer did not come in time.
+        # Whether the first response timed out.
         self.unanswered = False
 
     def wake(self) -> None:
-        """There may be something for `take` to give."""
+        """Notify the writer that `take` may have a batch."""
         self._wake.set()
 
     def expect(self, silence_s: float | None) -> None:
-        """The peer says something at least every `silence_s`, or it is gone (None: not)."""
+        """Abort the stream if nothing arrives for `silence_s`. None disables the timeout."""
         self._silence_s = silence_s
         if self._watch is not None:
             self._watch.cancel()
@@ -79,7 +79,7 @@ class Conversation(ABC, Generic[Calls, Events]):
             self._watch_from(self._loop.time())
 
     def finish(self, within_s: float) -> None:
-        """Write what is left, close our side, and give the peer `within_s` to end the stream."""
+        """Flush pending calls, half-close, and allow the peer `within_s` to close the stream."""
         if self._finishing:
             return
         self._finishing = True
@@ -88,7 +88,7 @@ class Conversation(ABC, Generic[Calls, Events]):
         self._wake.set()
 
     def cut(self, error: MesosPyError | None) -> None:
-        """End at once; `run` returns `error`.  The first cut counts."""
+        """Abort the stream and make `run` return `error`. Later calls have no effect."""
         if self._over:
             return
         self._over = True
@@ -97,19 +97,19 @@ class Conversation(ABC, Generic[Calls, Events]):
 
     @abstractmethod
     async def run(self) -> MesosPyError | None:
-        """Hold the conversation; return why it ended (None: in order, or cut without a reason)."""
+        """Run the stream until it ends. Return the error, or None if it was closed deliberately."""
 
     @abstractmethod
     def _break(self) -> None:
-        """Let what `run` waits for end at once, if it has begun."""
+        """Cancel the I/O that `run` is waiting on, if any."""
 
-    # ---- For those who make it ---------------------------------------------------
+    # --- For subclasses --------------------------------------------------------------------------
 
     def _begin_watch(self) -> None:
         self._watch_from(self._heard)
 
     async def _hear(self, batch: Events) -> None:
-        """Hand over what has arrived."""
+        """Pass a batch to `receive`, suspending the liveness timeout while it runs."""
         self._heard = self._loop.time()
         self._held = True
         await self._receive(batch)
@@ -147,13 +147,13 @@ class Conversation(ABC, Generic[Calls, Events]):
             self._look_after(now)
             return
         self.unanswered = self._silence_s is None
-        what, limit = "no answer" if self.unanswered else "silence", self._limit_s
+        what, limit = "no response" if self.unanswered else "no messages", self._limit_s
         self.cut(Unavailable(f"{what} from {self._peer} for {limit:g} s", address=self._peer))
 
 
 def closed_by(peer: str) -> Unavailable:
-    """The peer has ended what was under way."""
-    return Unavailable(f"{peer} closed the link", address=peer)
+    """Build the error for a stream that the peer closed unexpectedly."""
+    return Unavailable(f"{peer} closed the connection", address=peer)
 
 
 __all__ = ["Conversation", "closed_by"]

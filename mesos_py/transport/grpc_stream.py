@@ -1,8 +1,4 @@
-"""A conversation over one bidirectional stream of gRPC.
-
-One reader, one writer that drains all there is into one message.  The scheduler's link to
-the master, the executor's to its agent and the agent's to the master are made of it.
-"""
+"""The client side of a bidirectional gRPC stream, used by schedulers, executors and agents."""
 
 from __future__ import annotations
 
@@ -20,12 +16,12 @@ from mesos_py.transport.exchange import Conversation, closed_by
 Calls = TypeVar("Calls")
 Events = TypeVar("Events")
 
-# What grpc.aio says of a write on a stream that the peer has ended.
+# The status details that grpc.aio reports for a write after the peer closed the stream.
 _CORE_ERROR = "Internal error from Core"
 
 
 class RpcConversation(Conversation[Calls, Events]):
-    """See Conversation."""
+    """A `Conversation` over gRPC, with one reader task and one batching writer task."""
 
     def __init__(
         self,
@@ -51,7 +47,7 @@ class RpcConversation(Conversation[Calls, Events]):
             ended = await self._read(self._call)
         finally:
             self._end_watch()
-            # A call that is dropped while it is under way leaks its tasks.
+            # An unfinished call leaks its tasks unless it is cancelled.
             self._call.cancel()
             writer.cancel()
             await asyncio.gather(writer, return_exceptions=True)
@@ -63,19 +59,19 @@ class RpcConversation(Conversation[Calls, Events]):
 
     async def _read(self, call: grpc.aio.StreamStreamCall[Calls, Events]) -> MesosPyError | None:
         try:
-            # Not call.read(): once the status is there it no longer gives what was
-            # sent before it, such as the ERROR that explains the end.
+            # call.read() drops buffered messages once the status has arrived, including an ERROR
+            # event that explains why the stream ended.
             async for batch in call:
                 await self._hear(batch)
         except grpc.aio.AioRpcError as error:
             if self._over:
                 return self._cut
             if error.code() is grpc.StatusCode.INTERNAL and error.details() == _CORE_ERROR:
-                # A write that met the end of the stream has hidden its status.
+                # A failed write has replaced the real status.
                 return closed_by(self._peer)
             return rpc.from_rpc_error(error, self._peer)
         except asyncio.CancelledError:
-            # gRPC raises this for a cancelled call as well as asyncio for a cancelled task.
+            # Distinguish a cancelled gRPC call from cancellation of this task.
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
@@ -96,7 +92,7 @@ class RpcConversation(Conversation[Calls, Events]):
                     await call.done_writing()
                     return
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError, asyncio.CancelledError):
-            return  # the reader learns why the call has ended
+            return  # the reader reports the cause
         except Exception as error:
             broken = InternalError(f"cannot write to {self._peer}: {error!r}")
             broken.__cause__ = error

@@ -1,5 +1,4 @@
-"""Between a link and who consumes its events, on one event loop; and the way to that
-loop from other threads."""
+"""The queue of incoming events, and cross-thread wake-ups of its event loop."""
 
 from __future__ import annotations
 
@@ -10,12 +9,12 @@ from typing import Final, Generic, TypeVar
 
 Item = TypeVar("Item")
 
-# With this many events waiting, no more are read from the peer.
+# Reading from the peer pauses when this many events are queued.
 MAX_WAITING: Final = 50_000
 
 
 class Inbox(Generic[Item]):
-    """Batches on their way to one consumer.  For the event loop's thread."""
+    """A single-consumer queue of event batches with backpressure. Not thread-safe."""
 
     def __init__(self) -> None:
         self._batches: deque[list[Item]] = deque()
@@ -32,19 +31,19 @@ class Inbox(Generic[Item]):
         self._some.set()
 
     async def room(self) -> None:
-        """Wait while very many events are waiting."""
+        """Wait until the backlog is below MAX_WAITING or the inbox is closed."""
         while self._waiting >= MAX_WAITING and not (self._quiet or self._ended):
             self._room.clear()
             await self._room.wait()
 
     def quiet(self) -> None:
-        """The consumer wants nothing more: `batches` ends."""
+        """Stop `batches` without delivering the queued events."""
         self._quiet = True
         self._some.set()
         self._room.set()
 
     def end(self, failure: BaseException | None) -> None:
-        """Nothing more will come: `batches` gives what is there, then ends or raises."""
+        """Close the inbox. `batches` yields the queued events, then raises `failure` if set."""
         self._ended = True
         self._failure = failure
         self._some.set()
@@ -68,7 +67,7 @@ class Inbox(Generic[Item]):
 
 
 class Doorbell:
-    """Has `answer` called on a loop's thread, once for any number of rings before it."""
+    """A thread-safe wake-up that coalesces `ring` calls into one `answer` call on an event loop."""
 
     def __init__(self, answer: Callable[[], None]) -> None:
         self._answer = answer
@@ -76,17 +75,19 @@ class Doorbell:
         self._rung = False
 
     def connect(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Before this, rings do nothing: what they were for is looked at in the beginning."""
+        """Attach the event loop. Earlier rings are dropped, so check for pending work
+        afterwards.
+        """
         self._loop = loop
 
     def ring(self) -> None:
-        """From any thread."""
+        """Schedule `answer` unless it is already scheduled. Thread-safe."""
         if self._loop is not None and not self._rung:
             self._rung = True
             self.call(self._come)
 
     def call(self, work: Callable[[], None]) -> None:
-        """Have `work` done on the loop's thread; nothing once the loop has ended."""
+        """Schedule `work` on the loop. Does nothing if the loop is missing or closed."""
         if self._loop is None:
             return
         try:
@@ -95,7 +96,7 @@ class Doorbell:
             pass  # the loop is closed
 
     def _come(self) -> None:
-        # First the mark, then the work: who still sees the mark is served by this work.
+        # Clear the flag first, so that a ring during `answer` schedules another call.
         self._rung = False
         self._answer()
 

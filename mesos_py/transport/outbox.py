@@ -1,4 +1,4 @@
-"""The bounded queue between who decides and the one who writes to a peer."""
+"""The bounded queue of outgoing messages for one peer."""
 
 from __future__ import annotations
 
@@ -12,15 +12,14 @@ T = TypeVar("T")
 
 
 class Outbox(Generic[T]):
-    """The bounded queue between who decides and the one who writes to a peer.
+    """A bounded send queue that disconnects a slow peer instead of blocking the producer.
 
-    `put` never blocks and never raises.  When the peer reads so slowly that the
-    queue passes its bound, what is queued is dropped, `overflow` says why,
-    `on_overflow(reason)` is called once (cut the peer off there: its writer may hang
-    in flow control), and `batches` raises Unavailable.  Nothing is ever left out
-    of the middle: the peer gets a prefix, reconnects and is told anew.
+    On overflow, the queue is discarded, `overflow` holds the reason, and `batches` raises
+    Unavailable. `on_overflow(reason)` is called once and should abort the connection, because the
+    writer may be blocked by flow control. The peer always receives a prefix of the messages,
+    without gaps, and catches up after reconnecting.
 
-    Not thread-safe: all calls from the event loop's thread.
+    Not thread-safe.
     """
 
     __slots__ = (
@@ -45,7 +44,7 @@ class Outbox(Generic[T]):
     ) -> None:
         self.max_items = max_items
         self.max_bytes = max_bytes
-        # The reason of `close`, and that of an overflow; None before.
+        # The reasons for closing and for overflowing, or None.
         self.closed: str | None = None
         self.overflow: str | None = None
         self._on_overflow = on_overflow
@@ -53,9 +52,9 @@ class Outbox(Generic[T]):
         self._sizes: list[int] = []
         self._bytes = 0
         self._waiter: asyncio.Future[None] | None = None
-        # Called for each item and at the end, instead of `batches`: then `take`.
+        # Called after each put and on close, for consumers that use `take` instead of `batches`.
         self.on_some: Callable[[], None] | None = None
-        # Called when it is closed, if nobody's slowness did that: all that comes is queued.
+        # Called by the first `close`, but not on overflow.
         self.on_close: Callable[[], None] | None = None
 
     def __len__(self) -> int:
@@ -63,15 +62,14 @@ class Outbox(Generic[T]):
 
     @property
     def queued_bytes(self) -> int:
-        """The sum of the approximate sizes of what is queued."""
+        """The estimated total size of the queued items."""
         return self._bytes
 
     def put(self, item: T, size: int = 256) -> bool:
-        """Queue `item`; False if it was not (closed, or over the bound).
+        """Queue `item` without blocking. Return False if the queue is closed or overflows.
 
-        `size` is about how many bytes it takes on the wire.  A guess is enough
-        for small items (asking a message for its size serializes it); for one
-        that carries a payload, count the payload.
+        `size` estimates the encoded size in bytes, because measuring a message serializes it.
+        Include any payload in the estimate.
         """
         if self.closed is not None:
             return False
@@ -90,9 +88,9 @@ class Outbox(Generic[T]):
         return True
 
     def close(self, reason: str, *, drain: bool = True) -> None:
-        """Take nothing more; `batches` ends after what is queued, or (not `drain`) now.
+        """Stop accepting items, and discard the queued ones unless `drain` is set.
 
-        Idempotent: the first reason stays.
+        Idempotent; the first reason is kept.
         """
         if self.closed is None:
             self.closed = reason
@@ -105,11 +103,10 @@ class Outbox(Generic[T]):
     async def batches(
         self, max_items: int = 10_000, max_bytes: int = 4 * 1024 * 1024
     ) -> AsyncIterator[list[T]]:
-        """Yield all that is queued as one list, as often as there is something.
+        """Yield the queued items in batches as they become available, to a single reader.
 
-        A list has at most `max_items`, and about `max_bytes` unless a single item
-        is larger.  Ends after `close`; raises Unavailable after an overflow.  For
-        one reader at a time.
+        A batch has at most `max_items` and, unless it is one large item, at most `max_bytes`.
+        Iteration ends after `close`, or raises Unavailable after an overflow.
         """
         while True:
             while not self._items:
@@ -121,8 +118,7 @@ class Outbox(Generic[T]):
             yield self.take(max_items, max_bytes)
 
     def take(self, max_items: int = 10_000, max_bytes: int = 4 * 1024 * 1024) -> list[T]:
-        """What `batches` would yield next; empty if nothing is queued.  For who does not
-        wait, but is told by `on_some`."""
+        """Remove and return the next batch without waiting. It is empty if nothing is queued."""
         if len(self._items) <= max_items and self._bytes <= max_bytes:
             batch, self._items = self._items, []
             self._sizes.clear()
@@ -161,7 +157,7 @@ class Outbox(Generic[T]):
     def _overflowed(self) -> None:
         self.overflow = self.closed = (
             f"the peer reads too slowly: {len(self._items)} messages of about {self._bytes} bytes "
-            f"are queued, allowed are {self.max_items} and {self.max_bytes}"
+            f"are queued; the limits are {self.max_items} and {self.max_bytes}"
         )
         self._clear()
         self._wake()

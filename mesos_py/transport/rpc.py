@@ -1,8 +1,4 @@
-"""What the daemons and their clients share about grpc.aio.
-
-Channel and server options, binding a port, protocol versions, the one table from
-our errors to gRPC codes and back.  (The queue of a stream's sender is `outbox.py`.)
-"""
+"""Shared gRPC code: protocol versions, channel options, port binding and error mapping."""
 
 from __future__ import annotations
 
@@ -32,10 +28,9 @@ OLDEST_PROTOCOL_VERSION: Final = 1
 
 
 def negotiate(peer_version: int) -> int:
-    """The protocol version to speak with a peer whose newest is `peer_version`.
+    """Return the protocol version to use with a peer. An unset version (0) means 1.
 
-    0 is a peer that said nothing, which is version 1.  Raises UnsupportedProtocol,
-    naming both sides' versions, for one that is too old or newer than ours.
+    Raises UnsupportedProtocol if the peer's version is too old or too new.
     """
     version = peer_version or 1
     if OLDEST_PROTOCOL_VERSION <= version <= PROTOCOL_VERSION:
@@ -55,16 +50,16 @@ def negotiate(peer_version: int) -> int:
     )
 
 
-# --- links ------------------------------------------------------------------
+# --- connections ---------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True)
 class LinkTimeouts:
-    """The defaults of what keeps a link alive, and of when it is given up."""
+    """Connection, heartbeat and reconnect settings. Durations are in seconds."""
 
-    # One attempt to connect and be answered.
+    # Timeout for connecting and receiving the first response.
     connect_s: float = 10.0
-    # Mesos: DEFAULT_HEARTBEAT_INTERVAL; told to schedulers in SUBSCRIBED.
+    # Mesos DEFAULT_HEARTBEAT_INTERVAL, sent to schedulers in SUBSCRIBED.
     heartbeat_s: float = 15.0
     # A scheduler that missed this many heartbeats in a row reconnects.
     missed_heartbeats: int = 3
@@ -74,12 +69,12 @@ class LinkTimeouts:
     # Backoff between attempts.
     backoff_first_s: float = 0.1
     backoff_cap_s: float = 5.0
-    # Between "this server ends" and its streams being cut.
+    # Time that streams get to finish when a server shuts down.
     grace_s: float = 1.0
 
     @property
     def agent_silence_s(self) -> float:
-        """After this long without an answer an agent is unreachable."""
+        """The time without a response after which an agent is marked unreachable."""
         return self.agent_ping_s * self.max_agent_ping_timeouts
 
 
@@ -92,10 +87,10 @@ MAX_PENDING_STREAMS: Final = 100_000
 _BOTH_SIDES: Final[Options] = [
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
-    # A peer whose machine died says nothing; TCP alone would notice in minutes.
+    # TCP alone takes minutes to detect a dead machine.
     ("grpc.keepalive_time_ms", KEEPALIVE_S * 1000),
     ("grpc.keepalive_timeout_ms", KEEPALIVE_S * 1000),
-    # Of the two the later one counts, and this one is a minute unless said otherwise.
+    # gRPC uses the longer of the two timeouts, and this one defaults to a minute.
     ("grpc.http2.ping_timeout_ms", KEEPALIVE_S * 1000),
     ("grpc.http2.max_pings_without_data", 0),
     # The flow-control window follows the measured bandwidth-delay product.
@@ -104,17 +99,17 @@ _BOTH_SIDES: Final[Options] = [
 
 
 def channel_options() -> Options:
-    """Options of every channel that we open."""
+    """Return the options for gRPC client channels."""
     return [
         *_BOTH_SIDES,
         ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.primary_user_agent", f"mesos-py/{VERSION}"),
-        # Links of a cluster do not go through the proxy that http_proxy names.
+        # Cluster traffic must not go through $http_proxy.
         ("grpc.enable_http_proxy", 0),
-        # Repeating a call is the caller's decision: it knows what is idempotent.
+        # Only the caller knows whether a call is safe to retry.
         ("grpc.enable_retries", 0),
-        # gRPC's own back-off grows to 120 s and would be shared by all channels
-        # of the process to one address; ours (election.Backoff) is the only one.
+        # gRPC's backoff grows to 120 s and is shared by all channels to an address. Keep it short
+        # and private, so that election.Backoff controls reconnects.
         ("grpc.use_local_subchannel_pool", 1),
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.max_reconnect_backoff_ms", 1000),
@@ -122,56 +117,55 @@ def channel_options() -> Options:
 
 
 def server_options() -> Options:
-    """Options of every server that we start."""
+    """Return the options for gRPC servers."""
     return [
         *_BOTH_SIDES,
         # Otherwise a second daemon on a used port starts and gets half the calls.
         ("grpc.so_reuseport", 0),
-        # Never punish a client for its keepalive: "too many pings" cuts the link.
+        # Do not disconnect clients with "too many pings".
         ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.http2.max_ping_strikes", 0),
         ("grpc.http2.min_ping_interval_without_data_ms", 1000),
-        # Streams that wait to be accepted.  By default gRPC refuses some of them from
-        # 1000 on: just when a new leader has all agents of a large cluster before it.
+        # By default, gRPC starts rejecting at 1000 pending streams, which a large cluster exceeds
+        # when all agents reconnect to a new leader.
         ("grpc.server.max_pending_requests", MAX_PENDING_STREAMS),
         ("grpc.server.max_pending_requests_hard_limit", MAX_PENDING_STREAMS),
     ]
 
 
 def open_channel(target: Address | str) -> grpc.aio.Channel:
-    """A channel to `target`: an address, or a gRPC target such as "unix:/path"."""
+    """Open a channel to an address or to a gRPC target such as "unix:/path"."""
     return grpc.aio.insecure_channel(str(target), options=channel_options())
 
 
 def is_up(channel: grpc.aio.Channel) -> bool:
-    """Whether its peer is there: connected, and speaking HTTP/2."""
+    """Return whether the channel has an established HTTP/2 connection."""
     return channel.get_state() is grpc.ChannelConnectivity.READY
 
 
 def new_server() -> grpc.aio.Server:
-    """A server with our options, not bound and not started."""
+    """Create an unbound gRPC server with `server_options`."""
     return grpc.aio.server(options=server_options())
 
 
 def bind(server: grpc.aio.Server, ip: str, port: int) -> int:
-    """Bind `server` and return the port (0 picks one).
+    """Bind `server` and return the port. Port 0 picks a free one.
 
-    Raises PortInUse naming ip and port, or InvalidValue when the ip is not one of
-    this machine or the port needs rights that we do not have.
+    Raises PortInUse, or InvalidValue for a non-local address or a privileged port.
     """
     where = f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"
     try:
         bound = server.add_insecure_port(where)
     except RuntimeError as error:
         raise bind_error(ip, port) from error
-    if bound == 0:  # how grpcio before 1.60 said that it failed
+    if bound == 0:  # grpcio before 1.60 returns 0 instead of raising
         raise bind_error(ip, port)
     return bound
 
 
 def bind_error(ip: str, port: int) -> errors.MesosPyError:
-    """Why the port could not be bound."""
-    # gRPC says only that it failed; a plain socket tells why.
+    """Return an error that explains why the port could not be bound."""
+    # gRPC hides the errno, so retry with a plain socket.
     try:
         family = socket.AF_INET6 if ":" in ip else socket.AF_INET
         with socket.socket(family, socket.SOCK_STREAM) as probe:
@@ -188,8 +182,7 @@ def bind_error(ip: str, port: int) -> errors.MesosPyError:
 
 # --- errors on the wire -----------------------------------------------------
 
-# The one table.  The most specific class wins; the exact class travels beside
-# the status in `ERROR_KEY`, so that several may share a gRPC code.
+# The most specific class wins. Classes can share a code because ERROR_KEY carries the exact type.
 STATUS_OF: Final[dict[type[errors.MesosPyError], grpc.StatusCode]] = {
     errors.InvalidValue: grpc.StatusCode.INVALID_ARGUMENT,
     errors.NotFound: grpc.StatusCode.NOT_FOUND,
@@ -210,8 +203,8 @@ STATUS_OF: Final[dict[type[errors.MesosPyError], grpc.StatusCode]] = {
 ERROR_KEY: Final = "mesos-py-error-bin"
 LEADER_KEY: Final = "leader"
 
-# Trailing metadata over 8 KiB makes gRPC replace the status by one of its own.  In
-# bytes of UTF-8; percent signs, escapes and base64 make up to six times of them.
+# gRPC replaces a status whose trailing metadata exceeds 8 KiB. These limits are in UTF-8 bytes;
+# escaping and base64 can expand them sixfold.
 _MAX_DETAILS: Final = 1000
 _MAX_FIELD: Final = 150
 
@@ -219,7 +212,7 @@ _WRITE_FAILED: Final = "Internal error from Core"
 _LOOK_S: Final = 0.005
 _LOOKS: Final = 40
 
-# Classes whose constructors take parts instead of a message: the parts, in order.
+# Constructor arguments of the error classes that do not take a plain message.
 _PARTS: Final[dict[type[errors.MesosPyError], tuple[str, ...]]] = {
     errors.InvalidValue: ("field", "value", "reason"),
     errors.InvalidResources: ("field", "value", "reason"),
@@ -230,7 +223,7 @@ _PARTS: Final[dict[type[errors.MesosPyError], tuple[str, ...]]] = {
 
 
 class Status(NamedTuple):
-    """What a call ends with."""
+    """The final status of a gRPC call."""
 
     code: grpc.StatusCode
     details: str
@@ -238,7 +231,7 @@ class Status(NamedTuple):
 
 
 def status_code(error: BaseException) -> grpc.StatusCode:
-    """The gRPC code for `error`; INTERNAL for what is not an error of ours."""
+    """Return the gRPC status code for `error`, or INTERNAL if it is not a MesosPyError."""
     for cls in type(error).__mro__:
         if cls in STATUS_OF:
             return STATUS_OF[cls]
@@ -246,9 +239,9 @@ def status_code(error: BaseException) -> grpc.StatusCode:
 
 
 def to_status(error: BaseException) -> Status:
-    """How `error` is told to a peer.
+    """Convert an exception to a gRPC status.
 
-    Of an error that is not ours only the type is told: its text may hold anything.
+    For unexpected exceptions only the type is sent, because the message may be sensitive.
     """
     if not isinstance(error, errors.MesosPyError):
         return Status(
@@ -263,17 +256,17 @@ def to_status(error: BaseException) -> Status:
 
 
 async def abort(context: grpc.aio.ServicerContext[Any, Any], error: BaseException) -> NoReturn:
-    """End the call of `context` with `error`.  Does not return."""
+    """Fail the current gRPC call with the status for `error`. Never returns."""
     code, details, metadata = to_status(error)
     await context.abort(code, details, metadata)
     raise AssertionError("abort() of gRPC returned")
 
 
 def from_rpc_error(error: grpc.aio.AioRpcError, peer: str | Address) -> errors.MesosPyError:
-    """The error of ours for how a call to `peer` ended.
+    """Convert a failed gRPC call to a MesosPyError.
 
-    Exactly what the peer raised when it is one of us; otherwise (the network, gRPC
-    itself, a stranger) by code.  The caller chains: `raise from_rpc_error(e, p) from e`.
+    Rebuilds the original exception if a mesos-py peer sent one, and otherwise maps the status code.
+    Use it as `raise from_rpc_error(error, peer) from error`.
     """
     metadata = dict(error.trailing_metadata() or ())
     code, details = error.code(), error.details() or ""
@@ -288,9 +281,9 @@ def from_rpc_error(error: grpc.aio.AioRpcError, peer: str | Address) -> errors.M
 
 
 def messages(call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address) -> AsyncIterator[M]:
-    """Yield what `call` receives until the peer ends it; raise our errors for the rest.
+    """Iterate over the messages of `call`, raising MesosPyError if the stream fails.
 
-    Call this before anything is written: then the peer's reason cannot be missed.
+    Call this before the first write, so that a failed write cannot hide the peer's status.
     """
     return _messages(call, peer, _End(call))
 
@@ -299,8 +292,8 @@ async def _messages(
     call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address, end: _End
 ) -> AsyncIterator[M]:
     try:
-        # Not call.read(): once the status is there it no longer gives what was sent
-        # before it, such as the ERROR event that explains the end.
+        # call.read() drops buffered messages once the status has arrived, including an ERROR event
+        # that explains why the stream ended.
         async for message in call:
             yield message
     except grpc.aio.AioRpcError as error:
@@ -309,30 +302,29 @@ async def _messages(
             return
         raise from_rpc_error(told or error, peer) from error
     except asyncio.CancelledError as error:
-        # grpc.aio also raises it, in a task that nobody cancelled, when it gave
-        # the call up by itself; passed on, it would end the task in silence.
+        # grpc.aio also raises this when it cancels the call itself. Propagating that would end the
+        # task silently.
         task = asyncio.current_task()
         if task is not None and task.cancelling():
             raise
-        raise errors.Unavailable(f"the link to {peer} was cut", address=str(peer)) from error
+        raise errors.Unavailable(f"the connection to {peer} was lost", address=str(peer)) from error
 
 
 class _End:
-    """How a call ended by the peer's word.
+    """A watcher that captures the status with which the peer ended a call.
 
-    When a peer ends a call while we write to it, grpc.aio has two statuses for the
-    call: that the write failed, and the peer's own (it may be a redirect).  They come
-    in any order and each replaces the other; this finds the peer's.
+    If the peer ends a call during a write, grpc.aio records both the write failure and the peer's
+    status, which may be a redirect. They arrive in either order and overwrite each other.
     """
 
     def __init__(self, call: grpc.aio.StreamStreamCall[Any, Any]) -> None:
         self._call = call
         self._told: grpc.aio.AioRpcError | None = None
-        # Called with the first status only: the second has to be looked for.
+        # The callback fires only for the first status; the second must be polled.
         call.add_done_callback(self._look)
 
     async def told(self) -> grpc.aio.AioRpcError | None:
-        """What the peer said; None if it does not come within the moment that it takes."""
+        """Poll briefly for the peer's status. Return None if it does not arrive."""
         for _ in range(_LOOKS):
             self._look()
             if self._told is not None:
@@ -353,22 +345,23 @@ class _End:
 
 
 def _now(answer: Coroutine[Any, Any, M]) -> M:
-    """The result of a coroutine that has it already: later it may be another one."""
+    """Get the result of a ready coroutine without yielding, before the status can change."""
     try:
         answer.send(None)
     except StopIteration as stop:
         return cast("M", stop.value)
     answer.close()
-    raise RuntimeError("the status of a call that is done is not known")
+    raise RuntimeError("the status of a finished call is unavailable")
 
 
 async def write(call: grpc.aio.StreamStreamCall[M, Any], message: M) -> bool:
-    """Write to a stream, waiting for its flow control.  False when the call has ended:
-    who reads it (`messages`) learns why.
+    """Write to a stream, respecting flow control.
+
+    Returns False if the call has ended; `messages` reports the cause.
     """
     try:
         await call.write(message)
-    # The last two are how grpc.aio says "has ended before", depending on how.
+    # grpc.aio raises either of the last two for a call that has already ended.
     except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
         return False
     return True
@@ -384,20 +377,20 @@ def _by_code(code: grpc.StatusCode, details: str, peer: str) -> errors.MesosPyEr
                 address=peer,
             )
         case grpc.StatusCode.UNAVAILABLE:
-            # gRPC's text nests; the operating system's reason stands last.
+            # gRPC nests its messages, with the OS error last.
             reason = said.rsplit("Failed to connect to remote host: ", 1)[-1]
             return errors.Unavailable(f"cannot reach {peer}: {reason}", address=peer)
         case grpc.StatusCode.DEADLINE_EXCEEDED:
-            return errors.Unavailable(f"{peer} did not answer in time", address=peer)
+            return errors.Unavailable(f"{peer} did not respond in time", address=peer)
         case grpc.StatusCode.CANCELLED:
-            return errors.Unavailable(f"the link to {peer} was cut: {said}", address=peer)
-        # The second is not the peer's word; see `_End`.
+            return errors.Unavailable(f"the connection to {peer} was lost: {said}", address=peer)
+        # _WRITE_FAILED is a local status; see `_PeerStatus`.
         case grpc.StatusCode.INTERNAL if "RST_STREAM" in said or said == _WRITE_FAILED:
-            return errors.Unavailable(f"the link to {peer} was cut: {said}", address=peer)
+            return errors.Unavailable(f"the connection to {peer} was lost: {said}", address=peer)
         case grpc.StatusCode.RESOURCE_EXHAUSTED:
             return errors.TooLarge(f"{peer}: {said}", address=peer, limit=MAX_MESSAGE_BYTES)
         case grpc.StatusCode.UNIMPLEMENTED:
-            return errors.UnsupportedProtocol(f"{peer} does not know this call: {said}")
+            return errors.UnsupportedProtocol(f"{peer} does not support this call: {said}")
         case grpc.StatusCode.INTERNAL | grpc.StatusCode.UNKNOWN | grpc.StatusCode.DATA_LOSS:
             return errors.InternalError(f"{peer} failed: {said}", address=peer)
         case _:
@@ -405,7 +398,7 @@ def _by_code(code: grpc.StatusCode, details: str, peer: str) -> errors.MesosPyEr
 
 
 def _remade(packed: bytes, details: str) -> errors.MesosPyError | None:
-    # From the wire: anything may stand there, and then the code must do.
+    # The metadata is untrusted. If it is malformed, the caller falls back to the status code.
     try:
         content = json.loads(packed)
         cls, parts = _BY_WORD[content["code"]], content["parts"]
@@ -428,7 +421,7 @@ def _part(value: object) -> object:
 
 
 def _clipped(text: str, limit: int) -> str:
-    """`text` as it may travel: valid UTF-8, and at most `limit` bytes of it."""
+    """Truncate `text` to at most `limit` bytes of valid UTF-8."""
     encoded = text.encode("utf-8", "replace")
     if len(encoded) > limit:
         return encoded[: limit - 3].decode("utf-8", "ignore") + "…"

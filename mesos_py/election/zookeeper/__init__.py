@@ -1,6 +1,5 @@
-"""Election through ZooKeeper, in the layout that Mesos' clients know.
+"""Leader election through ZooKeeper, using the node layout that Mesos clients expect.
 
-`url.py` says where, `layout.py` what is kept there, `lease.py` for how long a leader may
-be certain; these are pure.  `session.py` is the one module that speaks to kazoo.
-`candidacy.py` is one attempt to lead, `contender.py` and `detector.py` are the faces.
+`contender` and `detector` are the entry points, and `candidacy` runs one election attempt. Only
+`session` uses kazoo. `url`, `layout` and `lease` perform no I/O.
 """

@@ -1,4 +1,4 @@
-"""One attempt to lead: one session, one candidate node, from connecting to the end."""
+"""One election attempt, with its own ZooKeeper session and candidate node."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from mesos_py.telemetry import logs
 
 log = logs.get("election.contender")
 
-# Before the same thing is tried again on a connection that seems to be well.
+# Delay before retrying a failed request on a live connection.
 _RETRY_S: Final = 0.2
 
 
 class Candidacy:
-    """Used once, from one event loop; `close` it in the end.
+    """A single-use election attempt on one event loop. Call `close` when done.
 
-    `changed` is set whenever `standing` may have changed for another reason than time.
+    The `changed` event is set when `standing` may have changed, except through lease expiry.
     """
 
     def __init__(self, url: ZooKeeperUrl, timeout_s: float, data: bytes) -> None:
@@ -43,15 +43,14 @@ class Candidacy:
         self._prober: asyncio.Task[None] | None = None
 
     async def win(self) -> None:
-        """Stand; returns when this candidate leads.
+        """Enter the election and wait until this candidate leads.
 
-        Raises SessionLost when this candidacy has come to nothing and another may be
-        tried, Refused when another would fare alike.
+        Raises SessionLost if a new candidacy may succeed, or Refused if retrying is pointless.
         """
         self._session.open()
         await self._connected()
         self._node = await self._stand()
-        log.info("standing for election", node=self._node)
+        log.info("entered the leader election", node=self._node)
         self._prober = asyncio.create_task(self._probe(self._node))
         await self._until_first(self._node)
         while self.standing() is not Standing.LEADING:
@@ -59,11 +58,11 @@ class Candidacy:
         log.info("elected", node=self._node)
 
     def give_up(self) -> None:
-        """It is over from now on; whoever waits for it is told.  Idempotent."""
-        self._end(SessionLost("the candidacy was given up"))
+        """Mark the candidacy as ended and wake all waiters. Idempotent."""
+        self._end(SessionLost("the candidacy was withdrawn"))
 
     async def close(self) -> None:
-        """Withdraw; see `Session.close` for how long that takes.  Idempotent."""
+        """Withdraw and close the session, within the timeout of `Session.close`. Idempotent."""
         self.give_up()
         prober, self._prober = self._prober, None
         if prober is not None:
@@ -71,10 +70,10 @@ class Candidacy:
             await asyncio.gather(prober, return_exceptions=True)
         await self._session.close()
 
-    # ---- What is known ---------------------------------------------------------------
+    # --- Status ----------------------------------------------------------------------------------
 
     def standing(self) -> Standing:
-        """Once `win` has returned."""
+        """Return the leadership status. Only meaningful after `win` has returned."""
         now_s = time.monotonic()
         if self._why_over(now_s) is not None:
             return Standing.LOST
@@ -89,20 +88,20 @@ class Candidacy:
 
     @property
     def next_change_s(self) -> float:
-        """When `standing` changes next if nothing happens."""
+        """The monotonic time at which `standing` next changes unless the lease is renewed."""
         if self._lease is None:
             return math.inf
         certain_s = self._lease.certain_until_s
         return certain_s if time.monotonic() < certain_s else self._lease.lost_at_s
 
     def why_over(self) -> MesosPyError | None:
-        """Why this candidacy is over; None while it is not."""
+        """Return the error that ended the candidacy, or None if it is still active."""
         return self._why_over(time.monotonic())
 
     def _why_over(self, now_s: float) -> MesosPyError | None:
         if self._over is None and self._lease is not None and now_s >= self._lease.lost_at_s:
-            # Somebody else may have been elected long since: no answer could undo that.
-            self._end(SessionLost("no answer from zookeeper for a whole session time-out"))
+            # Another master may already be elected, so a late response must not revive this one.
+            self._end(SessionLost("no response from zookeeper within the session timeout"))
         return self._over
 
     def _end(self, why: MesosPyError) -> None:
@@ -129,7 +128,7 @@ class Candidacy:
     # ---- Waiting ---------------------------------------------------------------------
 
     async def _wait(self, event: asyncio.Event, at_most_s: float = math.inf) -> None:
-        """Until `event` is set, which it then is no more.  Raises why all is over."""
+        """Wait for `event` or a timeout, then clear the event. Raise if the candidacy has ended."""
         limit_s = time.monotonic() + at_most_s
         if self._lease is not None:
             limit_s = min(limit_s, max(self.next_change_s, time.monotonic()))
@@ -145,10 +144,10 @@ class Candidacy:
         while self._session.link is not Link.CONNECTED:
             await self._wait(self._children_changed)
 
-    # ---- Standing for election -------------------------------------------------------
+    # --- Election --------------------------------------------------------------------------------
 
     async def _stand(self) -> str:
-        """The name of our node."""
+        """Create the candidate node, retrying as needed, and return its name."""
         tried = False
         while True:
             try:
@@ -162,13 +161,13 @@ class Candidacy:
             except SessionLost:
                 raise
             except (Unavailable, NotFound) as error:
-                # The node may have been made for all that; or the path has been removed.
-                log.warning("standing for election again", why=error.message)
+                # Either the create succeeded without a response, or the parent was deleted.
+                log.warning("retrying creation of the candidate node", why=error.message)
                 await self._wait(self._children_changed, _RETRY_S)
                 await self._connected()
 
     async def _own_node(self) -> str | None:
-        """A node that this session has made already, if there is one."""
+        """Return the candidate node that this session already created, if any."""
         await self._session.catch_up(self._path)
         for name in await self._session.children(self._path, self._children_changed.set):
             if layout.sequence_of(name) is not None:
@@ -185,7 +184,7 @@ class Candidacy:
             except SessionLost:
                 raise
             except NotFound:
-                names = []  # somebody has removed the path, and our node with it
+                names = []  # the parent was deleted, including the candidate node
             except Unavailable:
                 await self._wait(self._children_changed, _RETRY_S)
                 await self._connected()
@@ -196,10 +195,10 @@ class Candidacy:
                 return
             await self._wait(self._children_changed)
 
-    # ---- Keeping certain -------------------------------------------------------------
+    # --- Lease renewal ---------------------------------------------------------------------------
 
     async def _probe(self, node: str) -> None:
-        """Ask for our node, over and over, until it is not there or not ours any more."""
+        """Renew the lease by probing the candidate node until this session no longer owns it."""
         path = f"{self._path}/{node}"
         while self._over is None:
             self._node_changed.clear()
@@ -210,7 +209,7 @@ class Candidacy:
                 except SessionLost:
                     return
                 except Unavailable as error:
-                    log.debug("a probe had no answer", why=error.message)
+                    log.debug("lease probe failed", why=error.message)
                 except MesosPyError as error:
                     self._end(error)
                     return

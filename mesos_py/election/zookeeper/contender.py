@@ -1,4 +1,4 @@
-"""A master that stands for election through ZooKeeper."""
+"""The ZooKeeper implementation of `Contender`."""
 
 from __future__ import annotations
 
@@ -21,12 +21,14 @@ log = logs.get("election.contender")
 
 
 class ZooKeeperContender(Contender):
-    """Leads for one term at most; while it waits for that, lost sessions are renewed."""
+    """A contender that leads for at most one term, and replaces lost sessions until it is
+    elected.
+    """
 
     def __init__(self, url: ZooKeeperUrl, session_timeout_s: float) -> None:
         self._url = url
         self._timeout_s = session_timeout_s
-        # Nothing before the election.
+        # None until elected.
         self._standing: Standing | None = None
         self._candidacy: Candidacy | None = None
         self._keeper: asyncio.Task[None] | None = None
@@ -34,14 +36,14 @@ class ZooKeeperContender(Contender):
         self._resigned = False
 
     async def elected(self, info: pb.MasterInfo) -> None:
-        """Raises Refused when ZooKeeper denies access, Unavailable after `resign`."""
+        """Wait until elected. Raises Refused if access is denied, or Unavailable after `resign`."""
         data = layout.encode(info)
         while not self._resigned:
             candidacy = self._candidacy = Candidacy(self._url, self._timeout_s, data)
             try:
                 await candidacy.win()
             except SessionLost as lost:
-                log.warning("the candidacy came to nothing", why=lost.message)
+                log.warning("election attempt failed", why=lost.message)
                 await candidacy.close()
             except BaseException:
                 await candidacy.close()
@@ -83,7 +85,7 @@ class ZooKeeperContender(Contender):
             await self._candidacy.close()
 
     async def _keep(self, candidacy: Candidacy) -> None:
-        """Tell every change of the standing, until the leadership is lost."""
+        """Publish leadership status changes to watchers until leadership is lost."""
         while self._standing is not Standing.LOST:
             candidacy.changed.clear()
             standing = candidacy.standing()

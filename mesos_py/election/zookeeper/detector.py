@@ -1,4 +1,4 @@
-"""Finding the master that leads through ZooKeeper."""
+"""The ZooKeeper implementation of `Detector`."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ _RETRY_S: Final = 1.0
 
 
 class ZooKeeperDetector(Detector):
-    """Believes what the candidates' path says; starts to look when first asked.
+    """A detector that watches the candidate nodes in ZooKeeper, connecting on first use.
 
-    When the connection is lost, the last leader stays believed for a session time-out.
+    After a disconnect, it keeps reporting the last leader for one session timeout.
     """
 
     def __init__(self, url: ZooKeeperUrl, session_timeout_s: float) -> None:
@@ -46,7 +46,7 @@ class ZooKeeperDetector(Detector):
         self._suspect = False
         self._forgetting: asyncio.TimerHandle | None = None
         self._skips_told: set[str] = set()
-        # How many candidates could not be read.
+        # Number of candidate nodes that failed to parse.
         self.unreadable = 0
 
     async def leader(self) -> Address:
@@ -78,7 +78,7 @@ class ZooKeeperDetector(Detector):
 
     @contextlib.contextmanager
     def _watching(self) -> Iterator[asyncio.Event]:
-        """An event that is set whenever another leader is believed."""
+        """Provide an event that is set on every leader change, starting detection if necessary."""
         if self._looking is None:
             self._looking = asyncio.create_task(self._look())
         changed = asyncio.Event()
@@ -89,7 +89,7 @@ class ZooKeeperDetector(Detector):
             self._watchers.discard(changed)
 
     def hint(self, address: Address) -> None:
-        log.debug("a hint counts for nothing beside zookeeper", hinted=str(address))
+        log.debug("ignoring leader hint in favor of zookeeper", hinted=str(address))
 
     def failed(self, address: Address) -> None:
         if address == self._leader:
@@ -103,28 +103,28 @@ class ZooKeeperDetector(Detector):
             await asyncio.gather(looking, return_exceptions=True)
         self._contact()
 
-    # ---- Looking ---------------------------------------------------------------------
+    # --- Reading ZooKeeper -----------------------------------------------------------------------
 
     async def _look(self) -> None:
-        """One session after the other, for ever."""
+        """Watch the election indefinitely, opening a new session whenever one ends."""
         while True:
             session = self._session = Session(self._url, self._timeout_s, self._link_changed)
             try:
                 session.open()
                 await self._follow(session)
             except SessionLost as lost:
-                log.info("looking for the leader in a new session", why=lost.message)
+                log.info("restarting leader detection with a new session", why=lost.message)
             except MesosPyError as error:
-                log.error("cannot look for the leader", why=error.message, again_in_s=_RETRY_S)
+                log.error("cannot detect the leader", why=error.message, again_in_s=_RETRY_S)
                 await asyncio.sleep(_RETRY_S)
             except Exception:
-                log.exception("looking for the leader failed", again_in_s=_RETRY_S)
+                log.exception("leader detection failed", again_in_s=_RETRY_S)
                 await asyncio.sleep(_RETRY_S)
             finally:
                 await session.close()
 
     async def _follow(self, session: Session) -> None:
-        """For one session.  Raises what ends it."""
+        """Track the leader until the session ends, then raise the cause."""
         loop = asyncio.get_running_loop()
         give_up_s: float | None = None
         # A rebuilt ensemble reuses node names.
@@ -166,7 +166,7 @@ class ZooKeeperDetector(Detector):
         try:
             names = await session.children(path, self._stale.set)
         except NotFound:
-            # No master has ever been here: wait for the path itself.
+            # No master has created the path yet, so watch for its creation.
             if await session.owner(path, self._stale.set) is not None:
                 self._stale.set()
             names = []
@@ -182,12 +182,12 @@ class ZooKeeperDetector(Detector):
         try:
             address = layout.decode(await session.read(f"{self._url.path}/{node}"))
         except NotFound:
-            # Gone since the names were read: they are read again.
+            # The node was deleted after the listing; list again.
             self._stale.set()
             return
         except InvalidValue as error:
             self.unreadable += 1
-            log.error("the leading candidate cannot be read", node=node, why=str(error))
+            log.error("cannot parse the leader's candidate node", node=node, why=str(error))
         self._believe(node, address)
 
     def _tell_skipped(self, names: list[str]) -> None:
@@ -195,23 +195,23 @@ class ZooKeeperDetector(Detector):
             why = layout.why_skipped(name)
             if why is not None and why not in self._skips_told:
                 self._skips_told.add(why)
-                log.warning("a node that is no candidate", path=self._url.path, node=name, why=why)
+                log.warning("ignoring non-candidate node", path=self._url.path, node=name, why=why)
 
-    # ---- Believing -------------------------------------------------------------------
+    # --- Current leader --------------------------------------------------------------------------
 
     def _believe(self, node: str | None, leader: Address | None) -> None:
         self._node = node
         if leader == self._leader:
             return
         self._leader = leader
-        log.info("the leader is", leader=str(leader) if leader is not None else None, node=node)
+        log.info("leader changed", leader=str(leader) if leader is not None else None, node=node)
         for changed in self._watchers:
             changed.set()
 
     def _link_changed(self) -> None:
         session = self._session
         if session is not None and session.link is not Link.CONNECTED and not self._forgetting:
-            # From the first loss on, however often it is tried to connect again.
+            # The timer runs from the first disconnect; reconnect attempts do not reset it.
             loop = asyncio.get_running_loop()
             self._forgetting = loop.call_later(session.timeout_s, self._believe, None, None)
         self._stale.set()
@@ -223,9 +223,9 @@ class ZooKeeperDetector(Detector):
 
 
 def find_leader(url: ZooKeeperUrl, session_timeout_s: float, within_s: float) -> Address:
-    """Who leads now, for code without an event loop.  Raises MasterUnreachable.
+    """Block until the leader is known and return its address, or raise MasterUnreachable.
 
-    Works in a thread of its own, so that the caller may have a loop after all.
+    The lookup runs in its own thread, so it also works when the caller has an event loop.
     """
     found: list[Address] = []
 
@@ -242,5 +242,5 @@ def find_leader(url: ZooKeeperUrl, session_timeout_s: float, within_s: float) ->
     thread.start()
     thread.join()
     if not found:
-        raise MasterUnreachable(f"{url}: no leading master is known within {within_s:.1f} s")
+        raise MasterUnreachable(f"{url}: no leading master found within {within_s:.1f} s")
     return found[0]

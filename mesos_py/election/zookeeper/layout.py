@@ -1,8 +1,8 @@
-"""What masters publish of themselves: names and content of candidate nodes.
+"""Names and content of the candidate nodes that masters create in ZooKeeper.
 
-A candidate is an ephemeral sequential node `json.info_NNNNNNNNNN` with a MasterInfo as
-JSON; the one with the smallest number leads.  Both are what clients of Mesos read, so
-nothing else is kept under the same path.
+A candidate is an ephemeral sequential node `json.info_NNNNNNNNNN` that contains a MasterInfo as
+JSON. The lowest sequence number leads. Mesos clients read these nodes, so nothing else may be
+stored under the same path.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from mesos_py.base.address import Address, MasterAddress, parse_address
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
-# What the name of a candidate begins with; ZooKeeper appends the number.
+# ZooKeeper appends the sequence number.
 PREFIX: Final = "json.info_"
-# What masters of long ago wrote: a MasterInfo in binary form.
+# Old Mesos versions stored a binary MasterInfo under this prefix.
 _BINARY_PREFIX: Final = "info_"
 _NUMBER: Final = re.compile(r"-?[0-9]{1,10}", re.ASCII)
 _NUMERIC_VERSION: Final = re.compile(r"[0-9]+(\.[0-9]+)*", re.ASCII)
 _Capability = pb.MasterInfo.Capability
-# What clients may expect of a master that they find, or that has told them of itself.
+# Master capabilities advertised to clients.
 CAPABILITIES: Final = (_Capability.AGENT_UPDATE, _Capability.AGENT_DRAINING, _Capability.QUOTA_V2)
 
 
 def sequence_of(name: str) -> int | None:
-    """The number of a candidate node; None for any other node."""
+    """Return the sequence number of a candidate node, or None for any other node."""
     number = name.removeprefix(PREFIX)
     if number == name or not _NUMBER.fullmatch(number):
         return None
@@ -37,28 +37,27 @@ def sequence_of(name: str) -> int | None:
 
 
 def leader_of(names: Iterable[str]) -> str | None:
-    """The candidate that leads, among the children of the path; None: there is none."""
+    """Return the candidate with the lowest sequence number, or None if there are no candidates."""
     numbered = [(number, name) for name in names if (number := sequence_of(name)) is not None]
     return min(numbered)[1] if numbered else None
 
 
 def why_skipped(name: str) -> str | None:
-    """Why a child of the path is no candidate; None if it is one."""
+    """Return the reason why a node is not a candidate, or None if it is one."""
     if sequence_of(name) is not None:
         return None
     if name.startswith(_BINARY_PREFIX):
-        return "holds a MasterInfo in the binary form of old masters, which is not read here"
-    return "is not named as candidates are"
+        return "uses the unsupported binary MasterInfo format of old masters"
+    return "does not have a candidate node name"
 
 
 def encode(info: pb.MasterInfo) -> bytes:
-    """The content of a candidate node.
-
-    Raises InvalidValue for an address at which nobody could reach the master.
-    """
+    """Serialize `info` for a candidate node. Raises InvalidValue for a wildcard IP address."""
     ip = ipaddress.ip_address(info.address.ip)
     if ip.is_unspecified:
-        raise InvalidValue("ip", info.address.ip, "is no address that others can connect to")
+        raise InvalidValue(
+            "ip", info.address.ip, "is a wildcard address that peers cannot connect to"
+        )
     address = Address(info.address.ip, info.address.port)
     version = _NUMERIC_VERSION.match(info.version)
     content: dict[str, Any] = {
@@ -67,14 +66,14 @@ def encode(info: pb.MasterInfo) -> bytes:
         "port": info.port,
         "pid": f"master@{address}",
         "hostname": info.hostname,
-        # Clients turn each part into a number.
+        # Clients parse each component as an integer.
         "version": version.group() if version else "0",
         "address": {
             "hostname": info.address.hostname,
             "ip": info.address.ip,
             "port": info.address.port,
         },
-        # Not known to Mesos: where our own peers find it.
+        # A mesos-py extension.
         "grpc_port": info.grpc_port or info.address.port,
         "capabilities": [{"type": _Capability.Type.Name(each)} for each in CAPABILITIES],
     }
@@ -82,11 +81,11 @@ def encode(info: pb.MasterInfo) -> bytes:
 
 
 def decode(data: bytes) -> MasterAddress:
-    """Where the master of a candidate node is.  Raises InvalidValue saying what is wrong."""
+    """Parse a candidate node and return the master's address. Raises InvalidValue."""
     try:
         content = json.loads(data)
     except ValueError as error:
-        raise InvalidValue("MasterInfo", data[:100], f"is no JSON: {error}") from None
+        raise InvalidValue("MasterInfo", data[:100], f"is not valid JSON: {error}") from None
     address = content.get("address") if isinstance(content, dict) else None
     if not isinstance(address, dict):
         raise InvalidValue("MasterInfo.address", _shown(content), "must be an object")
@@ -100,7 +99,7 @@ def decode(data: bytes) -> MasterAddress:
     if type(grpc_port) is not int:
         grpc_port = port
     found = MasterAddress(*parse_address(str(Address(host, grpc_port)), "MasterInfo.grpc_port"))
-    # Clients are sent to the name: it may be in a certificate.
+    # Redirect HTTP clients to the host name, which may have to match a certificate.
     found.http = Address(named, port) if isinstance(named, str) and named else http
     return found
 

@@ -1,20 +1,16 @@
-"""How long nobody else can have been elected: arithmetic on send moments.
+"""The leader lease: the period during which no other master can be elected.
 
-ZooKeeper removes a candidate when its session has expired, and a session expires no
-sooner than its time-out after the server that leads the ensemble last heard of it.  The
-client does not see that moment, but it knows when it sent what the server has heard.
+ZooKeeper deletes a candidate when its session expires, at least one session timeout after the
+ensemble leader last saw activity on it. The client cannot observe that time, so it uses the send
+times of its requests as a lower bound.
 
-A *probe* is a request that is answered only after a majority of the servers has agreed
-on it, in the session.  Its answer shows that the leading server held the session for
-alive after the probe was sent.  It does not show that the probe itself prolonged the
-session: a server that merely follows passes on who is alive with its answer to the next
-ping of the leading one, every half tick.  What was sent half a tick *before* an answered
-probe, though, has been passed on by then.  A time-out is at least two ticks, so half a
-tick is a quarter of it at most.  Hence: an answered probe vouches for the newest of the
-earlier answered ones that is at least a quarter of the time-out older.
+A probe is a request that needs a quorum. A response proves that the session was alive after the
+probe was sent, but not that the probe extended it: followers report session activity to the
+ensemble leader only every half tick. A timeout is at least two ticks, so that delay is at most a
+quarter of the timeout. A successful probe therefore confirms the latest earlier successful probe
+that was sent at least a quarter of the timeout before it.
 
-Session starts and reconnections are told to the leading server at once: each vouches for
-itself.
+Connects and reconnects reach the ensemble leader immediately and need no confirmation.
 """
 
 from __future__ import annotations
@@ -23,34 +19,34 @@ import math
 from collections import deque
 from typing import Final
 
-# How much of the time-out is left unused, for clocks that run at different speeds.
+# Fraction of the timeout reserved for clock drift.
 MARGIN: Final = 0.1
 _PASSED_ON_WITHIN: Final = 0.25
-# Two of them are a little more than what it takes for the first to be passed on.
+# Two probe intervals slightly exceed the propagation delay.
 _PROBES_EVERY: Final = 0.13
 
 
 class Lease:
-    """For one session.  All moments are those of one monotonic clock, in seconds."""
+    """The leader lease of one ZooKeeper session. All times are monotonic seconds."""
 
     def __init__(self, timeout_s: float) -> None:
         if not 0 < timeout_s < math.inf:
-            raise ValueError(f"need a time-out, not {timeout_s}")
+            raise ValueError(f"timeout must be positive and finite, got {timeout_s}")
         self.timeout_s = timeout_s
         self.probe_interval_s = timeout_s * _PROBES_EVERY
-        # Nobody else has been elected before this moment.
+        # No other master can be elected before this time.
         self.certain_until_s = -math.inf
-        # Whoever has no answer until this moment takes the session for expired.
+        # Without a response by this time, the session is treated as expired.
         self.lost_at_s = -math.inf
         self._answered: deque[float] = deque()
 
     def connected(self, sent_s: float) -> None:
-        """The session was opened or taken up again; the greeting was sent at `sent_s`."""
+        """Extend the lease after a connect or reconnect whose handshake was sent at `sent_s`."""
         self._vouched(sent_s)
         self.lost_at_s = max(self.lost_at_s, sent_s + self.timeout_s)
 
     def answered(self, sent_s: float) -> None:
-        """A probe sent at `sent_s`, later than any before, has its answer."""
+        """Record a successful probe that was sent at `sent_s`. Send times must increase."""
         newest_passed_on_s = sent_s - self.timeout_s * _PASSED_ON_WITHIN
         while self._answered and self._answered[0] <= newest_passed_on_s:
             self._vouched(self._answered.popleft())

@@ -1,9 +1,7 @@
-"""One ZooKeeper session on an event loop: the one module that speaks to kazoo.
+"""An asyncio wrapper around one kazoo session.
 
-kazoo works in threads of its own and calls back in them.  Nothing is done there but to
-hand what came to the event loop; requests are made on the loop only, and none of them
-blocks.  kazoo goes on with a new session by itself when one has expired; this class does
-not: a `Session` that is over stays so.
+Callbacks on kazoo's threads only forward results to the event loop. Requests are made on the loop
+and never block. Unlike kazoo, a `Session` does not continue with a new session after expiry.
 """
 
 from __future__ import annotations
@@ -46,14 +44,14 @@ from mesos_py.telemetry import logs
 
 log = logs.get("zookeeper")
 
-# How long a session's end may take before its client is left to itself.
+# How long `close` waits before it abandons the client.
 CLOSE_S: Final = 3.0
 _FIRST_RECONNECT_S: Final = 0.1
 _MAX_RECONNECT_S: Final = 1.0
 _REPEAT_LOG_S: Final = 60.0
-# At least so long a server may take to answer a new connection.
+# Lower bound of the handshake timeout.
 _GREETING_S: Final = 1.0
-# What kazoo warns of though it is told by `Link`, or follows from closing.
+# kazoo warnings that duplicate `Link` changes or result from closing.
 _NOISE: Final = (
     "Transition to CONNECTING",
     "Session has expired",
@@ -62,23 +60,23 @@ _NOISE: Final = (
 
 
 class SessionLost(Unavailable):
-    """The session is over: expired, closed or refused.  A new one may be opened."""
+    """The ZooKeeper session expired or was closed. The caller may open a new one."""
 
     code = "zookeeper-session-lost"
 
 
 class Link(enum.Enum):
-    """Where a session stands.  OVER is final."""
+    """The connection state of a session. OVER is terminal."""
 
     CONNECTING = "connecting"
     CONNECTED = "connected"
-    # The connection is lost; the session lives on for a while, and so may we in it.
+    # Disconnected, but the session can be resumed until it expires.
     SUSPENDED = "suspended"
     OVER = "over"
 
 
 class _Seen(NamedTuple):
-    """What kazoo's thread saw of a change."""
+    """A snapshot of the client state, taken on kazoo's thread."""
 
     state: str
     client_state: str
@@ -88,11 +86,11 @@ class _Seen(NamedTuple):
 
 
 class Session:
-    """All methods are for the loop's thread.  `notify` is called after changes of `link`.
+    """One ZooKeeper session, used from the event loop's thread.
 
-    Requests raise SessionLost when the session is over, NotFound, AlreadyExists and
-    Refused (access denied) as the server says, and Unavailable when the answer was lost
-    or did not come within the time-out: such a request may have been done all the same.
+    `notify` is called whenever `link` changes. Requests raise SessionLost after the session ends,
+    and NotFound, AlreadyExists or Refused (access denied) for server errors. They raise Unavailable
+    if no response arrives, in which case the request may still have been applied.
     """
 
     def __init__(self, url: ZooKeeperUrl, timeout_s: float, notify: Callable[[], None]) -> None:
@@ -102,31 +100,30 @@ class Session:
         self._asked: set[asyncio.Future[Any]] = set()
         self._opened = False
         self._client = _Client(url, timeout_s)
-        # Nodes that are made with credentials are for their owner to change.
+        # With credentials, only the creator may modify a node.
         owned = CREATOR_ALL_ACL + READ_ACL_UNSAFE
         self._acl = owned if url.credentials is not None else OPEN_ACL_UNSAFE
         self.link = Link.CONNECTING
-        # Why the session is over: SessionLost, or Refused where another one would fare alike.
+        # Why the session ended: SessionLost, or Refused if a new session would also fail.
         self.over: MesosPyError | None = None
         self.session_id = 0
-        # What is asked for, and from the first connection on what the servers grant.
+        # The requested timeout, replaced by the negotiated one after connecting.
         self.timeout_s = timeout_s
-        # When the greeting of the newest connection was sent, on the monotonic clock.
+        # Monotonic send time of the latest handshake.
         self.greeted_s = 0.0
 
     def open(self) -> None:
-        """Start to connect; `link` tells when that has succeeded."""
+        """Start connecting in the background. `link` becomes CONNECTED on success."""
         self._client.add_listener(self._state_changed)
         self._opened = True
         self._client.start_async()
 
     async def close(self, within_s: float = CLOSE_S) -> None:
-        """End the session, which removes its ephemeral nodes if a server can be told.
+        """Close the session, which deletes its ephemeral nodes if a server is reachable.
 
-        Returns in `within_s` at the latest; what is not done by then goes on in a
-        thread that holds nobody up.  Idempotent.
+        Returns after at most `within_s`; cleanup then continues in a daemon thread. Idempotent.
         """
-        self._end("it was closed here")
+        self._end("closed by the client")
         if not self._opened:
             return
         self._opened = False
@@ -137,21 +134,21 @@ class Session:
             async with asyncio.timeout(within_s):
                 await done.wait()
         except TimeoutError:
-            log.warning("no zookeeper server takes the end of a session", servers=self._url.servers)
+            log.warning("timed out closing the zookeeper session", servers=self._url.servers)
 
     def _stop_client(self, done: asyncio.Event) -> None:
         try:
             self._client.stop()
             self._client.close()
         except Exception as error:
-            log.warning("a zookeeper client did not end well", error=type(error).__name__)
+            log.warning("failed to stop the zookeeper client", error=type(error).__name__)
         finally:
             self._post(done.set)
 
     # ---- Requests --------------------------------------------------------------------
 
     async def make_path(self, path: str) -> None:
-        """Create the node and those above it, as far as they are not there."""
+        """Create a node and its ancestors if they do not exist."""
         made = ""
         for name in path.strip("/").split("/"):
             made = f"{made}/{name}"
@@ -163,7 +160,7 @@ class Session:
         await self._ask(path, lambda: self._client.create_async(path, b"", self._acl))
 
     async def create_candidate(self, prefix: str, data: bytes) -> str:
-        """Create an ephemeral node with a number after `prefix`; its path."""
+        """Create an ephemeral sequential node and return its path."""
         created = await self._ask(
             prefix,
             lambda: self._client.create_async(
@@ -173,9 +170,9 @@ class Session:
         return str(created)
 
     async def children(self, path: str, changed: Callable[[], None]) -> list[str]:
-        """The names below `path`; `changed` is called once, on the loop, when they change.
+        """List the children of `path` and set a one-shot watch.
 
-        It is also called when the connection is lost: the watch is lost with it.
+        `changed` is called on the loop when the children change or the connection is lost.
         """
         watch = self._watch(changed)
         return list(await self._ask(path, lambda: self._client.get_children_async(path, watch)))
@@ -185,12 +182,12 @@ class Session:
         return bytes(data)
 
     async def read_versioned(self, path: str) -> tuple[bytes, int]:
-        """What the node holds, and its version, which grows by one with each Put."""
+        """Return the data and version of a node. Each Put increments the version."""
         data, stat = await self._ask(path, lambda: self._client.get_async(path))
         return bytes(data), int(stat.version)
 
     async def commit(self, steps: Sequence[Step]) -> None:
-        """All steps or none.  Raises Conflict if one of them does not fit what is there."""
+        """Apply `steps` as one transaction. Raises Conflict if a step's precondition fails."""
 
         def transact() -> Any:
             transaction = self._client.transaction()
@@ -206,7 +203,7 @@ class Session:
 
         answers = await self._ask(steps[0].path, transact)
         for step, answer in zip(steps, answers, strict=True):
-            # Of the others it is only said that they were not done.
+            # Report the step that failed; the other steps only report the rollback.
             if isinstance(answer, (BadVersionError, NoNodeError, NodeExistsError, NotEmptyError)):
                 raise Conflict(
                     f"zookeeper node {step.path}: {type(answer).__name__}", path=step.path
@@ -217,22 +214,22 @@ class Session:
                 raise _converted(answer, step.path)
 
     async def owner(self, path: str, changed: Callable[[], None] | None = None) -> int | None:
-        """The session that an existing node is bound to (0: none); None: no such node.
+        """Return the id of the session that owns a node: 0 if persistent, None if missing.
 
-        `changed` as with `children`: the node comes, goes or gets other content.
+        `changed` is a one-shot watch, as in `children`, for creation, deletion and data changes.
         """
         watch = None if changed is None else self._watch(changed)
         stat = await self._ask(path, lambda: self._client.exists_async(path, watch))
         return None if stat is None else int(stat.ephemeralOwner)
 
     async def catch_up(self, path: str) -> None:
-        """Let the server that answers us see all that was agreed on before."""
+        """Sync the connected server with the ensemble leader, so that later reads are current."""
         await self._ask(path, lambda: self._client.sync_async(path))
 
     async def probe(self, path: str, changed: Callable[[], None]) -> int | None:
-        """As `owner`, but only after a majority of servers has agreed that the node is there.
+        """Confirm with a quorum that the node exists, then return its `owner`.
 
-        A server that was cut off from the others still answers reads, not this.
+        Unlike a plain read, this fails on a server that is partitioned from the ensemble.
         """
 
         def check() -> Any:
@@ -257,7 +254,7 @@ class Session:
                 request().rawlink(functools.partial(self._answered, future))
                 return await future
         except TimeoutError:
-            raise Unavailable(f"no answer from {self._url.servers} about {path}") from None
+            raise Unavailable(f"no response from {self._url.servers} for {path}") from None
         except (KazooException, RuntimeError) as error:
             raise _converted(error, path) from error
         finally:
@@ -293,14 +290,14 @@ class Session:
             log.warning("zookeeper connection lost", servers=self._url.servers)
             self._notify()
         elif seen.client_state == KeeperState.AUTH_FAILED:
-            self._end("the servers refuse the credentials", Refused)
+            self._end("the servers rejected the credentials", Refused)
         else:
-            self._end("it has expired")
+            self._end("expired")
 
     def _connected(self, seen: _Seen) -> None:
         if self.session_id not in (0, seen.session_id):
-            # kazoo has opened another one by itself.
-            self._end("it has expired")
+            # kazoo has silently opened a new session.
+            self._end("expired")
             return
         self.session_id, self.timeout_s = seen.session_id, seen.timeout_s
         self.greeted_s = seen.greeted_s
@@ -317,7 +314,7 @@ class Session:
         if self.over is not None:
             return
         self.link = Link.OVER
-        self.over = kind(f"the session with {self._url.servers} is over: {why}")
+        self.over = kind(f"the session with {self._url.servers} has ended: {why}")
         for future in self._asked:
             if not future.done():
                 future.set_exception(self.over)
@@ -325,7 +322,7 @@ class Session:
 
 
 def _settle(future: asyncio.Future[Any], error: BaseException | None, value: object) -> None:
-    # kazoo may answer twice when a connection breaks off.
+    # kazoo may complete a request twice when the connection drops.
     if future.done():
         return
     if error is not None:
@@ -335,7 +332,7 @@ def _settle(future: asyncio.Future[Any], error: BaseException | None, value: obj
 
 
 class _Watch:
-    """A callback for kazoo; equal ones are called once, however often they were armed."""
+    """A watch callback that compares by target, so that kazoo deduplicates repeated watches."""
 
     def __init__(self, post: Callable[..., None], changed: Callable[[], None]) -> None:
         self._post = post
@@ -352,23 +349,23 @@ class _Watch:
 
 
 def _converted(error: Exception, path: str) -> MesosPyError:
-    """kazoo's errors as ours."""
+    """Convert a kazoo exception to a MesosPyError."""
     if isinstance(error, NoNodeError):
         return NotFound("zookeeper node", path)
     if isinstance(error, NodeExistsError):
         return AlreadyExists(f"zookeeper node {path} exists", path=path)
     if isinstance(error, (NoAuthError, InvalidACLError, AuthFailedError)):
-        return Refused(f"zookeeper refuses access to {path}: {type(error).__name__}", path=path)
+        return Refused(f"zookeeper denied access to {path}: {type(error).__name__}", path=path)
     if isinstance(error, (SessionExpiredError, ConnectionClosedError)):
-        return SessionLost("the session is over")
-    return Unavailable(f"zookeeper did not answer about {path}: {type(error).__name__}", path=path)
+        return SessionLost("the session has ended")
+    return Unavailable(f"zookeeper request for {path} failed: {type(error).__name__}", path=path)
 
 
-# ---- kazoo, with what it does not tell ------------------------------------------------------
+# --- kazoo extensions ----------------------------------------------------------------------------
 
 
 class _Client(KazooClient):  # type: ignore[misc]
-    """Tells what was granted and when the greeting was sent; never waits long to connect."""
+    """A kazoo client with short connect timeouts that exposes the handshake time and result."""
 
     def __init__(self, url: ZooKeeperUrl, timeout_s: float) -> None:
         self.granted_s = 0.0
@@ -377,7 +374,7 @@ class _Client(KazooClient):  # type: ignore[misc]
         super().__init__(
             hosts=url.servers,
             timeout=timeout_s,
-            # One server that swallows packets must leave time for the others.
+            # An unresponsive server must leave time to try the others.
             handler=_Handler(timeout_s / (2 * len(url.hosts))),
             auth_data=auth,
             connection_retry={
@@ -403,8 +400,8 @@ class _Connection(ConnectionHandler):  # type: ignore[misc]
     def _invoke(self, timeout: float, request: Any, xid: int | None = None) -> Any:
         sent_s = time.monotonic()
         if isinstance(request, Connect):
-            # A server that is just starting may take a connection and never answer on it.
-            # Waited for as long as kazoo does, it would cost the session.
+            # A starting server may accept a connection and never respond. kazoo's default timeout
+            # would let the session expire.
             timeout = min(timeout, max(_GREETING_S, timeout / 3))
         answer = super()._invoke(timeout, request, xid)
         if isinstance(request, Connect):
@@ -414,7 +411,7 @@ class _Connection(ConnectionHandler):  # type: ignore[misc]
 
 
 class _KazooFilter(logging.Filter):
-    """Of kazoo's records only problems, none of them over and over, and no credentials."""
+    """A log filter that rate-limits kazoo warnings and drops records with credentials."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -428,7 +425,7 @@ class _KazooFilter(logging.Filter):
             return False
         if any(isinstance(each, Auth) for each in record.args or ()):
             return False
-        # By the text without its arguments: their number is bounded.
+        # Key by format string, which keeps the table bounded.
         if now - self._last.get(record.msg, -_REPEAT_LOG_S) < _REPEAT_LOG_S:
             return False
         self._last[record.msg] = now

@@ -1,4 +1,4 @@
-"""What a transaction of ZooKeeper is made of."""
+"""The operations of a ZooKeeper transaction."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """Make a node, which must not exist; the one above it must."""
+    """Creation of a new node under an existing parent."""
 
     path: str
     data: bytes
@@ -15,7 +15,7 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """Replace what an existing node holds; with `version`, only if it has that one."""
+    """Replacement of a node's data, conditional on `version` if that is set."""
 
     path: str
     data: bytes
@@ -24,7 +24,7 @@ class Put:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Remove an existing node."""
+    """Deletion of an existing node."""
 
     path: str
 

@@ -1,4 +1,4 @@
-"""`zk://[user:password@]host:port,.../path` as a value that shows no credentials."""
+"""Parsing of `zk://[user:password@]host:port,.../path` URLs."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from mesos_py.errors import InvalidValue
 SCHEME: Final = "zk://"
 DEFAULT_PORT: Final = 2181
 _HAS_PORT: Final = re.compile(r":[^\]]*$")
-# What ZooKeeper takes as a name, without those that it reserves.
+# A valid ZooKeeper path component.
 _NAME: Final = re.compile(r"[^\x00-\x1f\x7f/\s]+")
 
 
 @dataclass(frozen=True)
 class ZooKeeperUrl:
-    """Where an election is held.  Neither `str()` nor `repr()` tell the credentials."""
+    """A parsed ZooKeeper URL. `str()` and `repr()` hide the credentials."""
 
     hosts: tuple[Address, ...]
     # Begins with a slash and does not end with one.
@@ -28,7 +28,7 @@ class ZooKeeperUrl:
 
     @property
     def servers(self) -> str:
-        """`host:port,host:port`, as clients of ZooKeeper are told."""
+        """The ZooKeeper connection string, `host:port,host:port`."""
         return ",".join(map(str, self.hosts))
 
     def __str__(self) -> str:
@@ -41,12 +41,12 @@ def is_zookeeper(text: str) -> bool:
 
 
 def parse_url(text: str, field: str = "zk") -> ZooKeeperUrl:
-    """Raises InvalidValue naming `field`, with a value that shows no credentials."""
+    """Parse a `zk://` URL. Raises InvalidValue naming `field`, with credentials masked."""
     shown = hide_credentials(text)
     if not is_zookeeper(text):
         raise InvalidValue(field, shown, "must be zk://[user:password@]host:port,.../path")
     rest = text.strip()[len(SCHEME) :]
-    # A password may hold any of the characters that part what follows.
+    # Split at the last "@", because a password may contain any delimiter.
     credentials, at, rest = rest.rpartition("@")
     user, colon, password = credentials.partition(":")
     if at and not (user and colon and password):
@@ -62,7 +62,7 @@ def parse_url(text: str, field: str = "zk") -> ZooKeeperUrl:
 
 
 def hide_credentials(text: str) -> str:
-    """`text` without what stands between the scheme and the last `@`."""
+    """Mask everything between the scheme and the last `@`."""
     return re.sub(r"//.*@", "//***@", text.strip(), flags=re.DOTALL)
 
 
@@ -84,5 +84,5 @@ def _path(text: str, field: str, shown: str) -> str:
         raise InvalidValue(field, shown, "must end with a path, such as /mesos")
     for name in path.split("/"):
         if not _NAME.fullmatch(name) or name in (".", ".."):
-            raise InvalidValue(field, shown, f"{name!r} cannot be a part of the path")
+            raise InvalidValue(field, shown, f"{name!r} is not a valid path component")
     return f"/{path}"

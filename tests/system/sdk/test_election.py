@@ -301,7 +301,7 @@ async def test_nodes_belong_to_whoever_has_the_credentials(zk, path, admin, capl
         assert await detector.leader() == Address("127.0.0.1", leader.port)
         acls, _ = admin.get_acls(path)
         assert {(acl.id.scheme, acl.perms) for acl in acls} == {("digest", 31), ("world", 1)}
-        with pytest.raises(Refused, match="refuses access"):
+        with pytest.raises(Refused, match="denied access"):
             await parse_contender(zk.url(path)).elected(info_of(5002))
         with pytest.raises(Refused) as caught:
             await parse_contender(zk.url(path, "me:wr0ng")).elected(info_of(5002))

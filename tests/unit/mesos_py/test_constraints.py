@@ -141,9 +141,9 @@ def test_a_term_without_a_pattern_matches_nothing():
             constraints([Attribute(selector=Attribute.Selector(attribute_name="rack"))]),
             "predicate.*is missing",
         ),
-        (constraints([on("rack", "text_matches", "(")]), "no usable pattern"),
-        (constraints([on("rack", "text_matches", r"(a)\1")]), "no usable pattern"),
-        (constraints([on("rack", "text_matches", "((a{99}){99}){99}")]), "no usable pattern"),
+        (constraints([on("rack", "text_matches", "(")]), "not a valid pattern"),
+        (constraints([on("rack", "text_matches", r"(a)\1")]), "not a valid pattern"),
+        (constraints([on("rack", "text_matches", "((a{99}){99}){99}")]), "not a valid pattern"),
         (
             constraints([on("rack", "text_not_matches", "a" * (MAX_PATTERN_CHARS + 1))]),
             "at most 1000 characters",

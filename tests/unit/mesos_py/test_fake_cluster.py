@@ -164,7 +164,7 @@ def test_unknown_task_is_answered_as_lost():
 
 def test_fake_says_when_nobody_is_there():
     with FakeCluster({}) as cluster:
-        with pytest.raises(AssertionError, match="nobody"):
+        with pytest.raises(AssertionError, match="no client"):
             cluster.heartbeat()
         with pytest.raises(AssertionError, match="0 of 1"):
             cluster.wait_for(1, timeout_s=0)

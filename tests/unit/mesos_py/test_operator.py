@@ -104,7 +104,7 @@ def test_masters_that_name_each_other_are_no_endless_loop(make_master):
     lead(first, second)
     lead(second, first)
     with OperatorClient(f"127.0.0.1:{first.port}") as client:
-        with pytest.raises(MasterUnreachable, match="does not lead"):
+        with pytest.raises(MasterUnreachable, match="is not the leader"):
             client.agents()
 
 

@@ -60,12 +60,12 @@ def test_a_builtin_cannot_be_replaced(install) -> None:
 
 def test_an_unknown_name_lists_the_known_ones(install) -> None:
     install("their-things", {"theirs": "collections:OrderedDict"})
-    with pytest.raises(InvalidValue, match="known are: path, theirs"):
+    with pytest.raises(InvalidValue, match="available: path, theirs"):
         plugins.resolve(GROUP, {"path": "pathlib:Path"}, "typo")
 
 
 def test_an_unknown_name_among_none() -> None:
-    with pytest.raises(InvalidValue, match="known are: none"):
+    with pytest.raises(InvalidValue, match="available: none"):
         plugins.resolve(GROUP, {}, "typo")
 
 

@@ -142,7 +142,7 @@ def test_items_of_sets_are_taken_where_they_are():
 
 
 def test_what_is_reserved_has_no_plain_name():
-    with pytest.raises(InvalidResources, match=r"wanted\.cpus.*cannot be named here"):
+    with pytest.raises(InvalidResources, match=r"wanted\.cpus.*not allowed here"):
         Room(offer("a", "cpus:1")).take_any(amount(ADS, cpus=1))
 
 

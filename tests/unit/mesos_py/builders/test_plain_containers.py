@@ -27,7 +27,7 @@ def test_limits_are_given_by_their_names():
 
 @pytest.mark.parametrize("name", ["", "files", "rlmt_nofile", "unknown?"])
 def test_a_name_that_is_no_limit_is_refused_with_those_that_are(name):
-    with pytest.raises(InvalidValue, match="there are: as, core, cpu"):
+    with pytest.raises(InvalidValue, match="available: as, core, cpu"):
         rlimit_info({name: 1})
 
 

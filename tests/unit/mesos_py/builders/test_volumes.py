@@ -50,12 +50,12 @@ def test_whose_a_volume_is_stays_with_it():
 @pytest.mark.parametrize(
     ("disk", "what"),
     [
-        (EMPTY, "resources: '': must be one amount of disk"),
-        (Resources.of(disk=64), "disk: 'disk': must be disk that is reserved"),
-        (amount(ADS, mem=64), "must be disk that is reserved, and no volume yet"),
-        (MADE, "must be disk that is reserved, and no volume yet"),
-        (amount(ADS, disk=64, cpus=1), "must be one amount of disk"),
-        (amount(ADS, ports=(1, 2)), "must be disk that is reserved"),
+        (EMPTY, "resources: '': must be a single disk resource"),
+        (Resources.of(disk=64), "disk: 'disk': must be reserved disk"),
+        (amount(ADS, mem=64), "must be reserved disk that is not already a volume"),
+        (MADE, "must be reserved disk that is not already a volume"),
+        (amount(ADS, disk=64, cpus=1), "must be a single disk resource"),
+        (amount(ADS, ports=(1, 2)), "must be reserved disk"),
     ],
 )
 def test_a_volume_is_made_of_one_amount_of_reserved_disk(disk, what):
@@ -70,16 +70,19 @@ def test_a_volume_is_made_of_one_amount_of_reserved_disk(disk, what):
     [
         ({"volume_id": ""}, "volume_id: '': must not be empty"),
         ({"volume_id": "a/b"}, "volume_id: 'a/b': must not contain a slash"),
-        ({"container_path": "/"}, "container_path: '/': must name a place"),
-        ({"container_path": "a/../../b"}, "container_path: 'a/../../b': must have no '.'"),
+        ({"container_path": "/"}, "container_path: '/': must not be empty or the root"),
+        ({"container_path": "a/../../b"}, "container_path: 'a/../../b': must not contain '.'"),
         ({"container_path": "x" * (MAX_PATH_BYTES + 1)}, "container_path: 'xxx"),
         ({"principal": "x" * (MAX_PRINCIPAL_BYTES + 1)}, "principal: 'xxx"),
-        ({"volume_id": None}, "volume_id: None: must be text"),
-        ({"volume_id": "v\ud800"}, r"volume_id: 'v\ud800': has '\ud800', which is no character"),
-        ({"container_path": 7}, "container_path: 7: must be text"),
-        ({"container_path": "\udcff"}, r"container_path: '\udcff': has"),
-        ({"principal": b"bob"}, "principal: b'bob': must be text"),
-        ({"principal": "\ud800"}, r"principal: '\ud800': has"),
+        ({"volume_id": None}, "volume_id: None: must be a string"),
+        (
+            {"volume_id": "v\ud800"},
+            r"volume_id: 'v\ud800': contains '\ud800', which is not a valid character",
+        ),
+        ({"container_path": 7}, "container_path: 7: must be a string"),
+        ({"container_path": "\udcff"}, r"container_path: '\udcff': contains"),
+        ({"principal": b"bob"}, "principal: b'bob': must be a string"),
+        ({"principal": "\ud800"}, r"principal: '\ud800': contains"),
     ],
 )
 def test_what_cannot_be_is_said_by_the_name_of_the_argument(given, what):
@@ -101,14 +104,14 @@ def test_an_operation_id_that_cannot_be_is_said():
 @pytest.mark.parametrize(
     ("given", "what"),
     [
-        ({"role": None}, "role: None: must be text"),
-        ({"role": "\ud800"}, r"role: '\ud800': has"),
-        ({"principal": 7}, "principal: 7: must be text"),
-        ({"principal": "\ud800"}, r"principal: '\ud800': has"),
-        ({"labels": {1: "x"}}, "labels: 1: must be text"),
-        ({"labels": {"\ud800": None}}, r"labels: '\ud800': has"),
-        ({"labels": {"n": 1}}, "labels.n: 1: must be text"),
-        ({"labels": {"n": "\ud800"}}, r"labels.n: '\ud800': has"),
+        ({"role": None}, "role: None: must be a string"),
+        ({"role": "\ud800"}, r"role: '\ud800': contains"),
+        ({"principal": 7}, "principal: 7: must be a string"),
+        ({"principal": "\ud800"}, r"principal: '\ud800': contains"),
+        ({"labels": {1: "x"}}, "labels: 1: must be a string"),
+        ({"labels": {"\ud800": None}}, r"labels: '\ud800': contains"),
+        ({"labels": {"n": 1}}, "labels.n: 1: must be a string"),
+        ({"labels": {"n": "\ud800"}}, r"labels.n: '\ud800': contains"),
     ],
 )
 def test_a_reservation_says_what_is_no_text(given, what):
@@ -134,7 +137,7 @@ def test_a_volume_grows_by_disk_of_its_own_kind():
     assert operation.grow_volume.addition == amount(ADS, disk=6).to_proto()[0]
     assert resized_volume(MADE, 70) == reserving.volume(ADS, 70)
     for addition in (amount(by("ads"), disk=6), Resources.of(disk=6), EMPTY):
-        with pytest.raises(InvalidResources, match=r"grow_volume\.addition|one amount of disk"):
+        with pytest.raises(InvalidResources, match=r"grow_volume\.addition|a single disk resource"):
             grow_volume(MADE, addition)
 
 
@@ -167,7 +170,9 @@ def test_what_is_not_one_volume_is_not_taken_for_one(other):
         lambda: disk_of_volume(other),
     )
     for use in uses:
-        with pytest.raises(InvalidResources, match=r"no persistent volume|one amount of disk"):
+        with pytest.raises(
+            InvalidResources, match=r"not a persistent volume|a single disk resource"
+        ):
             use()
 
 

@@ -192,12 +192,12 @@ def test_an_option_helps_against_a_variable_that_nobody_asked_for() -> None:
 
 @pytest.mark.parametrize("key", ["offer-timeuot", "offer_timeout", "OfferTimeout"])
 def test_an_unknown_key_names_the_nearest_flag(key: str) -> None:
-    with pytest.raises(InvalidValue, match="nearest is 'offer-timeout'"):
+    with pytest.raises(InvalidValue, match="did you mean 'offer-timeout'"):
         load(Flags, PREFIX, config_text=f'[master]\n{key} = "1s"')
 
 
 def test_an_unknown_option_names_the_nearest_flag() -> None:
-    with pytest.raises(InvalidValue, match="on the command line; the nearest is 'port'"):
+    with pytest.raises(InvalidValue, match="on the command line; did you mean 'port'"):
         load(Flags, PREFIX, command_line={"prot": "1"})
 
 
@@ -299,7 +299,7 @@ def test_help_shows_default_and_variable() -> None:
 
 def test_the_reference_has_a_row_for_each_flag() -> None:
     lines = config.reference_table(Flags, PREFIX).splitlines()
-    assert lines[0] == "| flag | environment | value | default | what it does |"
+    assert lines[0] == "| flag | environment | value | default | description |"
     assert len(lines) == 2 + len(dataclasses.fields(Flags))
     row = next(line for line in lines if "message-limit" in line)
     assert row == (
@@ -311,7 +311,7 @@ def test_the_reference_has_a_row_for_each_flag() -> None:
 
 def test_the_reference_without_a_prefix_has_no_environment() -> None:
     table = config.reference_table(AgentFlags)
-    assert table.startswith("| flag | value | default | what it does |\n")
+    assert table.startswith("| flag | value | default | description |\n")
     assert "(required)" in table
 
 

@@ -296,12 +296,12 @@ def test_rates(given_text: str, rate: kinds.Rate, shown: str) -> None:
     [
         ("", "is not of the form N/DURATION"),
         ("10s", "is not of the form N/DURATION"),
-        ("x/10s", "is not a whole number"),
+        ("x/10s", "is not an integer"),
         ("0/10s", "must allow at least 1"),
         ("-1/10s", "must allow at least 1"),
         ("1/", "is not a duration"),
         ("1/2/3s", "is not a duration"),
-        ("1/0s", "must be for a time above zero"),
+        ("1/0s", "must have a positive duration"),
     ],
 )
 def test_texts_that_are_no_rates(given_text: str, reason: str) -> None:

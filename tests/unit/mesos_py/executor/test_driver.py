@@ -176,7 +176,7 @@ def test_statuses_are_acknowledged_and_then_forgotten(agent, started):
 
 def test_status_of_an_unknown_task_raises_in_the_callers_thread(agent, started):
     driver = started(agent, Recorder())
-    with pytest.raises(InvalidValue, match="no task of this executor"):
+    with pytest.raises(InvalidValue, match="not a task of this executor"):
         driver.send_status(task_status("t9", TASK_RUNNING))
 
 

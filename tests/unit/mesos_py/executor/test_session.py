@@ -106,7 +106,7 @@ def test_states_that_no_executor_reports_are_errors(state):
 
 
 def test_status_of_a_foreign_task_is_an_error():
-    with pytest.raises(InvalidValue, match="'t2': is no task of this executor"):
+    with pytest.raises(InvalidValue, match="'t2': is not a task of this executor"):
         running_session("t1").send_status(task_status("t2", TASK_RUNNING))
 
 

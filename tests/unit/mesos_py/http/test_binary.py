@@ -63,7 +63,7 @@ def test_what_is_missing_is_named(call: sched.Call, missing: str) -> None:
 
 @pytest.mark.parametrize("data", [b"\xff", b"{}", b"\x0a\x05ab", b"\x0a" * 1000])
 def test_what_is_no_such_message(data: bytes) -> None:
-    with pytest.raises(InvalidValue, match="is no Call"):
+    with pytest.raises(InvalidValue, match="is not a valid Call"):
         binary.loads(sched.Call, data)
 
 

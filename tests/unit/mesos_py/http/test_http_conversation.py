@@ -180,7 +180,7 @@ async def test_records_come_whole_however_they_are_cut(peer: Peer) -> None:
     for at in range(len(data)):
         peer.says.put_nowait(data[at : at + 1])
     peer.says.put_nowait(None)
-    assert str(await running) == f"127.0.0.1:{peer.port} closed the link"
+    assert str(await running) == f"127.0.0.1:{peer.port} closed the connection"
     assert client.heard == [event, event]
 
 
@@ -189,13 +189,13 @@ async def test_what_cannot_be_read_is_a_lost_link(peer: Peer) -> None:
     peer.says.put_nowait(b"<html>")
     error = await client.ended()
     assert isinstance(error, Unavailable)
-    assert "cannot be read" in str(error)
+    assert "invalid event stream" in str(error)
 
 
 async def test_a_record_that_is_no_event_is_a_lost_link(peer: Peer) -> None:
     client = client_of(peer)
     peer.says.put_nowait(framed(b"\xff\xff\xff"))
-    assert "cannot be read" in str(await client.ended())
+    assert "invalid event stream" in str(await client.ended())
 
 
 async def test_nobody_there_is_unavailable_and_says_why(peer: Peer) -> None:
@@ -259,7 +259,7 @@ async def test_what_is_no_stream_ends_with_what_the_peer_says(
     error = await client_of(peer).ended()
     assert type(error) is kind
     reason = "No Content" if status == 204 else "because"
-    assert str(error) == f"127.0.0.1:{peer.port} answers {status}: {reason}"
+    assert str(error) == f"127.0.0.1:{peer.port} returned {status}: {reason}"
 
 
 # --- calls --------------------------------------------------------------------------------------
@@ -296,7 +296,7 @@ async def test_a_refused_call_is_told_and_the_next_one_goes_out(
         assert await peer.kinds(3) == ["SUBSCRIBE", "KILL", "KILL"]
     assert told.type == Event.REFUSED
     assert told.refused.call == Call.KILL
-    assert told.refused.message.endswith("answers 400: Not a valid UUID")
+    assert told.refused.message.endswith("returned 400: Not a valid UUID")
 
 
 @pytest.mark.parametrize("status", [400, 403, 503])
@@ -310,15 +310,15 @@ async def test_a_call_that_fails_with_its_stream_is_nobodys_fault(
         client.write(kill())
         await peer.kinds(2)
         peer.says.put_nowait(None)
-        assert str(await running) == f"127.0.0.1:{peer.port} closed the link"
+        assert str(await running) == f"127.0.0.1:{peer.port} closed the connection"
     assert client.heard == [HEARTBEAT]
 
 
 @pytest.mark.parametrize(
     ("status", "location", "error"),
     [
-        (403, "", "answers 403: because"),
-        (503, "", "answers 503: because"),
+        (403, "", "returned 403: because"),
+        (503, "", "returned 503: because"),
         (307, "//l:1/x", "the leader is l:1"),
     ],
 )
@@ -341,7 +341,7 @@ async def test_a_peer_that_does_not_answer_a_call_is_given_up(
         await peer.got.acquire()
         client.write(kill())
         try:
-            assert "no answer to a call" in str(await running)
+            assert "no response to a call" in str(await running)
         finally:
             peer.got.release()
 
@@ -408,11 +408,11 @@ async def test_cancelled_task_is_cancelled(peer: Peer) -> None:
 
 async def test_no_answer_in_time_ends_the_stream(peer: Peer) -> None:
     client = client_of(peer, answer_s=0.05)
-    assert str(await client.ended()) == f"no answer from 127.0.0.1:{peer.port} for 0.05 s"
+    assert str(await client.ended()) == f"no response from 127.0.0.1:{peer.port} for 0.05 s"
     assert client.conversation.unanswered
 
 
 async def test_silence_after_the_answer_ends_the_stream(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.conversation.expect(0.05)
-        assert str(await running) == f"silence from 127.0.0.1:{peer.port} for 0.05 s"
+        assert str(await running) == f"no messages from 127.0.0.1:{peer.port} for 0.05 s"

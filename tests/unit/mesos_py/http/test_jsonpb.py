@@ -205,28 +205,28 @@ def test_an_unknown_name_of_an_optional_enum_is_nothing() -> None:
 
 
 def test_an_unknown_name_of_a_required_enum_is_an_error() -> None:
-    with pytest.raises(InvalidValue, match="state: 'TASK_ASLEEP': is none of TASK_STARTING"):
+    with pytest.raises(InvalidValue, match="state: 'TASK_ASLEEP': must be one of TASK_STARTING"):
         read(pb.TaskStatus, {"task_id": {"value": "t"}, "state": "TASK_ASLEEP"})
 
 
 @pytest.mark.parametrize(
     ("kind", "given", "says"),
     [
-        (sched.Call, {"type": 1}, "type: 1: must be the name of a value"),
-        (pb.Label, {"key": 5}, "key: 5: must be text"),
-        (pb.Label, {"key": ["k"]}, "key: ['k']: must be text"),
+        (sched.Call, {"type": 1}, "type: 1: must be an enum name"),
+        (pb.Label, {"key": 5}, "key: 5: must be a string"),
+        (pb.Label, {"key": ["k"]}, "key: ['k']: must be a string"),
         (pb.CommandInfo, {"shell": 1}, "shell: 1: must be true or false"),
         (pb.CommandInfo, {"shell": "yes"}, "shell: 'yes': must be true or false"),
         (pb.Value.Scalar, {"value": True}, "value: True: must be a number"),
-        (pb.Value.Scalar, {"value": "1_0"}, "value: '1_0': is no number"),
-        (pb.Value.Scalar, {"value": " 1"}, "value: ' 1': is no number"),
+        (pb.Value.Scalar, {"value": "1_0"}, "value: '1_0': is not a number"),
+        (pb.Value.Scalar, {"value": " 1"}, "value: ' 1': is not a number"),
         (pb.Value.Scalar, {"value": {}}, "value: {}: must be a number"),
         (pb.TimeInfo, {"nanoseconds": 2**63}, "must be from"),
         (pb.TimeInfo, {"nanoseconds": "1e999"}, "is too large"),
         (pb.TimeInfo, {"nanoseconds": "Infinity"}, "is too large"),
         (pb.MasterInfo, {"id": "m", "ip": -1, "port": 1}, "ip: -1: must be from 0 to"),
-        (pb.Secret.Value, {"data": "a"}, "data: 'a': is no base64"),
-        (pb.Secret.Value, {"data": "é"}, "data: 'é': is no base64"),
+        (pb.Secret.Value, {"data": "a"}, "data: 'a': is not valid base64"),
+        (pb.Secret.Value, {"data": "é"}, "data: 'é': is not valid base64"),
         (pb.CommandInfo, {"environment": []}, "environment: []: must be an object"),
         (pb.CommandInfo, {"uris": ["u"]}, "uris[0]: 'u': must be an object"),
         (pb.CommandInfo, {"uris": [{}]}, "uris[0].value: '': is missing"),

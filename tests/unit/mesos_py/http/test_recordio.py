@@ -58,7 +58,7 @@ def test_whether_a_record_has_begun_is_known() -> None:
 )
 def test_what_is_no_length(data: bytes) -> None:
     reader = Reader()
-    with pytest.raises(InvalidValue, match="is not the length of a record"):
+    with pytest.raises(InvalidValue, match="is not a valid record length"):
         reader.feed(data)
     # It does not take what follows for records.
     with pytest.raises(InvalidValue):
@@ -66,6 +66,6 @@ def test_what_is_no_length(data: bytes) -> None:
 
 
 def test_a_record_over_the_bound_is_refused_before_it_has_come() -> None:
-    with pytest.raises(TooLarge, match="of 11 bytes; allowed are 10"):
+    with pytest.raises(TooLarge, match="11 bytes exceeds the limit of 10"):
         Reader(max_record_bytes=10).feed(b"11\n")
     assert Reader(max_record_bytes=10).feed(b"10\n0123456789") == [b"0123456789"]

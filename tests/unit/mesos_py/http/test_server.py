@@ -88,7 +88,7 @@ async def test_paths(path: str, status: int) -> None:
         ("wrong", 400, b"speed: 7: is too fast\n"),
         ("unknown", 404, b"task 't': unknown\n"),
         ("realm", 401, b"who?\n"),
-        ("bug", 503, b"the request could not be carried out; see the log\n"),
+        ("bug", 503, b"internal error; see the log\n"),
     ],
 )
 async def test_errors_are_statuses_and_text(how: str, status: int, says: bytes) -> None:
@@ -131,7 +131,7 @@ async def test_a_client_that_waits_to_be_told_to_go_on() -> None:
 async def test_a_body_over_the_bound() -> None:
     async with serving(Limits(body_bytes=10)) as server, connected(server.port) as client:
         head, body = await client.ask("POST", "/echo", body=b"x" * 11)
-        assert (head.status, body) == (413, b"body: allowed are 10 bytes\n")
+        assert (head.status, body) == (413, b"body: exceeds the limit of 10 bytes\n")
     async with serving(Limits(body_bytes=10)) as server, connected(server.port) as client:
         assert (await client.ask("POST", "/echo", body=b"x" * 10))[1] == b"10"
 
@@ -141,7 +141,7 @@ async def test_a_body_that_does_not_come() -> None:
         await client.send(b"POST /echo HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nab")
         head = await client.head()
         assert head.status == 408
-        assert await client.body(head) == b"body: did not end within 0.01 s\n"
+        assert await client.body(head) == b"body: not received within 0.01 s\n"
 
 
 @pytest.mark.parametrize(

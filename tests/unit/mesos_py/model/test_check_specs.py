@@ -84,7 +84,7 @@ def variable(name: str, value: str = "", **more) -> pb.CommandInfo:
         (HealthCheck(tcp=Tcp(port=80)), "h.type: 'UNKNOWN'"),
         (HealthCheck(type=HealthCheck.HTTP, command=COMMAND), "h.http: '': is missing"),
         (HealthCheck(type=HealthCheck.COMMAND), "h.command: '': is missing"),
-        (HealthCheck(command=pb.CommandInfo()), "h.command.value: '': must be there: the shell"),
+        (HealthCheck(command=pb.CommandInfo()), "h.command.value: '': must be set to the shell"),
         (HealthCheck(command=pb.CommandInfo(shell=False)), "h.command.value: '': .*the program"),
         (HealthCheck(command=pb.CommandInfo(value="a\0b")), "h.command: 'a.x00b'"),
         (HealthCheck(command=variable("")), "h.command.environment: ''"),

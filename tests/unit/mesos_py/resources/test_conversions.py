@@ -93,16 +93,16 @@ def test_many_names_take_no_more_steps_than_few(monkeypatch, change):
 
 def test_what_would_have_been_there_twice_is_refused():
     twice = amount(ALICE, ports=(1, 5)) + amount(by("ads", "bob"), ports=(5, 9))
-    with pytest.raises(InvalidResources, match="overlaps what is reserved in another way"):
+    with pytest.raises(InvalidResources, match="overlaps another reservation"):
         conversion_of(reserve(twice))
     first, second = (key_of("disks", stack) for stack in (ALICE, by("ads", "bob")))
     disks = Resources(sets={first: frozenset({"a", "b"}), second: frozenset({"b", "c"})})
-    with pytest.raises(InvalidResources, match=r"'?b'?.*is reserved in another way as well"):
+    with pytest.raises(InvalidResources, match=r"'?b'?.*is also in another reservation"):
         conversion_of(reserve(disks))
 
 
 def test_what_is_not_there_cannot_be_taken():
-    with pytest.raises(InsufficientResources, match="2 wanted, 1 there"):
+    with pytest.raises(InsufficientResources, match="2 requested, 1 available"):
         conversion_of(reserve(amount(ALICE, cpus=2))).apply(amount(cpus=1))
 
 
@@ -132,23 +132,26 @@ def test_volumes_grow_and_shrink_by_what_they_are_made_of():
 @pytest.mark.parametrize(
     ("operation", "why"),
     [
-        (create(amount(ALICE, disk=64)), r"create\.volumes\.disk.*is no persistent volume"),
+        (create(amount(ALICE, disk=64)), r"create\.volumes\.disk.*is not a persistent volume"),
         (create(volume(ALICE, 1, read_only=True)), r"mode.*RO.*must be RW"),
         (create(EMPTY), r"create\.volumes.*must not be empty"),
         (
             create(volume(ALICE, 1) + volume(ALICE, 1, path="x")),
-            r"^create\.volumes\.disk\.persistence\.id: 'v1': .* has a volume of that id",
+            r"^create\.volumes\.disk\.persistence\.id: 'v1': .* already has a volume with this id",
         ),
-        (create(volume(ALICE, 1) + volume(by("ads"), 1)), "role ads has a volume of that id"),
-        (destroy(amount(ALICE, disk=64)), r"destroy\.volumes\.disk.*is no persistent volume"),
-        (grow(amount(ALICE, disk=1), amount(ALICE, disk=1)), "is no persistent volume"),
-        (grow(volume(ALICE, 1), amount(STATIC, disk=1)), "of what the volume is made of"),
-        (grow(volume(ALICE, 1), amount(ALICE, mem=1)), "of what the volume is made of"),
+        (
+            create(volume(ALICE, 1) + volume(by("ads"), 1)),
+            "role ads already has a volume with this id",
+        ),
+        (destroy(amount(ALICE, disk=64)), r"destroy\.volumes\.disk.*is not a persistent volume"),
+        (grow(amount(ALICE, disk=1), amount(ALICE, disk=1)), "is not a persistent volume"),
+        (grow(volume(ALICE, 1), amount(STATIC, disk=1)), "same reservation as the volume"),
+        (grow(volume(ALICE, 1), amount(ALICE, mem=1)), "same reservation as the volume"),
         (shrink(volume(ALICE, 64), 64), r"shrink_volume\.subtract.*less than the volume"),
         (shrink(volume(ALICE, 64), 0), r"shrink_volume\.subtract.*above zero"),
         (shrink(volume(ALICE, 64), -1), r"shrink_volume\.subtract.*-1"),
         (shrink(volume(ALICE, 64), float("nan")), r"shrink_volume\.subtract.*nan"),
-        (shrink(amount(ALICE, disk=64), 1), "is no persistent volume"),
+        (shrink(amount(ALICE, disk=64), 1), "is not a persistent volume"),
         (unreserve(volume(ALICE, 64)), "has to be destroyed first"),
         (reserve(volume(ALICE, 64)), "has to be destroyed first"),
         (reserve(amount(by("b"), disk=64), source=volume(ALICE, 64)), "to be destroyed first"),
@@ -163,7 +166,7 @@ def test_of_a_volume_nothing_is_taken_but_the_whole():
     there = volume(ALICE, 64) + amount(ALICE, disk=10)
     assert there.contains(volume(ALICE, 64))
     assert not there.contains(volume(ALICE, 63))
-    with pytest.raises(InsufficientResources, match="63 wanted, 64 there"):
+    with pytest.raises(InsufficientResources, match="63 requested, 64 available"):
         conversion_of(destroy(volume(ALICE, 63))).apply(there)
     with pytest.raises(InsufficientResources, match="disk"):
         conversion_of(unreserve(amount(ALICE, disk=11))).apply(there)
@@ -177,7 +180,7 @@ def test_a_volume_is_the_same_however_it_is_used():
     )
     other = volume(by("ads", "bob"), 64, path="elsewhere", principal="alice")
     assert with_volumes_as(known, other) == other
-    with pytest.raises(InvalidResources, match="is there twice"):
+    with pytest.raises(InvalidResources, match="appears twice"):
         with_volumes_as(known, used + volume(ALICE, 64, principal="alice"))
     moved = volume(ALICE, 9, "v2", path="x")
     assert conversion_of(destroy(moved), known).consumed == volume(ALICE, 9, "v2")
@@ -186,7 +189,7 @@ def test_a_volume_is_the_same_however_it_is_used():
 
 def test_no_second_volume_of_an_id_is_made():
     there = volume(ALICE, 64) + amount(ALICE, disk=10) + amount(by("b"), disk=10)
-    with pytest.raises(InvalidResources, match=r"'v1'.*the role ads has a volume of that id"):
+    with pytest.raises(InvalidResources, match=r"'v1'.*role ads already has a volume with this id"):
         conversion_of(create(volume(ALICE, 10, path="x"))).apply(there)
     assert conversion_of(create(volume(by("b"), 10))).apply(there)
 
@@ -198,7 +201,7 @@ def test_volumes_are_found_by_any_id(volume_id):
     assert with_volumes_as(known, volume(ALICE, 64, volume_id, "x")).scalars.keys() <= (
         known.scalars.keys()
     )
-    with pytest.raises(InvalidResources, match="of that id there already"):
+    with pytest.raises(InvalidResources, match="already has a volume with this id"):
         require_new_volumes(known, volume(ALICE, 1, volume_id, "x"))
     require_new_volumes(others, volume(ALICE, 1, volume_id, "x"))
 

@@ -51,7 +51,7 @@ def test_all_that_is_said_of_one_amount_is_bounded_before_it_is_remembered():
         level.MergeFrom(info)
         levels.append(level)
         role += "/x"
-    with pytest.raises(InvalidResources, match="at most 4096 are kept") as caught:
+    with pytest.raises(InvalidResources, match="the limit is 4096") as caught:
         Resources.from_proto("resources", [reserved_by(reservations=levels)])
     assert caught.value.field == "resources.cpus.reservations"
     assert reservation_keys.stack_of.cache_info().currsize == 0
@@ -62,15 +62,15 @@ def test_all_that_is_said_of_one_amount_is_bounded_before_it_is_remembered():
     ("messages", "why"),
     [
         ([reserved_by(role="")], "must not be empty"),
-        ([reserved_by(role="a//b")], "double"),
+        ([reserved_by(role="a//b")], "repeated slash"),
         ([reserved_by(reservation=pb.Resource.ReservationInfo())], "must be for a role"),
         ([reserved_by(role="web", reservation=RESERVATION)], "must not have a role or a type"),
         ([reserved_by(reservations=[RESERVATION])], "must be STATIC or DYNAMIC"),
         ([reserved_by(role="web", reservations=[STATIC])], "together with role"),
         ([reserved_by(reservations=[STATIC, STATIC])], "only the first can be static"),
         ([reserved_by(reservations=[STATIC, DYNAMIC])], "must be below web"),
-        ([reserved_by(reservations=[NOBODY])], "for all roles"),
-        ([reserved_by(reservations=[SIGNED])], "neither principal nor labels"),
+        ([reserved_by(reservations=[NOBODY])], "cannot reserve resources for the role"),
+        ([reserved_by(reservations=[SIGNED])], "cannot have a principal or labels"),
         ([dynamic(principal="p" * 256)], "principal.*at most 255 bytes"),
         ([dynamic(labels=labels(33))], "labels.*at most 32"),
         ([dynamic(labels=labels(1, "é" * 128))], "labels.*at most 255 bytes"),
@@ -118,7 +118,7 @@ def test_ports_that_are_there_both_ways_are_there_once():
 def test_what_must_not_be_reserved_is_told_by_its_role():
     plain = Resources.parse("cpus:1")
     assert plain.require_unreserved("needs") is plain
-    with pytest.raises(InvalidResources, match="'ads': what is reserved cannot") as caught:
+    with pytest.raises(InvalidResources, match="'ads': reserved resources are not") as caught:
         Resources.parse_reserved("cpus:1;mem(ads):5").require_unreserved("needs")
     assert caught.value.field == "needs.mem"
 
@@ -148,22 +148,22 @@ MODELESS.persistence.id = "v1"
 @pytest.mark.parametrize(
     ("messages", "field", "why"),
     [
-        ([disk(persistence())], "role", "of reserved disk"),
+        ([disk(persistence())], "role", "requires reserved disk"),
         ([disk(persistence(), name="cpus", role="web")], "disk", "only a disk"),
         ([disk(BARE, role="web")], "persistence.id", "must have an id"),
         ([disk(pb.Resource.DiskInfo(), role="web")], "persistence.id", "must not be empty"),
         ([disk(SOURCE, role="web")], "source", "not supported"),
-        ([disk(PLACELESS, role="web")], "volume", "must say where"),
+        ([disk(PLACELESS, role="web")], "volume", "must specify where"),
         ([disk(MODELESS, role="web")], "volume.mode", "must be RW or RO"),
         ([disk(persistence("a/b"), role="web")], "persistence.id", "slash"),
         ([disk(persistence(".."), role="web")], "persistence.id", "'..'"),
         ([disk(persistence("x" * 256), role="web")], "persistence.id", "longer"),
-        ([disk(persistence(path="//"), role="web")], "volume.container_path", "a place"),
-        ([disk(persistence(path="a/../b"), role="web")], "volume.container_path", "no '..'"),
-        ([disk(persistence(path="a\0"), role="web")], "volume.container_path", "zero byte"),
+        ([disk(persistence(path="//"), role="web")], "volume.container_path", "root directory"),
+        ([disk(persistence(path="a/../b"), role="web")], "volume.container_path", "or '..'"),
+        ([disk(persistence(path="a\0"), role="web")], "volume.container_path", "null byte"),
         ([disk(persistence(path="é" * 513), role="web")], "volume.container_path", "1024"),
-        ([disk(persistence(host_path="/"), role="web")], "volume.host_path", "its agent"),
-        ([disk(persistence(), role="web")] * 2, "disk", "is there twice"),
+        ([disk(persistence(host_path="/"), role="web")], "volume.host_path", "must not be set"),
+        ([disk(persistence(), role="web")] * 2, "disk", "appears twice"),
     ],
 )
 def test_volumes_that_cannot_be_are_refused_with_their_place(messages, field, why):

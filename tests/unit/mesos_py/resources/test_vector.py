@@ -108,7 +108,7 @@ def test_numbers_of_other_packages_count_by_their_value():
 
 def test_gpus_are_whole():
     assert Resources.of(gpus=2) == Resources.parse("gpus:2")
-    with pytest.raises(InvalidResources, match="whole number"):
+    with pytest.raises(InvalidResources, match="an integer"):
         Resources.of(gpus=0.5)
 
 
@@ -166,11 +166,11 @@ def test_amounts_are_exact_after_ten_thousand_random_fractional_tasks():
 
 def test_taking_more_than_there_is_changes_nothing_and_says_what_is_short():
     have = Resources.parse("cpus:1;mem:64;ports:[1-5]")
-    with pytest.raises(InsufficientResources, match=r"cpus: 1.5 wanted, 1 there"):
+    with pytest.raises(InsufficientResources, match=r"cpus: 1.5 requested, 1 available"):
         _ = have - Resources.of(cpus=1.5)
-    with pytest.raises(InsufficientResources, match=r"gpus: 1 wanted, 0 there"):
+    with pytest.raises(InsufficientResources, match=r"gpus: 1 requested, 0 available"):
         _ = have - Resources.of(gpus=1)
-    with pytest.raises(InsufficientResources, match=r"ports: \[5-6\] wanted, \[1-5\] there"):
+    with pytest.raises(InsufficientResources, match=r"ports: \[5-6\] requested, \[1-5\] available"):
         _ = have - Resources.of(ports=[(5, 6)])
     assert have == Resources.parse("cpus:1;mem:64;ports:[1-5]")
 
@@ -198,7 +198,7 @@ def test_the_same_port_cannot_be_added_twice():
     have = Resources.parse("ports:[1-5]")
     with pytest.raises(InvalidResources, match=r"overlaps \[1-5\]"):
         _ = have + Resources.parse("ports:[5-6]")
-    with pytest.raises(InvalidResources, match="already"):
+    with pytest.raises(InvalidResources, match="overlaps the existing"):
         _ = Resources.parse("racks:{a,b}") + Resources.parse("racks:{b}")
 
 
@@ -262,7 +262,7 @@ def test_from_six_ports_four_and_two_are_six_distinct_ones_and_a_seventh_is_refu
     second = left.pick("ports", 2)
     left = left - Resources.of(ports=[(port, port) for port in second])
     assert {*first, *second} == {31000, 31001, 31002, 31003, 31010, 31011}
-    with pytest.raises(InsufficientResources, match="1 ports wanted, 0 there"):
+    with pytest.raises(InsufficientResources, match="1 ports requested, 0 available"):
         left.pick("ports", 1)
 
 
@@ -310,11 +310,11 @@ def test_texts_may_be_written_in_several_ways(text, same):
         (" ; ; ", "names no resource"),
         ("cpus", "must be NAME:VALUE"),
         ("cpus:", "must be NAME:VALUE"),
-        (":4", "no resource name"),
-        ("4cpus:4", "no resource name"),
-        ("cp us:4", "no resource name"),
-        ("cpüs:4", "no resource name"),
-        ("x" * 64 + ":1", "no resource name"),
+        (":4", "not a valid resource name"),
+        ("4cpus:4", "not a valid resource name"),
+        ("cp us:4", "not a valid resource name"),
+        ("cpüs:4", "not a valid resource name"),
+        ("x" * 64 + ":1", "not a valid resource name"),
         ("cpus:4;cpus:2", "given twice"),
         ("ports:[1-2];ports:[3-4]", "given twice"),
         ("a:{x};a:1", "given twice"),
@@ -329,7 +329,7 @@ def test_texts_may_be_written_in_several_ways(text, same):
         ("cpus:-1", "above zero"),
         ("cpus:0", "above zero"),
         ("cpus:0.0001", "smallest amount"),
-        ("gpus:1.5", "whole number"),
+        ("gpus:1.5", "an integer"),
         ("ports:[1-2", "must end with"),
         ("ports:[]", "must be BEGIN-END"),
         ("ports:[1-]", "must be BEGIN-END"),
@@ -343,7 +343,7 @@ def test_texts_may_be_written_in_several_ways(text, same):
         ("racks:{a", "must end with"),
         ("racks:{}", "must not be empty"),
         ("racks:{a,,b}", "must not be empty"),
-        ("racks:{a,a}", "is there twice"),
+        ("racks:{a,a}", "appears twice"),
         ("x" * (MAX_TEXT + 1), "longer than"),
     ],
 )
@@ -421,16 +421,16 @@ VOLUME = pb.Resource.DiskInfo(persistence=pb.Resource.DiskInfo.Persistence(id="v
 @pytest.mark.parametrize(
     ("messages", "why"),
     [
-        ([scalar("", 1)], "no resource name"),
-        ([scalar("a b", 1)], "no resource name"),
-        ([scalar("cpus;mem:5", 1)], "no resource name"),
-        ([scalar("x\n", 1)], "no resource name"),
+        ([scalar("", 1)], "not a valid resource name"),
+        ([scalar("a b", 1)], "not a valid resource name"),
+        ([scalar("cpus;mem:5", 1)], "not a valid resource name"),
+        ([scalar("x\n", 1)], "not a valid resource name"),
         ([scalar("cpus", -1)], "above zero"),
         ([scalar("cpus", math.nan)], "finite"),
         ([scalar("cpus", math.inf)], "finite"),
         ([scalar("cpus", 1e15)], "at most"),
-        ([scalar("cpus", 6e11), scalar("cpus", 6e11)], "in all"),
-        ([scalar("gpus", 0.5)], "whole number"),
+        ([scalar("cpus", 6e11), scalar("cpus", 6e11)], "in total"),
+        ([scalar("gpus", 0.5)], "an integer"),
         ([pb.Resource(name="cpus")], "above zero"),
         ([pb.Resource(name="ports", type=pb.Value.RANGES)], "at least one range"),
         ([spans("ports", (5, 4))], "ends before it begins"),
@@ -440,11 +440,11 @@ VOLUME = pb.Resource.DiskInfo(persistence=pb.Resource.DiskInfo.Persistence(id="v
         ([spans("others", (2**63, 2**63))], "out of bounds"),
         ([pb.Resource(name="racks", type=pb.Value.SET)], "at least one item"),
         ([items("racks", "")], "must not be empty"),
-        ([items("racks", "a", "a")], "is there twice"),
-        ([items("racks", "a"), items("racks", "a")], "is there twice"),
-        ([scalar("cpus", 1), spans("cpus", (1, 2))], "'RANGES': has two types"),
-        ([scalar("cpus", 0), spans("cpus", (1, 2))], "'RANGES': has two types"),
-        ([scalar("cpus", 1), odd_type()], "'77': has two types"),
+        ([items("racks", "a", "a")], "appears twice"),
+        ([items("racks", "a"), items("racks", "a")], "appears twice"),
+        ([scalar("cpus", 1), spans("cpus", (1, 2))], "'RANGES': is given with two types"),
+        ([scalar("cpus", 0), spans("cpus", (1, 2))], "'RANGES': is given with two types"),
+        ([scalar("cpus", 1), odd_type()], "'77': is given with two types"),
         ([pb.Resource(name="cpus", type=pb.Value.TEXT)], "must be a scalar"),
         ([odd_type()], "must be a scalar"),
         (

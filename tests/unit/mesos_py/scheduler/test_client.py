@@ -105,7 +105,7 @@ async def test_lost_link_is_told_and_renewed(master):
         await next_of(events, Event.SUBSCRIBED)
         master.cut()
         await next_of(events, Event.SUBSCRIBED)
-    assert lost == ["the fake master cut the stream"]
+    assert lost == ["the fake master aborted the stream"]
 
 
 async def test_stop_inside_the_loop_ends_it(master):

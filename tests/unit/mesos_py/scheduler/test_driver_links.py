@@ -73,7 +73,7 @@ def test_master_that_accepts_and_never_answers_is_given_up(master):
     with pytest.raises(MasterUnreachable) as caught:
         driver.run()
     assert master.address in str(caught.value)
-    assert "no answer" in str(caught.value)
+    assert "no response" in str(caught.value)
 
 
 def test_all_masters_of_a_list_are_tried(master):

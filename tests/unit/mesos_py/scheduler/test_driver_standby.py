@@ -146,7 +146,7 @@ def test_calls_of_one_that_stands_by_again_are_answered(instance, master):
     driver.kill_task("t1")
     (refusal,) = one.next("call_refused")
     assert (refusal.call, refusal.value) == (Call.KILL, "t1")
-    assert "stands by" in refusal.message
+    assert "is a standby" in refusal.message
     driver.launch_tasks("o1", make_task("t2"))
     (status,) = one.next("status_update")
     assert (status.task_id.value, status.state) == ("t2", TASK_LOST)

@@ -48,7 +48,7 @@ def test_too_many_needs_are_an_error():
 
 
 def test_a_need_of_nothing_is_an_error_but_may_wait():
-    with pytest.raises(InvalidValue, match="must be of something"):
+    with pytest.raises(InvalidValue, match="must not be empty"):
         requests_of([("x", EMPTY, 1)])
     assert len(requests_of([("x", EMPTY, 1)], waiting=True)) == 1
 
@@ -105,7 +105,7 @@ def test_what_was_stated_already_is_not_said_again():
 def test_together_they_are_not_too_many_and_then_nothing_has_changed():
     sess = subscribed_session()
     sess.wait_for([("x", CPU, 1)] * 600)
-    with pytest.raises(InvalidValue, match="with what waits"):
+    with pytest.raises(InvalidValue, match="including waiting work"):
         sess.request([("x", CPU, 1)] * 401)
     assert len(sess.wants.requests) == 600
 
@@ -265,6 +265,6 @@ def test_an_offer_that_was_answered_before_it_was_rescinded_is_not_answered_agai
     sess.receive([offers(make_offer("o1")), heartbeat()])
     sess.decline(["o1"], None)
     sess.receive([rescind("o1")])
-    with pytest.raises(InvalidValue, match="declined before"):
+    with pytest.raises(InvalidValue, match="already declined"):
         sess.decline(["o1"], None)
     assert declined(sess) == ["o1"]

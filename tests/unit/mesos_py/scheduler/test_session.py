@@ -186,7 +186,7 @@ def test_unknown_offer_is_an_error_naming_it(call):
         "accept": lambda: run(sess, "o9", make_task("t1")),
         "decline": lambda: sess.decline(["o9"], None),
     }
-    with pytest.raises(InvalidValue, match="offer_ids: 'o9': is not known here"):
+    with pytest.raises(InvalidValue, match="offer_ids: 'o9': is not a known offer"):
         make[call]()
     assert taken(sess) == []
 
@@ -198,14 +198,14 @@ def test_offer_used_twice_is_an_error_saying_how_it_was_used(first):
         run(sess, "o1", make_task("t1"))
     else:
         sess.decline(["o1"], None)
-    with pytest.raises(InvalidValue, match=f"has been {first} before"):
+    with pytest.raises(InvalidValue, match=f"was already {first}"):
         run(sess, "o1", make_task("t2"))
     assert len(taken(sess)) == 1
 
 
 def test_offers_of_two_agents_are_an_error_and_stay_usable():
     sess = subscribed_session(make_offer("o1", "a1"), make_offer("o2", "a2"))
-    with pytest.raises(InvalidValue, match="offers of one agent"):
+    with pytest.raises(InvalidValue, match="must be from one agent"):
         sess.accept(["o1", "o2"], [launch(make_task("t1"))], None)
     run(sess, "o1", make_task("t1"))
     assert kinds(taken(sess)) == ["ACCEPT"]
@@ -213,7 +213,7 @@ def test_offers_of_two_agents_are_an_error_and_stay_usable():
 
 def test_offers_of_two_roles_are_an_error():
     sess = subscribed_session(make_offer("o1", role="a"), make_offer("o2", role="b"))
-    with pytest.raises(InvalidValue, match="offers of one role"):
+    with pytest.raises(InvalidValue, match="must be for one role"):
         sess.accept(["o1", "o2"], [launch(make_task("t1"))], None)
 
 
@@ -224,7 +224,7 @@ def test_offers_for_short_tasks_and_for_any_are_an_error(short):
         if offer.id.value == short:
             offer.max_task_duration.nanoseconds = 10**9
     sess = subscribed_session(*offers)
-    with pytest.raises(InvalidValue, match=f"{short} is kept for short tasks"):
+    with pytest.raises(InvalidValue, match=f"{short} is for short tasks"):
         sess.accept(["o1", "o2"], [launch(make_task("t1"))], None)
 
 
@@ -244,13 +244,13 @@ def test_task_without_an_id_is_an_error():
 
 def test_task_for_another_agent_is_an_error():
     sess = subscribed_session(make_offer("o1", "a1"))
-    with pytest.raises(InvalidValue, match="the offers are of agent a1"):
+    with pytest.raises(InvalidValue, match="the offers are from agent a1"):
         run(sess, "o1", make_task("t1", "a2"))
 
 
 def test_launch_over_the_message_limit_is_an_error_and_the_offer_stays_usable():
     sess = subscribed_session(make_offer("o1"), max_call_bytes=2000)
-    with pytest.raises(TooLarge, match="at most 2000"):
+    with pytest.raises(TooLarge, match="limit is 2000"):
         run(sess, "o1", make_task("t1", data=b"x" * 3000))
     run(sess, "o1", make_task("t1"))
     assert kinds(taken(sess)) == ["ACCEPT"]

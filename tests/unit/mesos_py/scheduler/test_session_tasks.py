@@ -231,7 +231,7 @@ def test_calls_kept_are_bounded_and_acknowledgements_are_what_may_be_dropped(mon
     sess = make_session()
     for n in range(3):
         kill(sess, f"t{n}")
-    with pytest.raises(Unavailable, match="3 calls wait"):
+    with pytest.raises(Unavailable, match="3 calls are already queued"):
         kill(sess, "t9")
     sess.acknowledge([make_status("t1")])
     subscribe(sess)
@@ -260,7 +260,7 @@ def test_message_without_a_link_is_refused_aloud():
     sess.message(Call.Message(data=b"x"))
     [item] = sess.take_items()
     assert item.refused.call == Call.MESSAGE
-    assert "no link" in item.refused.message
+    assert "not connected" in item.refused.message
 
 
 def test_message_over_the_limit_is_an_error():

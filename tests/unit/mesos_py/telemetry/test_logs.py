@@ -159,11 +159,11 @@ def test_a_value_that_cannot_be_shown_does_not_cost_the_record() -> None:
             raise RuntimeError("broken")
 
     event = logs.Event("m", {"v": Broken(), "w": 1})
-    assert str(event) == 'm v="<Broken that cannot be shown>" w=1'
+    assert str(event) == 'm v="<unprintable Broken>" w=1'
 
 
 def test_an_int_too_long_to_print_does_not_cost_the_record() -> None:
-    assert str(logs.Event("m", {"v": 10**5000})) == 'm v="<int that cannot be shown>"'
+    assert str(logs.Event("m", {"v": 10**5000})) == 'm v="<unprintable int>"'
 
 
 def test_long_values_are_cut() -> None:

@@ -170,7 +170,7 @@ async def test_no_answer_in_time_ends_the_stream():
     peer = Peer(answer_s=0.01)
     error = await peer.ended()
     assert isinstance(error, Unavailable)
-    assert str(error) == "no answer from peer for 0.01 s"
+    assert str(error) == "no response from peer for 0.01 s"
     assert peer.conversation.unanswered
 
 
@@ -179,7 +179,7 @@ async def test_silence_after_the_answer_ends_the_stream():
     running = asyncio.create_task(peer.ended())
     await asyncio.sleep(0)
     peer.conversation.expect(0.01)
-    assert str(await running) == "silence from peer for 0.01 s"
+    assert str(await running) == "no messages from peer for 0.01 s"
     assert not peer.conversation.unanswered
 
 

@@ -139,10 +139,10 @@ def test_an_error_that_is_not_ours_tells_its_type_only() -> None:
         ),
         (grpc.StatusCode.UNAVAILABLE, "Socket closed", errors.Unavailable, "peer:1"),
         (grpc.StatusCode.UNAVAILABLE, None, errors.Unavailable, "peer:1: no reason given"),
-        (grpc.StatusCode.DEADLINE_EXCEEDED, "", errors.Unavailable, "peer:1 did not answer"),
-        (grpc.StatusCode.CANCELLED, "x", errors.Unavailable, "link to peer:1 was cut"),
-        (grpc.StatusCode.INTERNAL, "Received RST_STREAM 2", errors.Unavailable, "was cut"),
-        (grpc.StatusCode.INTERNAL, "Internal error from Core", errors.Unavailable, "was cut"),
+        (grpc.StatusCode.DEADLINE_EXCEEDED, "", errors.Unavailable, "peer:1 did not respond"),
+        (grpc.StatusCode.CANCELLED, "x", errors.Unavailable, "connection to peer:1 was lost"),
+        (grpc.StatusCode.INTERNAL, "Received RST_STREAM 2", errors.Unavailable, "was lost"),
+        (grpc.StatusCode.INTERNAL, "Internal error from Core", errors.Unavailable, "was lost"),
         (grpc.StatusCode.INTERNAL, "oops", errors.InternalError, "peer:1 failed: oops"),
         (grpc.StatusCode.UNKNOWN, "oops", errors.InternalError, "peer:1 failed: oops"),
         (grpc.StatusCode.RESOURCE_EXHAUSTED, "larger than max", errors.TooLarge, "larger"),
@@ -286,7 +286,7 @@ async def test_a_redirect_arrives_also_at_a_client_that_goes_on_writing() -> Non
 
 async def test_a_call_that_the_peer_does_not_know_is_a_protocol_error() -> None:
     async with serving() as port:
-        with pytest.raises(errors.UnsupportedProtocol, match="does not know this call"):
+        with pytest.raises(errors.UnsupportedProtocol, match="does not support this call"):
             await call(port, b"a", method="/test.Echo/Other")
 
 
@@ -339,7 +339,7 @@ async def test_a_call_that_grpc_gave_up_is_a_lost_link_and_no_cancellation() -> 
         reader = asyncio.ensure_future(anext(rpc.messages(stream, "peer")))
         await asyncio.sleep(0)
         stream.cancel()
-        with pytest.raises(errors.Unavailable, match="link to peer was cut"):
+        with pytest.raises(errors.Unavailable, match="connection to peer was lost"):
             await reader
 
 

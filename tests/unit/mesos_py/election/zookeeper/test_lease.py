@@ -57,7 +57,7 @@ def test_nothing_takes_certainty_back() -> None:
 
 @pytest.mark.parametrize("timeout_s", [0.0, -1.0, math.inf, math.nan])
 def test_a_time_out_is_needed(timeout_s) -> None:
-    with pytest.raises(ValueError, match="time-out"):
+    with pytest.raises(ValueError, match="timeout"):
         Lease(timeout_s)
 
 
