@@ -208,15 +208,15 @@ class AllocationFlags:
     )
 
 
-def first_offer_timeout_s(flags: AllocationFlags, most_s: float) -> float:
-    """Return the initial offer timeout, capped at `most_s` unless that is 0.
+def first_offer_timeout_s(flags: AllocationFlags, max_s: float) -> float:
+    """Return the initial offer timeout, capped at `max_s` unless that is 0.
 
     A result of 0 means that the regular offer timeout applies from the start.
     """
     first_s = flags.first_offer_timeout_s
     if first_s is None:
         first_s = FIRST_OFFER_TIMEOUT_S
-    return min(first_s, most_s) if most_s else first_s
+    return min(first_s, max_s) if max_s else first_s
 
 
 def allocator_options(
@@ -253,24 +253,30 @@ def require_consistent(flags: AllocationFlags, allocator: str, offer_timeout_s: 
     first_s = flags.first_offer_timeout_s
     longest = config.duration_s.show(offer_timeout_s)
     if first_s is not None and not offer_timeout_s:
-        _clash(flags, "first_offer_timeout_s", "has no effect with --offer-timeout 0s (never)")
+        _raise_conflict(
+            flags, "first_offer_timeout_s", "has no effect with --offer-timeout 0s (never)"
+        )
     if first_s is not None and first_s > offer_timeout_s:
-        _clash(flags, "first_offer_timeout_s", f"is longer than --offer-timeout {longest}")
+        _raise_conflict(flags, "first_offer_timeout_s", f"is longer than --offer-timeout {longest}")
     if flags.priority_preemption and flags.revocation == "off":
-        _clash(flags, "priority_preemption", "has no effect with --revocation off")
+        _raise_conflict(flags, "priority_preemption", "has no effect with --revocation off")
     if flags.priority_preemption and allocator in _WITHOUT_PRIORITIES:
         reason = f"has no effect with --allocator {allocator}, which ignores priorities"
-        _clash(flags, "priority_preemption", reason)
-    if flags.min_offer and not any(_reachable(flags.max_offer, each) for each in flags.min_offer):
+        _raise_conflict(flags, "priority_preemption", reason)
+    if flags.min_offer and not any(
+        _fits_max_offer(flags.max_offer, each) for each in flags.min_offer
+    ):
         wanted = alternatives.show(flags.min_offer)
-        _clash(flags, "max_offer", f"is less than --min-offer {wanted}: nothing could be offered")
+        _raise_conflict(
+            flags, "max_offer", f"is less than --min-offer {wanted}: nothing could be offered"
+        )
 
 
-def _reachable(most: Resources, least: Resources) -> bool:
-    return all(most.scalars.get(name, milli) >= milli for name, milli in least.scalars.items())
+def _fits_max_offer(maximum: Resources, minimum: Resources) -> bool:
+    return all(maximum.scalars.get(name, milli) >= milli for name, milli in minimum.scalars.items())
 
 
-def _clash(flags: AllocationFlags, field: str, reason: str) -> None:
+def _raise_conflict(flags: AllocationFlags, field: str, reason: str) -> None:
     (declared,) = (each for each in config.flags_of(type(flags)) if each.field == field)
     value: Any = declared.kind.show(getattr(flags, field))
     raise InvalidValue(f"--{declared.name}", value, reason)

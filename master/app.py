@@ -11,17 +11,17 @@ import socket
 from pathlib import Path
 
 from master.api.http.metrics import http_families
-from master.api.http.server import HttpFront
-from master.api.metrics.exporter import Numbers
+from master.api.http.server import MasterHttpServer
+from master.api.metrics.exporter import MasterMetrics
 from master.api.operator.agent_client import AgentChannels
-from master.api.runtime.fair_queue import Turns
-from master.api.server import Front, Leading, OperatorFront
+from master.api.runtime.fair_queue import FairQueue
+from master.api.server import GrpcServer, LeaderState, OperatorRouter
 from master.flags import MasterFlags, parse_weights
 from master.leadership import Leadership
 from master.registry.base import Storage
 from master.registry.memory import MemoryStorage
 from master.registry.sqlite import SqliteStorage
-from master.term import Mandate, Term, make_allocator
+from master.term import Term, TermContext, make_allocator
 from mesos_py.base import gc_tuning
 from mesos_py.base.address import Address
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
@@ -68,12 +68,12 @@ class MasterDaemon:
         self._running: asyncio.Task[None] | None = None
         self._started_wall_s = 0.0
         self._hostname = flags.hostname or socket.gethostname()
-        self.http: HttpFront | None = None
+        self.http: MasterHttpServer | None = None
         self._zk: ZooKeeperUrl | None = None
         self._credentials: Credentials | None = None
         self._channels = AgentChannels()
-        self._leading = Leading()
-        self._turns: Turns | None = None
+        self._leader_state = LeaderState()
+        self._fair_queue: FairQueue | None = None
         self._leadership: Leadership | None = None
         self._clean_up = contextlib.AsyncExitStack()
 
@@ -87,38 +87,42 @@ class MasterDaemon:
         async with contextlib.AsyncExitStack() as stack:
             if flags.work_dir is not None:
                 stack.callback(DirectoryLock(flags.work_dir).release)
-            front = Front(flags.front)
-            self._turns = front.turns
-            self.port = front.bind(flags.ip, flags.port)
-            self._leading.own = Address(self._told_ip(), flags.advertise_port or self.port)
+            server = GrpcServer(flags.front)
+            self._fair_queue = server.fair_queue
+            self.port = server.bind(flags.ip, flags.port)
+            self._leader_state.own = Address(
+                self._advertised_ip(), flags.advertise_port or self.port
+            )
             # The HTTP port must be known before it is advertised in the election.
             http = await self._serve_http(stack)
             self._started_wall_s = SystemClock().now().wall_s
             leadership = self._leadership = Leadership(
-                self._leading,
+                self._leader_state,
                 self._info,
                 self._make_contender,
                 self._open_storage,
                 self._make_term,
             )
-            numbers, told = Numbers(leadership), mesos_compat.as_texts(flags)
-            front.serve(self._leading, OperatorFront(self._leading, told, numbers.local))
-            http.add_operators(told, lambda: self._rendered(numbers))
-            await self._serve_metrics(stack, numbers)
-            stack.push_async_callback(front.server.stop, rpc.LINK_TIMEOUTS.grace_s)
+            stats, advertised = MasterMetrics(leadership), mesos_compat.as_texts(flags)
+            server.serve(
+                self._leader_state, OperatorRouter(self._leader_state, advertised, stats.local)
+            )
+            http.add_operator_routes(advertised, lambda: self._render_metrics(stats))
+            await self._serve_metrics(stack, stats)
+            stack.push_async_callback(server.server.stop, rpc.LINK_TIMEOUTS.grace_s)
             # Runs before the server stops, so that relayed calls end within its grace period.
             stack.push_async_callback(self._channels.close)
-            await front.server.start()
+            await server.server.start()
             await self._begin(stack, leadership)
             self._clean_up = stack.pop_all()
         log.info(
             "master ready", ip=flags.ip, port=self.port, http_port=self.http_port, version=VERSION
         )
-        self._tell_port(flags.http_port_file, self.http_port)
+        self._write_port_file(flags.http_port_file, self.http_port)
         # Written last, so that its presence signals that everything else is ready.
-        self._tell_port(flags.port_file, self.port)
+        self._write_port_file(flags.port_file, self.port)
 
-    def _tell_port(self, file: Path | None, port: int) -> None:
+    def _write_port_file(self, file: Path | None, port: int) -> None:
         if file is not None:
             write_atomically(file, f"{port}\n")
             self._clean_up.callback(file.unlink, missing_ok=True)
@@ -135,7 +139,7 @@ class MasterDaemon:
                 raise InvalidValue(name, ip, "is not a reachable address")
         if flags.zk is not None:
             self._zk = parse_url(flags.zk, "--zk")
-            if ipaddress.ip_address(self._told_ip()).is_unspecified:
+            if ipaddress.ip_address(self._advertised_ip()).is_unspecified:
                 reason = "cannot be advertised to peers; set --advertise-ip"
                 raise InvalidValue("--ip", flags.ip, reason)
         if flags.credentials is not None:
@@ -153,7 +157,7 @@ class MasterDaemon:
             from mesos_py.election.zookeeper.detector import ZooKeeperDetector
 
             detector = ZooKeeperDetector(self._zk, self.flags.zk_session_timeout_s)
-            following = asyncio.create_task(self._follow(detector))
+            following = asyncio.create_task(self._track_leader(detector))
             stack.callback(following.cancel)
         running = self._running = asyncio.create_task(leadership.run())
 
@@ -173,21 +177,21 @@ class MasterDaemon:
             if running.done():
                 running.result()
 
-    async def _follow(self, detector: Detector) -> None:
+    async def _track_leader(self, detector: Detector) -> None:
         """Track the current leader so that clients can be redirected."""
         async for leader in detector.watch():
-            self._leading.detected = leader
+            self._leader_state.detected = leader
             log.info("leader detected", leader=str(leader) if leader is not None else "none")
 
     # --- Factories for a leader term -------------------------------------------------------------
 
-    def _told_ip(self) -> str:
+    def _advertised_ip(self) -> str:
         return self.flags.advertise_ip or self.flags.ip
 
     def _info(self, master_id: str) -> pb.MasterInfo:
         grpc_port = self.flags.advertise_port or self.port
         port = self.flags.advertise_http_port or self.http_port
-        return master_info(master_id, self._hostname, self._told_ip(), port, grpc_port)
+        return master_info(master_id, self._hostname, self._advertised_ip(), port, grpc_port)
 
     def _make_contender(self) -> Contender:
         if self._zk is None:
@@ -206,20 +210,20 @@ class MasterDaemon:
             return SqliteStorage(self.flags.work_dir)
         return MemoryStorage()
 
-    def _make_term(self, mandate: Mandate) -> Term:
+    def _make_term(self, context: TermContext) -> Term:
         durable = self._zk is not None or self.flags.work_dir is not None
         return Term(
             self.flags,
-            mandate,
+            context,
             self._channels,
             self._started_wall_s,
             durable=durable,
-            turns=self._turns,
+            fair_queue=self._fair_queue,
         )
 
     # --- HTTP, metrics and shutdown --------------------------------------------------------------
 
-    async def _serve_http(self, stack: contextlib.AsyncExitStack) -> HttpFront:
+    async def _serve_http(self, stack: contextlib.AsyncExitStack) -> MasterHttpServer:
         """Start the HTTP server. Raises PortInUse."""
         flags = self.flags
         limits = Limits(
@@ -227,40 +231,43 @@ class MasterDaemon:
             connections=flags.http_max_connections,
             silence_s=flags.http_silence_timeout_s,
         )
-        front = HttpFront(
-            self._leading, limits, self._credentials, echoed=flags.http_heartbeat_after_event
+        server = MasterHttpServer(
+            self._leader_state,
+            limits,
+            self._credentials,
+            heartbeat_after_event=flags.http_heartbeat_after_event,
         )
-        self.http = front
-        self.http_port = await front.server.start(flags.ip, flags.http_port)
-        stack.push_async_callback(front.server.close)
-        told = flags.advertise_http_port or self.http_port
-        self._leading.own_http = Address(self._hostname, told)
-        return front
+        self.http = server
+        self.http_port = await server.server.start(flags.ip, flags.http_port)
+        stack.push_async_callback(server.server.close)
+        advertised = flags.advertise_http_port or self.http_port
+        self._leader_state.own_http = Address(self._hostname, advertised)
+        return server
 
-    async def _serve_metrics(self, stack: contextlib.AsyncExitStack, numbers: Numbers) -> None:
+    async def _serve_metrics(self, stack: contextlib.AsyncExitStack, stats: MasterMetrics) -> None:
         """Start the dedicated Prometheus server if a port is set. Raises PortInUse."""
         if self.flags.metrics_port is None:
             return
         from mesos_py.telemetry.prometheus import MetricsServer
 
         async def render() -> bytes:
-            return self._rendered(numbers)
+            return self._render_metrics(stats)
 
         server = MetricsServer(render)
         await server.start(self.flags.ip, self.flags.metrics_port)
         stack.push_async_callback(server.close)
 
-    def _rendered(self, numbers: Numbers) -> bytes:
+    def _render_metrics(self, stats: MasterMetrics) -> bytes:
         """Render all metrics in the Prometheus text format."""
         http = http_families(self.http.server) if self.http is not None else []
-        return rendered([*numbers.families(), *http])
+        return rendered([*stats.families(), *http])
 
     async def run_until(self, ended: asyncio.Event) -> None:
         """Run until `ended` is set, propagating any fatal error."""
         assert self._running is not None, "start() was not awaited"
-        asked = asyncio.create_task(ended.wait())
-        await asyncio.wait({asked, self._running}, return_when=asyncio.FIRST_COMPLETED)
-        asked.cancel()
+        stop_requested = asyncio.create_task(ended.wait())
+        await asyncio.wait({stop_requested, self._running}, return_when=asyncio.FIRST_COMPLETED)
+        stop_requested.cancel()
         if self._running.done():
             self._running.result()
 
@@ -277,7 +284,7 @@ async def serve(flags: MasterFlags) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, ended.set)
     try:
-        if await _started(daemon, ended):
+        if await _start_unless_stopped(daemon, ended):
             gc_tuning.settle()
             await daemon.run_until(ended)
         log.info("master stopping", pid=os.getpid())
@@ -285,20 +292,20 @@ async def serve(flags: MasterFlags) -> None:
         await daemon.stop()
 
 
-async def _started(daemon: MasterDaemon, ended: asyncio.Event) -> bool:
+async def _start_unless_stopped(daemon: MasterDaemon, ended: asyncio.Event) -> bool:
     """Start the daemon, or return False if `ended` is set first.
 
     Start-up waits indefinitely for an unresponsive registry.
     """
     starting = asyncio.create_task(daemon.start())
-    asked = asyncio.create_task(ended.wait())
+    stop_requested = asyncio.create_task(ended.wait())
     try:
-        await asyncio.wait({starting, asked}, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait({starting, stop_requested}, return_when=asyncio.FIRST_COMPLETED)
         if starting.done():
             starting.result()
             return True
         return False
     finally:
-        for each in (starting, asked):
+        for each in (starting, stop_requested):
             each.cancel()
-        await asyncio.gather(starting, asked, return_exceptions=True)
+        await asyncio.gather(starting, stop_requested, return_exceptions=True)

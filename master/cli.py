@@ -26,13 +26,13 @@ def command(**options: Any) -> None:
     Exits on SIGTERM or SIGINT. Agents and schedulers keep running and reconnect to the next master.
     """
     warnings: list[str] = []
-    flags, useless = mesos_compat.from_command(
+    flags, ignored = mesos_compat.from_command(
         TABLE, MasterFlags, ENV_PREFIX, options, os.environ, warnings.append
     )
     flags = review(flags, warnings.append)
     # --log-level error must not hide that a setting is ignored.
     logs.setup("warning", flags.log_format)
-    mesos_compat.tell(useless, warnings)
+    mesos_compat.tell(ignored, warnings)
     logs.setup(flags.log_level, flags.log_format)
     asyncio.run(serve(flags))
 

@@ -13,12 +13,12 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, TypeVar
 
-from master.api.runtime.leader_lease import Certainty
+from master.api.runtime.leader_lease import LeaderLease
 from master.api.runtime.shell import Shell
-from master.api.server import Leading
+from master.api.server import LeaderState
 from master.registry.base import Storage
 from master.registry.registrar import Registrar
-from master.term import Mandate, Term
+from master.term import Term, TermContext
 from mesos_py.base.clock import SystemClock
 from mesos_py.election.base import Contender, Standing
 from mesos_py.errors import MesosPyError, NotLeader, Superseded, Unavailable
@@ -29,7 +29,7 @@ log = logs.get("master.leadership")
 T = TypeVar("T")
 
 # Delay before contending again after a failed term.
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 
 
 class Leadership:
@@ -37,19 +37,19 @@ class Leadership:
 
     def __init__(
         self,
-        leading: Leading,
+        leader_state: LeaderState,
         info_of: Callable[[str], pb.MasterInfo],
         make_contender: Callable[[], Contender],
         open_storage: Callable[[], Storage],
-        make_term: Callable[[Mandate], Term],
+        make_term: Callable[[TermContext], Term],
     ) -> None:
-        self._leading = leading
+        self._leader_state = leader_state
         self._info_of = info_of
         self._make_contender = make_contender
         self._open_storage = open_storage
         self._make_term = make_term
         self._stopping = asyncio.Event()
-        self._certainty = Certainty()
+        self._lease = LeaderLease()
         self.term: Term | None = None
         self.registrar: Registrar | None = None
         # Set when this process first becomes the leader.
@@ -71,42 +71,42 @@ class Leadership:
         while not self._stopping.is_set():
             contender = self._make_contender()
             info = self._info_of(str(uuid.uuid4()))
-            mended = True
+            succeeded = True
             try:
-                await _unless(self._stopping, contender.elected(info))
+                await _run_until(self._stopping, contender.elected(info))
                 if not self._stopping.is_set():
                     self.elections += 1
-                    mended = await self._lead(contender, info)
+                    succeeded = await self._lead(contender, info)
             finally:
                 # Give another master the chance to lead.
                 await contender.resign()
-            if not mended:
-                await _unless(self._stopping, asyncio.sleep(AGAIN_S))
+            if not succeeded:
+                await _run_until(self._stopping, asyncio.sleep(RETRY_S))
 
     async def stop(self) -> None:
         """Give up leadership gracefully and make `run` return."""
-        self._leading.end()
+        self._leader_state.end()
         term = self.term
         if term is not None:
             stopping = Unavailable("the master is stopping")
             await term.drain(stopping)
             term.end(stopping)
         self._stopping.set()
-        self._certainty.end()
+        self._lease.end()
 
     # --- One term --------------------------------------------------------------------------------
 
     async def _lead(self, contender: Contender, info: pb.MasterInfo) -> bool:
         """Claim the registry and serve one term. Return False if a registry error ended it."""
-        certainty = self._certainty = Certainty(contender.certain_until_s)
-        watching = asyncio.create_task(self._watch(contender, certainty))
+        lease = self._lease = LeaderLease(contender.certain_until_s)
+        watching = asyncio.create_task(self._watch(contender, lease))
         storage = self._open_storage()
         try:
-            claimed = await _unless(certainty.over, storage.claim())
+            claimed = await _run_until(lease.ended, storage.claim())
             if claimed is None:
                 log.warning("leadership lost before the term began", id=info.id)
                 return True
-            lost = await self._serve(Mandate(info, claimed, certainty), storage)
+            lost = await self._serve(TermContext(info, claimed, lease), storage)
         except (Unavailable, Superseded) as error:
             lost = error
         finally:
@@ -118,28 +118,28 @@ class Leadership:
             log.warning("leadership given up", id=info.id, why=lost.message)
         return lost is None
 
-    async def _watch(self, contender: Contender, certainty: Certainty) -> None:
+    async def _watch(self, contender: Contender, lease: LeaderLease) -> None:
         """Mirror the election status into the leader lease until leadership is lost."""
         try:
             async for standing in contender.watch():
                 if standing is Standing.LEADING:
-                    if certainty.doubtful:
+                    if lease.suspended:
                         log.info("leadership confirmed")
-                    certainty.trust()
+                    lease.resume()
                 elif standing is Standing.DOUBTFUL:
                     self.doubts += 1
                     log.warning("leadership in doubt; pausing until it is confirmed")
-                    certainty.doubt()
+                    lease.suspend()
                 else:
                     break
         except Exception:
             log.exception("the election failed")
         finally:
-            certainty.end()
+            lease.end()
 
-    async def _serve(self, mandate: Mandate, storage: Storage) -> MesosPyError | None:
+    async def _serve(self, context: TermContext, storage: Storage) -> MesosPyError | None:
         """Serve a term. Return the error that ended it, or None if the lease ended."""
-        term = self.term = self._make_term(mandate)
+        term = self.term = self._make_term(context)
         lost: asyncio.Future[MesosPyError] = asyncio.get_running_loop().create_future()
 
         def on_lost(error: MesosPyError) -> None:
@@ -149,24 +149,24 @@ class Leadership:
         links = term.links
         registrar = Registrar(storage, links.writes, term.stored, on_lost, SystemClock())
         links.on_store = registrar.wake
-        links.on_newer_epoch = partial(_pass_epoch, term, registrar)
+        links.on_newer_epoch = partial(_raise_epoch_above, term, registrar)
         registrar.start()
         self.registrar = registrar
-        who = {"id": mandate.info.id, "epoch": term.epoch}
-        self._leading.begin(term.streams, term.operator)
+        who = {"id": context.info.id, "epoch": term.epoch}
+        self._leader_state.begin(term.streams, term.operator)
         self.has_led.set()
         log.info("leading", **who, monotonic_s=time.monotonic())
         try:
-            return await _unless(mandate.certainty.over, lost)
+            return await _run_until(context.lease.ended, lost)
         finally:
-            self._leading.end()
+            self._leader_state.end()
             term.end(NotLeader(None))
             self.term = self.registrar = None
             await registrar.stop()
             log.info("no longer leading", **who, monotonic_s=time.monotonic())
 
 
-def _pass_epoch(term: Term, registrar: Registrar, seen: int) -> None:
+def _raise_epoch_above(term: Term, registrar: Registrar, seen: int) -> None:
     """Try to raise the epoch above one that an agent has seen.
 
     This succeeds if the registry was wiped, and ends the term if another master leads.
@@ -175,7 +175,7 @@ def _pass_epoch(term: Term, registrar: Registrar, seen: int) -> None:
         registrar.raise_epoch(seen, term.raise_epoch)
 
 
-async def _unless(event: asyncio.Event, work: Awaitable[T]) -> T | None:
+async def _run_until(event: asyncio.Event, work: Awaitable[T]) -> T | None:
     """Await `work`, or cancel it and return None if `event` is set first."""
     working = asyncio.ensure_future(work)
     waiting = asyncio.ensure_future(event.wait())

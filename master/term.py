@@ -16,9 +16,9 @@ from typing import Final
 from master.allocation_flags import allocator_options, require_consistent
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import OperatorService, Tenure
-from master.api.runtime.fair_queue import Turns
-from master.api.runtime.leader_lease import Certainty
+from master.api.operator.service import OperatorService, TermInfo
+from master.api.runtime.fair_queue import FairQueue
+from master.api.runtime.leader_lease import LeaderLease
 from master.api.runtime.links import Links
 from master.api.runtime.shell import Shell
 from master.api.stream_handler import Streams
@@ -54,12 +54,12 @@ def make_allocator(flags: MasterFlags, weights: Mapping[str, float]) -> Allocato
 
 
 @dataclass(frozen=True, slots=True)
-class Mandate:
+class TermContext:
     """The inputs of a leader term: the master's identity, registry claim and lease."""
 
     info: pb.MasterInfo
     claimed: Claimed
-    certainty: Certainty
+    lease: LeaderLease
 
 
 class Term:
@@ -68,39 +68,39 @@ class Term:
     def __init__(
         self,
         flags: MasterFlags,
-        mandate: Mandate,
+        context: TermContext,
         channels: AgentChannels,
         started_wall_s: float,
         *,
         durable: bool,
-        turns: Turns | None = None,
+        fair_queue: FairQueue | None = None,
     ) -> None:
         clock = SystemClock()
         now = clock.now()
-        self.info = mandate.info
-        self.epoch = mandate.claimed.epoch
-        self.certainty = mandate.certainty
+        self.info = context.info
+        self.epoch = context.claimed.epoch
+        self.lease = context.lease
         self.links = Links(max_items=MAX_PEER_ITEMS, max_bytes=flags.max_peer_queue_bytes)
         weights = parse_weights(flags.weights)
         core = Master(
             options_of(flags, durable=durable),
-            mandate.info,
-            MasterIds(mandate.info.id, lambda: uuid.uuid4().bytes),
+            context.info,
+            MasterIds(context.info.id, lambda: uuid.uuid4().bytes),
             self.links,
             make_allocator(flags, weights),
             self.epoch,
         )
-        self.shell = Shell(core, clock, mandate.certainty, turns)
+        self.shell = Shell(core, clock, context.lease, fair_queue)
         for role, weight in weights.items():
             core.set_weight(role, weight, now)
-        core.recover(mandate.claimed.records, now)
+        core.recover(context.claimed.records, now)
         self.streams = Streams(self.shell, self.links, self.epoch)
         self.operator = OperatorService(
             self.shell,
             LogRelay(channels),
             UsageRelay(channels),
             mesos_compat.as_texts(flags),
-            Tenure(started_wall_s, now.wall_s, self.epoch),
+            TermInfo(started_wall_s, now.wall_s, self.epoch),
         )
         self.shell.rearm()
 
@@ -116,18 +116,18 @@ class Term:
         self.epoch = epoch
         self.shell.core.raise_epoch(epoch)
         self.streams.set_epoch(epoch)
-        self.operator.tenure = self.operator.tenure._replace(epoch=epoch)
+        self.operator.term_info = self.operator.term_info._replace(epoch=epoch)
 
     async def drain(self, error: MesosPyError) -> None:
         """Close all streams with `error`, allowing up to DRAIN_S to flush their queues."""
         self.links.end(error, drain=True)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_S):
-                await self.links.gone()
+                await self.links.wait_closed()
 
     def end(self, error: MesosPyError) -> None:
         """Stop the core and close all streams immediately. Idempotent."""
-        self.certainty.end()
+        self.lease.end()
         self.shell.stop()
         self.operator.end()
         self.links.end(error, drain=False)

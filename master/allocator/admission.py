@@ -45,11 +45,11 @@ class Admission:
     _reservations: Reservations = field(default_factory=lambda: Reservations({}))
     _changed: bool = False
     # Frameworks that stopped waiting because they dropped their mandatory needs.
-    _let_in: list[str] = field(default_factory=list)
+    _newly_admitted: list[str] = field(default_factory=list)
 
     def copy(self) -> Admission:
         """Return a refreshed copy for use in a dry run."""
-        made = Admission(
+        clone = Admission(
             self.roster,
             self.agents,
             dict(self.waiting),
@@ -59,12 +59,12 @@ class Admission:
             self._reservations,
             self._changed,
         )
-        made.refresh()
-        return made
+        clone.refresh()
+        return clone
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def rule(self, policies: Mapping[str, RolePolicy], reservations: Reservations) -> None:
+    def set_policy(self, policies: Mapping[str, RolePolicy], reservations: Reservations) -> None:
         self._policies = policies
         self._reservations = reservations
         self._changed = True
@@ -73,15 +73,15 @@ class Admission:
         """Schedule a re-evaluation because agents were added, removed or changed."""
         self._changed = True
 
-    def follow(self, row: FrameworkRow) -> None:
+    def update(self, row: FrameworkRow) -> None:
         """Record the mandatory needs of a new or changed framework."""
-        needs = mandatory(row)
+        needs = mandatory_needs(row)
         before = self._admitted.get(row.framework_id)
         if not needs:
             waited = row.framework_id in self.waiting
             self.forget(row.framework_id)
             if waited:
-                self._let_in.append(row.framework_id)
+                self._newly_admitted.append(row.framework_id)
         elif before is not None and _covers(before, needs):
             self._changed = self._changed or needs != before
             self._admitted[row.framework_id] = needs
@@ -101,44 +101,44 @@ class Admission:
     def refresh(self) -> list[str]:
         """Re-evaluate admission if needed, and return the IDs of newly admitted frameworks."""
         changed, self._changed = self._changed, False
-        admitted, self._let_in = self._let_in, []
+        admitted, self._newly_admitted = self._newly_admitted, []
         if not changed or not (self._pending or self.waiting):
             return admitted
-        judged = {*self._pending, *self.waiting}
+        to_evaluate = {*self._pending, *self.waiting}
         self._pending.clear()
-        stay = [one for one in self.roster.rows() if one.framework_id in self._admitted]
+        admitted_rows = [one for one in self.roster.rows() if one.framework_id in self._admitted]
         packed = Packing(self.agents, self._policies, self._reservations)
-        for row in stay:
-            if row.framework_id not in judged:
+        for row in admitted_rows:
+            if row.framework_id not in to_evaluate:
                 packed.admit(row)
         for row in self.roster.rows():
-            if row.framework_id not in judged:
+            if row.framework_id not in to_evaluate:
                 continue
-            why_not = packed.admit(row)
-            if why_not:
-                self.waiting[row.framework_id] = why_not
+            reason = packed.admit(row)
+            if reason:
+                self.waiting[row.framework_id] = reason
                 self._admitted.pop(row.framework_id, None)
             else:
                 self.waiting.pop(row.framework_id, None)
-                self._admitted[row.framework_id] = mandatory(row)
+                self._admitted[row.framework_id] = mandatory_needs(row)
                 admitted.append(row.framework_id)
         return admitted
 
 
-def mandatory(row: FrameworkRow) -> tuple[Need, ...]:
+def mandatory_needs(row: FrameworkRow) -> tuple[Need, ...]:
     return tuple(one for one in row.needs if one.mandatory and one.count > 0 and one.resources)
 
 
 def _covers(before: Iterable[Need], now: Iterable[Need]) -> bool:
     """Return whether the new needs are a subset of the previous ones."""
-    had: dict[tuple[str, Resources, str], int] = {}
+    previous: dict[tuple[str, Resources, str], int] = {}
     for need in before:
         key = need.role, need.resources, need.agent_id
-        had[key] = had.get(key, 0) + need.count
+        previous[key] = previous.get(key, 0) + need.count
     for need in now:
         key = need.role, need.resources, need.agent_id
-        had[key] = had.get(key, 0) - need.count
-        if had[key] < 0:
+        previous[key] = previous.get(key, 0) - need.count
+        if previous[key] < 0:
             return False
     return True
 
@@ -171,7 +171,7 @@ class Packing:
             for role, amounts in reserved_scalars(agent.total).items():
                 _add(self._reserved_for.setdefault(role, {}), amounts, 1)
         self._rows: list[FrameworkRow] = []
-        self._room = {agent_id: agent.total for agent_id, agent in self._agents.items()}
+        self._capacity = {agent_id: agent.total for agent_id, agent in self._agents.items()}
         # (framework ID, role, needs GPUs) -> eligible agents.
         self._usable: dict[tuple[str, str, bool], list[AgentRow]] = {}
         # Role -> total mandatory needs of the role and its descendants.
@@ -179,25 +179,25 @@ class Packing:
 
     def admit(self, row: FrameworkRow) -> str:
         """Pack the framework's needs. Return the reason if they do not fit, otherwise ""."""
-        why_not = self._over_sums(row)
-        if why_not:
-            return why_not
+        reason = self._check_totals(row)
+        if reason:
+            return reason
         items = self._items(row)
-        room, why_not = self._pack(items, dict(self._room))
-        if why_not and self._rows:
+        available, reason = self._pack(items, dict(self._capacity))
+        if reason and self._rows:
             # Repacking everything, largest first, may still succeed.
             everything = [item for one in self._rows for item in self._items(one)]
-            room, still = self._pack([*everything, *items], self._empty())
-            if still:
+            available, repack_error = self._pack([*everything, *items], self._empty())
+            if repack_error:
                 others = len(self._rows)
-                who = "1 framework" if others == 1 else f"{others} frameworks"
-                return f"{why_not}, given the needs of {who} admitted earlier"
-            why_not = ""
-        if why_not:
-            return why_not
-        self._room = room
+                subject = "1 framework" if others == 1 else f"{others} frameworks"
+                return f"{reason}, given the needs of {subject} admitted earlier"
+            reason = ""
+        if reason:
+            return reason
+        self._capacity = available
         self._rows.append(row)
-        for need in mandatory(row):
+        for need in mandatory_needs(row):
             self._count(need)
         return ""
 
@@ -211,9 +211,9 @@ class Packing:
 
     # --- Limits and guarantees -------------------------------------------------------------------
 
-    def _over_sums(self, row: FrameworkRow) -> str:
+    def _check_totals(self, row: FrameworkRow) -> str:
         wanted: dict[str, dict[str, int]] = {}
-        for need in mandatory(row):
+        for need in mandatory_needs(row):
             for role in ancestors(need.role):
                 _add(wanted.setdefault(role, {}), need.resources.scalars, need.count)
         for role, amounts in wanted.items():
@@ -226,15 +226,15 @@ class Packing:
                         f"which is limited to {milli_text(limit)}"
                     )
         mine: dict[str, int] = {}
-        for need in mandatory(row):
+        for need in mandatory_needs(row):
             _add(mine, need.resources.scalars, need.count)
         for name, milli in mine.items():
-            there = self._total.get(name, 0)
+            available = self._total.get(name, 0)
             needed = self._claimed(name, wanted)
-            if needed > there:
+            if needed > available:
                 return (
                     f"it needs {milli_text(milli)} {name}, or {milli_text(needed)} including "
-                    f"other needs and guarantees, but active agents have {milli_text(there)}"
+                    f"other needs and guarantees, but active agents have {milli_text(available)}"
                 )
         return ""
 
@@ -251,11 +251,11 @@ class Packing:
         for role in sorted(roles, key=lambda one: -one.count("/")):
             needed = self._needed.get(role, {}).get(name, 0) + wanted.get(role, {}).get(name, 0)
             policy = self._policies.get(role)
-            least = policy.guarantee.get(name, 0) if policy is not None else 0
+            minimum = policy.guarantee.get(name, 0) if policy is not None else 0
             # Reservations count towards the guarantee.
-            least = max(0, least - self._reserved(role, name))
+            minimum = max(0, minimum - self._reserved(role, name))
             own = needed - below.get(role, 0)
-            claim = max(least, own + claimed.get(role, 0))
+            claim = max(minimum, own + claimed.get(role, 0))
             above = role.rpartition("/")[0]
             claimed[above] = claimed.get(above, 0) + claim
             below[above] = below.get(above, 0) + needed
@@ -284,24 +284,24 @@ class Packing:
                     default=0.0,
                 ),
             )
-            for need in mandatory(row)
+            for need in mandatory_needs(row)
         ]
 
     def _pack(
-        self, items: list[_Item], room: dict[str, Resources]
+        self, items: list[_Item], available: dict[str, Resources]
     ) -> tuple[dict[str, Resources], str]:
         order = sorted(items, key=lambda item: (not item.need.agent_id, -item.size))
         for item in order:
             left = item.need.count
-            for agent in self._places(item):
-                left -= _fill(room, agent.agent_id, item.need.resources, left)
+            for agent in self._eligible_agents(item):
+                left -= _fill(available, agent.agent_id, item.need.resources, left)
                 if not left:
                     break
             if left:
-                return room, _no_place(item, left)
-        return room, ""
+                return available, _describe_misfit(item, left)
+        return available, ""
 
-    def _places(self, item: _Item) -> list[AgentRow]:
+    def _eligible_agents(self, item: _Item) -> list[AgentRow]:
         """Return eligible agents: dedicated ones first, those with unneeded GPUs last."""
         need, row = item.need, item.row
         if need.agent_id:
@@ -337,9 +337,9 @@ def _allows(rule: Constraint, agent: AgentRow) -> bool:
         return False
 
 
-def _fill(room: dict[str, Resources], agent_id: str, bundle: Resources, count: int) -> int:
+def _fill(available: dict[str, Resources], agent_id: str, bundle: Resources, count: int) -> int:
     """Place up to `count` bundles on the agent and return how many fit."""
-    free = room[agent_id]
+    free = available[agent_id]
     if not free.contains(bundle):
         return 0
     if bundle.ranges or bundle.sets:
@@ -348,11 +348,11 @@ def _fill(room: dict[str, Resources], agent_id: str, bundle: Resources, count: i
     for name, milli in bundle.scalars.items():
         count = min(count, free.scalars.get(name, 0) // milli)
     used = {name: milli * count for name, milli in bundle.scalars.items()}
-    room[agent_id] = free - Resources(used, bundle.ranges, bundle.sets)
+    available[agent_id] = free - Resources(used, bundle.ranges, bundle.sets)
     return count
 
 
-def _no_place(item: _Item, left: int) -> str:
+def _describe_misfit(item: _Item, left: int) -> str:
     need = item.need
     where = f"on agent {need.agent_id}" if need.agent_id else "on any eligible agent"
     what = f"{need.name!r} ({need.resources})" if need.name else str(need.resources)

@@ -13,41 +13,41 @@ class Backlog:
     """
 
     def __init__(self) -> None:
-        self._least: dict[tuple[str, bool], dict[str, int]] = {}
+        self._min_caps: dict[tuple[str, bool], dict[str, int]] = {}
         # Roles whose caps have risen.
         self._grown: dict[str, None] = {}
 
     def clear(self) -> None:
-        self._least.clear()
+        self._min_caps.clear()
         self._grown.clear()
 
-    def note(self, role: str, own: bool, name: str, most: int) -> None:
-        """Record that quota capped the role at `most` of a free resource."""
-        least = self._least.setdefault((role, own), {})
-        least[name] = min(most, least.get(name, most))
+    def record(self, role: str, own: bool, name: str, maximum: int) -> None:
+        """Record that quota capped the role at `maximum` of a free resource."""
+        minimum = self._min_caps.setdefault((role, own), {})
+        minimum[name] = min(maximum, minimum.get(name, maximum))
 
-    def follow(self, quota: Quota) -> None:
+    def update(self, quota: Quota) -> None:
         """Compare the current caps with the recorded minimums.
 
         Call this before each grant that may raise another role's cap. Caps only fall between such
         grants, so no minimum is missed.
         """
-        for key in list(self._least):
+        for key in list(self._min_caps):
             try:
                 caps = quota.caps(*key)
             except Exception:  # The role's frameworks are skipped and retried later.
                 continue
-            least = self._least[key]
-            if any(name not in caps or caps[name].most > least[name] for name in least):
-                del self._least[key]
+            minimum = self._min_caps[key]
+            if any(name not in caps or caps[name].maximum > minimum[name] for name in minimum):
+                del self._min_caps[key]
                 self._grown[key[0]] = None
                 continue
-            for name in least:
-                least[name] = min(least[name], caps[name].most)
+            for name in minimum:
+                minimum[name] = min(minimum[name], caps[name].maximum)
 
     def grown(self, quota: Quota) -> list[str]:
         """Return and clear the roles whose caps have risen above their recorded minimum."""
-        self.follow(quota)
+        self.update(quota)
         found = list(self._grown)
         self._grown.clear()
         return found

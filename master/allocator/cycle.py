@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import NOTHING, Part, Room, Stage
+from master.allocator.headroom import NOTHING, Headroom, Part, Stage
 from master.allocator.roles import Contender
-from master.allocator.sorter import OnFailure, Order
+from master.allocator.sorter import OnFailure, Sorter
 from mesos_py.allocation import AgentRow, ClusterView
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -28,13 +28,13 @@ class Outcome(NamedTuple):
     failed: Exception | None = None
 
 
-def obstacle(
+def skip_code(
     contender: Contender,
     agent: AgentRow,
     free: Resources,
     part: Part,
     now_s: float,
-    anew: bool = False,
+    ignore_filters: bool = False,
 ) -> str:
     """Return the skip code that prevents offering `part` to the contender, or "" if none."""
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
@@ -42,7 +42,7 @@ def obstacle(
     if not part.resources:
         return part.code or "too-small"
     offered = part.whole
-    refusals = contender.refusals.get(agent.agent_id) if not anew else None
+    refusals = contender.refusals.get(agent.agent_id) if not ignore_filters else None
     if refusals and blocked_until(refusals, offered, now_s, part.max_task_s) is not None:
         return "filtered"
     if contender.min_free and not any(map(offered.plain.contains, contender.min_free)):
@@ -54,7 +54,7 @@ def obstacle(
     return ""
 
 
-class Contest:
+class Cycle:
     """An allocation cycle that distributes free resources one agent at a time.
 
     The top-ranked eligible framework receives everything that `Headroom` allows. Frameworks are
@@ -65,57 +65,59 @@ class Contest:
     def __init__(
         self,
         view: ClusterView,
-        ranking: Order,
-        room: Room,
+        sorter: Sorter,
+        headroom: Headroom,
         now_s: float,
         on_failure: OnFailure,
         piecewise: bool = False,
-        counted: bool = False,
+        count_skips: bool = False,
     ) -> None:
         """Create a cycle; `Headroom.begin` must already have been called.
 
-        `piecewise` limits each framework to one part of each agent. `counted` records skips in the
-        contenders' statistics.
+        `piecewise` limits each framework to one part of each agent. `count_skips` records skips in
+        the contenders' statistics.
         """
         self._view = view
-        self._ranking = ranking
-        self._room = room
+        self._sorter = sorter
+        self._headroom = headroom
         self._now_s = now_s
         self._on_failure = on_failure
         self._piecewise = piecewise
-        self._counted = counted
+        self._count_skips = count_skips
         self._broken: set[Contender] = set()
         # Grants of this cycle: by agent, and by (contender, agent, maximum task duration).
         self._granted: dict[str, Resources] = {}
         self._taken: dict[tuple[Contender, str, float | None], Resources] = {}
         # The contender through which a multi-role framework got its one part of an agent.
-        self._sated: dict[tuple[str, str, float | None], Contender] = {}
+        self._part_winners: dict[tuple[str, str, float | None], Contender] = {}
         # Cache: (last contenders checked, number of exhausted roles, all exhausted).
-        self._asked: tuple[Collection[Contender], int, bool] = ((), 0, False)
+        self._exhausted_cache: tuple[Collection[Contender], int, bool] = ((), 0, False)
 
-    def over(
+    def run(
         self, agents: Iterable[tuple[AgentRow, Collection[Contender] | None]]
     ) -> Iterator[Outcome]:
         """Allocate each agent among its candidate contenders (None means all).
 
         Yields one outcome per grant, then one without a winner for each agent visited.
         """
-        for agent, who in agents:
-            if who is None:
-                self._room.ask_all(agent.agent_id)
-            elif self._all_gone(who, agent):
+        for agent, contenders in agents:
+            if contenders is None:
+                self._headroom.clear_constrained(agent.agent_id)
+            elif self._all_exhausted(contenders, agent):
                 continue
             try:
                 free = self._free(agent)
             except Exception as error:
                 yield Outcome(agent, EMPTY, failed=error)
                 continue
-            enough = self._room.is_enough(agent, free)
-            for stage in self._room.stages(free, enough) if free else ():
+            enough = self._headroom.meets_min_share(agent, free)
+            for stage in self._headroom.stages(free, enough) if free else ():
                 served: set[Contender] = set()
-                while free and (found := self._first(agent, free, stage, who, served, enough)):
+                while free and (
+                    found := self._find_winner(agent, free, stage, contenders, served, enough)
+                ):
                     yield Outcome(agent, free, *found)
-                    free = self._take(agent, free, *found)
+                    free = self._record_grant(agent, free, *found)
                     served.add(found[0])
             yield Outcome(agent, free)
 
@@ -126,77 +128,85 @@ class Contest:
         granted = self._granted.get(agent.agent_id)
         return free if granted is None else free - granted
 
-    def _all_gone(self, who: Collection[Contender], agent: AgentRow) -> bool:
-        gone = self._room.gone(agent)
-        if not gone:
+    def _all_exhausted(self, contenders: Collection[Contender], agent: AgentRow) -> bool:
+        exhausted = self._headroom.exhausted_roles(agent)
+        if not exhausted:
             return False
         # Consecutive agents usually share the same collection of contenders.
-        if self._asked[0] is not who or self._asked[1] != len(gone):
-            self._asked = who, len(gone), all(contender.role in gone for contender in who)
-        return self._asked[2]
+        if self._exhausted_cache[0] is not contenders or self._exhausted_cache[1] != len(exhausted):
+            self._exhausted_cache = (
+                contenders,
+                len(exhausted),
+                all(contender.role in exhausted for contender in contenders),
+            )
+        return self._exhausted_cache[2]
 
-    def _first(
+    def _find_winner(
         self,
         agent: AgentRow,
         free: Resources,
         stage: Stage,
-        who: Collection[Contender] | None,
+        contenders: Collection[Contender] | None,
         served: Collection[Contender],
         enough: bool,
     ) -> tuple[Contender, Part] | None:
-        if not self._room.leaves_something(agent, free, stage):
+        if not self._headroom.can_grant_any(agent, free, stage):
             return None
-        agent_id, length_s = agent.agent_id, self._room.length_s(stage)
-        gone = self._room.gone(agent)
+        agent_id, length_s = agent.agent_id, self._headroom.max_duration_s(stage)
+        exhausted = self._headroom.exhausted_roles(agent)
         if stage == "needed":
-            who = self._room.wanting(agent, free, who)
-        for contender in self._ranking.walk(who, agent_id):
-            if contender.role in gone or contender in self._broken or contender in served:
+            contenders = self._headroom.contenders_in_need(agent, free, contenders)
+        for contender in self._sorter.walk(contenders, agent_id):
+            if contender.role in exhausted or contender in self._broken or contender in served:
                 continue
-            if self._sated and stage != "needed":
+            if self._part_winners and stage != "needed":
                 key = contender.framework_id, agent_id, length_s
-                if self._sated.get(key, contender) is not contender:
+                if self._part_winners.get(key, contender) is not contender:
                     continue
             taken = self._taken.get((contender, agent_id, length_s), EMPTY)
             try:
-                part = self._room.part(contender, agent, free, stage, taken, enough=enough)
-                anew = stage == "needed" and self._room.wanted[contender].anew
-                code = obstacle(contender, agent, free, part, self._now_s, anew)
+                part = self._headroom.part(contender, agent, free, stage, taken, enough=enough)
+                ignore_filters = (
+                    stage == "needed" and self._headroom.wanted[contender].ignore_filters
+                )
+                code = skip_code(contender, agent, free, part, self._now_s, ignore_filters)
                 if not code:
                     return contender, part
                 # Contenders skipped in these stages are considered again in a later one.
-                if self._counted and stage not in ("owed", "needed"):
-                    contender.pass_over(code, agent_id, self._now_s)
+                if self._count_skips and stage not in ("owed", "needed"):
+                    contender.record_skip(code, agent_id, self._now_s)
             except Exception as error:
                 self._broken.add(contender)
                 self._on_failure(contender.framework_id, error)
         return None
 
-    def _take(self, agent: AgentRow, free: Resources, winner: Contender, part: Part) -> Resources:
+    def _record_grant(
+        self, agent: AgentRow, free: Resources, winner: Contender, part: Part
+    ) -> Resources:
         """Record a grant and return the resources that remain free."""
         agent_id = agent.agent_id
         left = free - part.resources
-        self._ranking.charge(winner, part.resources)
-        self._room.charge(winner, agent, part, left)
+        self._sorter.charge(winner, part.resources)
+        self._headroom.charge(winner, agent, part, left)
         self._granted[agent_id] = self._granted.get(agent_id, EMPTY) + part.resources
         self._taken[winner, agent_id, part.max_task_s] = part.whole
         if self._piecewise:
-            self._sated[winner.framework_id, agent_id, part.max_task_s] = winner
+            self._part_winners[winner.framework_id, agent_id, part.max_task_s] = winner
         return left
 
 
-def hindrance(
-    contender: Contender, agent: AgentRow, free: Resources, room: Room, now_s: float
+def diagnose_skip(
+    contender: Contender, agent: AgentRow, free: Resources, headroom: Headroom, now_s: float
 ) -> tuple[str, Part]:
     """Determine why the contender cannot be offered an active agent's free resources.
 
     Returns the skip code ("" if an offer is possible) and the part that it applies to.
     """
-    enough = room.is_enough(agent, free)
+    enough = headroom.meets_min_share(agent, free)
     found = "", NOTHING
-    for stage in room.lengths():
-        part = room.part(contender, agent, free, stage, enough=enough)
-        code = obstacle(contender, agent, free, part, now_s)
+    for stage in headroom.general_stages():
+        part = headroom.part(contender, agent, free, stage, enough=enough)
+        code = skip_code(contender, agent, free, part, now_s)
         if not code:
             return code, part
         if stage == "long" or part.resources:

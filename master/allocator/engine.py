@@ -18,17 +18,17 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, Protocol, TypeAlias
 
-from master.allocator.cycle import Contest, Outcome
+from master.allocator.cycle import Cycle, Outcome
 from master.allocator.explain import Explainer
 from master.allocator.failures import Failures
 from master.allocator.filters import Filters
-from master.allocator.headroom import Room
+from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.revoker import Revoker
-from master.allocator.roles import Contender, Roster, Shift
-from master.allocator.share_report import Amounts, Entitled, from_policies, standings
-from master.allocator.sorter import OnFailure, Order, Shares
+from master.allocator.roles import Contender, Roster, RosterChange
+from master.allocator.share_report import Entitlement, EntitlementLookup, from_policies, standings
+from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import (
     AgentChanged,
     AgentRemoved,
@@ -63,7 +63,7 @@ MAX_AGENTS: Final = 200
 NEXT_PART_S: Final = 0.02
 
 
-class Seat(Protocol):
+class FrameworkRole(Protocol):
     """A framework and role pair, such as a `Contender` or the owner of a `Tenant`."""
 
     @property
@@ -76,7 +76,7 @@ class Seat(Protocol):
 class Engine(Allocator):
     """Base allocator that implements everything except the ordering of frameworks.
 
-    Subclasses supply the order through `make_ranking`. On each agent, frameworks are granted, in
+    Subclasses supply the order through `make_sorter`. On each agent, frameworks are granted, in
     that order, everything that `Headroom` allows.
     """
 
@@ -87,7 +87,7 @@ class Engine(Allocator):
         # Agents with free resources that no framework could use when last examined.
         self._open: dict[str, None] = {}
         self.revoker = Revoker(self.options, self.roster, self._agents, self._open)
-        self._room = Room(
+        self._headroom = Headroom(
             self.options, self.roster, self._agents, holds=self.revoker.progress.holds
         )
         self._filters = Filters()
@@ -96,23 +96,23 @@ class Engine(Allocator):
         self._dirty: dict[str, None] = {}
         self._awake: dict[Contender, None] = {}
         # Candidates that exceeded MAX_AGENTS in the last cycle.
-        self._later: Candidates = {}
+        self._deferred: Candidates = {}
         # (framework, role, agent) triples to revisit, because a filter ended or the framework was
         # granted only part of the agent.
-        self._loose: dict[tuple[str, str, str], None] = {}
+        self._unblocked: dict[tuple[str, str, str], None] = {}
         self._next_part_s: float | None = None
         self._policies_changed = False
         self._cycles = 0
         self._grants = 0
 
     @abstractmethod
-    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Order:
+    def make_sorter(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
         """Build the framework order for one cycle.
 
         Must have no side effects, because `explain` also calls it.
         """
 
-    def outranks(self, one: Seat, other: Seat) -> bool:
+    def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         """Return whether `one` has the priority to preempt `other`.
 
         Used only with `AllocatorOptions.preempt`. The relation must be asymmetric, free of side
@@ -120,16 +120,16 @@ class Engine(Allocator):
         """
         return False
 
-    def entitled(self, view: ClusterView) -> Entitled:
+    def entitled(self, view: ClusterView) -> EntitlementLookup:
         """Return a lookup for the guarantee, limit and unmet needs of a role or framework."""
-        said, guarantees = from_policies(self.roster), self.revoker.guarantees(view)
+        configured, guarantees = from_policies(self.roster), self.revoker.guarantees(view)
 
-        def entitled(role: str, framework_id: str) -> Amounts:
+        def entitled(role: str, framework_id: str) -> Entitlement:
             if not framework_id:
-                return said(role, "")._replace(guarantee=_some(guarantees.of_role(role)))
-            guarantee = _some(guarantees.of(framework_id, role))
+                return configured(role, "")._replace(guarantee=_nonzero(guarantees.of_role(role)))
+            guarantee = _nonzero(guarantees.of(framework_id, role))
             lacking = self.revoker.lacks(framework_id, role, view)
-            return Amounts(guarantee=guarantee, lacking=lacking)
+            return Entitlement(guarantee=guarantee, lacking=lacking)
 
         return entitled
 
@@ -152,11 +152,11 @@ class Engine(Allocator):
                 self._apply(self.roster.remove(framework_id))
                 self.revoker.forget(framework_id)
                 self._failures.forget(framework_id)
-                self._room.admission.forget(framework_id)
+                self._headroom.admission.forget(framework_id)
             case Revived(framework_id, roles):
                 self._revived(framework_id, roles)
             case PolicyChanged(role, policy):
-                self.roster.rule(role, policy)
+                self.roster.set_policy(role, policy)
                 if not self._policies_changed:
                     # Resources that nobody could use may be usable now.
                     self._dirty.update(self._open)
@@ -178,13 +178,13 @@ class Engine(Allocator):
         contender.declined = granted is None or refusal.resources.contains(granted)
         self.revoker.refused(refusal)
         if self._filters.add(contender.refusals, refusal):
-            self._loose[_pair(refusal)] = None
+            self._unblocked[_filter_key(refusal)] = None
 
     def _agent_changed(self, agent: AgentRow, attributes_changed: bool) -> None:
         known = self._agents.get(agent.agent_id)
         self._agents[agent.agent_id] = agent
         if known is None or replace(known, why_inactive=agent.why_inactive) != agent:
-            self._room.admission.touch()
+            self._headroom.admission.touch()
         if attributes_changed:
             self._forget_refusals(agent.agent_id)
         self._dirty[agent.agent_id] = None
@@ -194,39 +194,39 @@ class Engine(Allocator):
             return
         self._open.pop(agent_id, None)
         self._dirty.pop(agent_id, None)
-        self._later.pop(agent_id, None)
+        self._deferred.pop(agent_id, None)
         self._forget_refusals(agent_id)
         self.revoker.progress.forget_agent(agent_id)
         self._failures.forget(agent_id)
-        self._room.remove_agent(agent_id)
-        for contender in self.roster.everybody():
+        self._headroom.remove_agent(agent_id)
+        for contender in self.roster.all_contenders():
             contender.forget_agent(agent_id)
 
     def _forget_refusals(self, agent_id: str) -> None:
-        books = (contender.refusals for contender in self.roster.everybody())
-        self._filters.drop_agent(agent_id, books)
+        tables = (contender.refusals for contender in self.roster.all_contenders())
+        self._filters.drop_agent(agent_id, tables)
 
     def _framework_changed(self, row: FrameworkRow) -> None:
         try:
-            shift = self.roster.change(row)
-            self._room.admission.follow(row)
-            restated = self.revoker.follow(row)
+            change = self.roster.change(row)
+            self._headroom.admission.update(row)
+            needs_changed = self.revoker.update(row)
         except Exception as error:
             # Exclude the framework until its next change; its state may be half updated.
-            self._failures.note(row.framework_id, error)
-            shift = self.roster.remove(row.framework_id)
-            self._room.admission.forget(row.framework_id)
+            self._failures.record(row.framework_id, error)
+            change = self.roster.remove(row.framework_id)
+            self._headroom.admission.forget(row.framework_id)
             self.revoker.forget(row.framework_id)
-            restated = False
-        self._apply(shift)
-        if restated:
+            needs_changed = False
+        self._apply(change)
+        if needs_changed:
             # New needs override the framework's earlier decline filters.
             self._revived(row.framework_id, tuple({need.role: None for need in row.needs}))
 
-    def _apply(self, shift: Shift) -> None:
-        for contender in shift.silenced:
+    def _apply(self, change: RosterChange) -> None:
+        for contender in change.deactivated:
             self._filters.clear(contender.refusals)
-        for contender in shift.woken:
+        for contender in change.woken:
             self._awake[contender] = None
 
     def _revived(self, framework_id: str, roles: tuple[str, ...]) -> None:
@@ -237,67 +237,70 @@ class Engine(Allocator):
                 contender.declined = False
                 self._awake[contender] = None
 
-    def _follow_policies(self) -> None:
+    def _reload_policies(self) -> None:
         """Rebuild the rules once per batch of policy changes: each rebuild visits all roles."""
         if self._policies_changed:
             self._policies_changed = False
-            self._room.follow_policies()
+            self._headroom.reload_policies()
 
     # --- Allocation ------------------------------------------------------------------------------
 
     def allocate(self, view: ClusterView, now_s: float) -> list[Grant]:
-        self._follow_policies()
+        self._reload_policies()
         self._next_part_s = None
-        for agent_id in self.revoker.look(view, now_s, self._failures.note):
+        for agent_id in self.revoker.begin_cycle(view, now_s, self._failures.record):
             self._dirty[agent_id] = None
-        for contender in self.revoker.bereft:
+        for contender in self.revoker.newly_unmet:
             self._awake[contender] = None
-        self._room.begin(view, self._dirty)
-        self._room.wanted = self.revoker.wanted
-        for framework_id in self._room.admission.refresh():
+        self._headroom.begin(view, self._dirty)
+        self._headroom.wanted = self.revoker.wanted
+        for framework_id in self._headroom.admission.refresh():
             self._awake.update(dict.fromkeys(self.roster.contenders_of(framework_id)))
         candidates = self._candidates(now_s)
         self._add_grown(candidates)
         if not candidates:
             return []
         failed: dict[str, Exception] = {}
-        contest = Contest(
+        cycle = Cycle(
             view,
-            self.make_ranking(view, self._grants, failed.__setitem__),
-            self._room,
+            self.make_sorter(view, self._grants, failed.__setitem__),
+            self._headroom,
             now_s,
             failed.__setitem__,
             piecewise=bool(self.options.max_offer),
-            counted=True,
+            count_skips=True,
         )
         grants: dict[tuple[str, str, str, float | None], Grant] = {}
         while candidates:
-            agents = [(self._agents[agent_id], who) for agent_id, who in self._rotated(candidates)]
-            for outcome in contest.over(agents):
+            agents = [
+                (self._agents[agent_id], contenders)
+                for agent_id, contenders in self._rotated(candidates)
+            ]
+            for outcome in cycle.run(agents):
                 if outcome.winner is not None:
                     self._granted(outcome.winner, outcome, grants)
                 else:
-                    self._settle(outcome, now_s)
+                    self._finish_agent(outcome, now_s)
             # A grant may have raised another role's cap.
             candidates = {}
             self._add_grown(candidates)
         if self.options.max_offer:
-            self._loosen_parts(grants.values(), now_s)
+            self._schedule_next_parts(grants.values(), now_s)
         self.revoker.progress.granted(grants.values())
         for framework_id, error in failed.items():
-            self._failures.note(framework_id, error)
+            self._failures.record(framework_id, error)
             self._failures.retry_later(self.roster.contenders_of(framework_id), now_s)
         return list(grants.values())
 
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
-        self._follow_policies()
+        self._reload_policies()
         return self.revoker.plan(
             view,
             now_s,
-            lambda: self.make_ranking(view, self._grants, self._failures.note),
-            lambda: self._room.planning(view),
+            lambda: self.make_sorter(view, self._grants, self._failures.record),
+            lambda: self._headroom.planning_copy(view),
             lambda one, other: self.options.preempt and self.outranks(one, other),
-            self._failures.note,
+            self._failures.record,
         )
 
     def called_off(self) -> list[Revocation]:
@@ -308,10 +311,10 @@ class Engine(Allocator):
 
     def guaranteed(self, view: ClusterView) -> Guarantees:
         """Compute the current guarantees of all roles and frameworks."""
-        return self.revoker.guarantees(view, self._failures.note)
+        return self.revoker.guarantees(view, self._failures.record)
 
     def next_wake_s(self) -> float | None:
-        if self._later:
+        if self._deferred:
             return -math.inf
         wakes = (
             self._filters.next_end_s(),
@@ -326,9 +329,9 @@ class Engine(Allocator):
 
     def passed_over(self, framework_id: str) -> list[PassedOver]:
         return [
-            PassedOver(contender.role, code, told.count, told.last_s, told.agent_id)
+            PassedOver(contender.role, code, stats.count, stats.last_s, stats.agent_id)
             for contender in self.roster.contenders_of(framework_id)
-            for code, told in contender.passed.items()
+            for code, stats in contender.skips.items()
         ]
 
     def explain(self, framework_id: str, view: ClusterView, now_s: float) -> list[Skip]:
@@ -338,26 +341,26 @@ class Engine(Allocator):
             failures=self._failures,
             shares=self.shares_now(view),
             view=view,
-            ranking=lambda on_failure: self.make_ranking(view, self._grants, on_failure),
-            room=lambda: self._rehearsal(view, now_s),
+            sorter=lambda on_failure: self.make_sorter(view, self._grants, on_failure),
+            headroom=lambda: self._dry_run_headroom(view, now_s),
             piecewise=bool(self.options.max_offer),
             now_s=now_s,
         ).skips(framework_id)
 
-    def _rehearsal(self, view: ClusterView, now_s: float) -> Room:
-        self._follow_policies()
-        room = self._room.rehearsal(view)
-        room.wanted = self.revoker.preview(view, now_s)
-        return room
+    def _dry_run_headroom(self, view: ClusterView, now_s: float) -> Headroom:
+        self._reload_policies()
+        headroom = self._headroom.dry_run_copy(view)
+        headroom.wanted = self.revoker.preview(view, now_s)
+        return headroom
 
     def may_want(self, framework_id: str, offered: Grant, view: ClusterView, now_s: float) -> bool:
-        self._follow_policies()
+        self._reload_policies()
         agent = self._agents.get(offered.agent_id)
         if agent is None:
             return False
         try:
             return any(
-                can_use(one, agent, offered, self._room, now_s)
+                can_use(one, agent, offered, self._headroom, now_s)
                 and not at_limit(self.roster, one.role, offered, view)
                 and (not showed_no_interest(one, offered) or one in self.revoker.wanted)
                 for one in self.roster.contenders_of(framework_id)
@@ -366,7 +369,7 @@ class Engine(Allocator):
             return False
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:
-        order = self.make_ranking(view, self._grants, _passed_over)
+        order = self.make_sorter(view, self._grants, _ignore_failure)
         shares = self.shares_now(view)
         return standings(self.roster, order.positions(), shares, view, self.entitled(view))
 
@@ -378,18 +381,18 @@ class Engine(Allocator):
         }
 
     def waiting(self) -> Mapping[str, str]:
-        return dict(self._room.admission.waiting)
+        return dict(self._headroom.admission.waiting)
 
     def _candidates(self, now_s: float) -> Candidates:
-        found = self._later
+        found = self._deferred
         found.update(dict.fromkeys(self._dirty))
         awake = frozenset(
             contender
             for contender in (*self._awake, *self._failures.due(now_s))
             if contender.contending
         )
-        loose, self._loose = self._loose, {}
-        loose.update((_pair(refusal), None) for refusal in self._filters.due(now_s))
+        unblocked, self._unblocked = self._unblocked, {}
+        unblocked.update((_filter_key(refusal), None) for refusal in self._filters.due(now_s))
         self._dirty = {}
         self._awake = {}
         if awake:
@@ -397,39 +400,45 @@ class Engine(Allocator):
                 # If the agent already has candidates, consider all frameworks. That is cheaper than
                 # building a merged set for each agent.
                 found[agent_id] = None if agent_id in found else awake
-        for framework_id, role, agent_id in loose:
-            loosened = self.roster.contender(framework_id, role)
-            who = found.get(agent_id, ())
-            if agent_id in self._open and loosened is not None and who is not None:
-                found[agent_id] = {*who, loosened}
+        for framework_id, role, agent_id in unblocked:
+            unblocked_contender = self.roster.contender(framework_id, role)
+            contenders = found.get(agent_id, ())
+            if (
+                agent_id in self._open
+                and unblocked_contender is not None
+                and contenders is not None
+            ):
+                found[agent_id] = {*contenders, unblocked_contender}
         if len(found) <= MAX_AGENTS:
-            self._later = {}
+            self._deferred = {}
             return found
-        self._later = found
+        self._deferred = found
         return {agent_id: found.pop(agent_id) for agent_id in list(islice(found, MAX_AGENTS))}
 
     def _add_grown(self, candidates: Candidates) -> None:
         """Add contenders whose quota caps have risen, on the agents where quota blocked them."""
-        grown = frozenset(self._room.grown())
+        grown = frozenset(self._headroom.grown())
         if not grown:
             return
-        for agent_id in self._room.held_back():
+        for agent_id in self._headroom.constrained_agents():
             if agent_id not in self._open:
                 continue
             chosen = candidates
             if agent_id not in candidates and len(candidates) >= MAX_AGENTS:
-                chosen = self._later
-            who = chosen.get(agent_id, ())
-            if who is not None:
-                chosen[agent_id] = grown if grown.issuperset(who) else grown.union(who)
+                chosen = self._deferred
+            contenders = chosen.get(agent_id, ())
+            if contenders is not None:
+                chosen[agent_id] = (
+                    grown if grown.issuperset(contenders) else grown.union(contenders)
+                )
 
-    def _loosen_parts(self, grants: Iterable[Grant], now_s: float) -> None:
+    def _schedule_next_parts(self, grants: Iterable[Grant], now_s: float) -> None:
         """Make frameworks that got part of an agent eligible for more in the next cycle."""
         for grant in grants:
             if grant.agent_id not in self._open:
                 continue
             for contender in self.roster.contenders_of(grant.framework_id):
-                self._loose[contender.framework_id, contender.role, grant.agent_id] = None
+                self._unblocked[contender.framework_id, contender.role, grant.agent_id] = None
             self._next_part_s = now_s + NEXT_PART_S
 
     def _rotated(self, candidates: Candidates) -> list[tuple[str, Collection[Contender] | None]]:
@@ -456,15 +465,15 @@ class Engine(Allocator):
         self._grants += 1
         self.roster.granted(winner, self._grants)
         part = outcome.part
-        winner.was_granted(agent_id, part.whole, part.max_task_s)
+        winner.record_grant(agent_id, part.whole, part.max_task_s)
         key = winner.framework_id, winner.role, agent_id, part.max_task_s
         grants.pop(key, None)
         grants[key] = Grant(*key[:3], part.whole, part.max_task_s)
 
-    def _settle(self, outcome: Outcome, now_s: float) -> None:
+    def _finish_agent(self, outcome: Outcome, now_s: float) -> None:
         agent_id = outcome.agent.agent_id
         if outcome.failed is not None:
-            self._failures.note(agent_id, outcome.failed)
+            self._failures.record(agent_id, outcome.failed)
             self._failures.retry_later((), now_s)
             self._dirty[agent_id] = None
         elif outcome.free:
@@ -473,13 +482,13 @@ class Engine(Allocator):
             self._open.pop(agent_id, None)
 
 
-def _pair(refusal: Refusal) -> tuple[str, str, str]:
+def _filter_key(refusal: Refusal) -> tuple[str, str, str]:
     return refusal.framework_id, refusal.role, refusal.agent_id
 
 
-def _passed_over(framework_id: str, error: Exception) -> None:
+def _ignore_failure(framework_id: str, error: Exception) -> None:
     """Ignore a sorter failure; the next allocation cycle records it."""
 
 
-def _some(amounts: Mapping[str, int]) -> dict[str, int]:
+def _nonzero(amounts: Mapping[str, int]) -> dict[str, int]:
     return {name: milli for name, milli in amounts.items() if milli}

@@ -6,23 +6,23 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from master.allocator.cycle import Contest, Outcome, hindrance
+from master.allocator.cycle import Cycle, Outcome, diagnose_skip
 from master.allocator.failures import Failures
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import Part, Room
-from master.allocator.headroom_reasons import cap_words, short_words, size_words
+from master.allocator.headroom import Headroom, Part
+from master.allocator.headroom_reasons import cap_reason, short_task_reason, size_reason
 from master.allocator.roles import Contender, Roster
-from master.allocator.sorter import OnFailure, Order, Shares
+from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import role_of
 
 # Minimum number of agents with the same reason that are summarized in one line.
-_TOGETHER: Final = 4
-_HOSTS_NAMED: Final = 3
-_HOLDERS_NAMED: Final = 3
+_MIN_GROUP_SIZE: Final = 4
+_MAX_HOSTS: Final = 3
+_MAX_HOLDERS: Final = 3
 # Maximum lines per skip code; further agents are only counted.
-_LINES: Final = 20
+_MAX_LINES: Final = 20
 
 
 @dataclass(slots=True)
@@ -41,7 +41,7 @@ class _Reasons:
         more: dict[str, int] = {}
         for (code, text), agents in self.found.items():
             for skip in _lines(code, text, agents):
-                if len(lines.setdefault(code, [])) < _LINES:
+                if len(lines.setdefault(code, [])) < _MAX_LINES:
                     lines[code].append(skip)
                 else:
                     more[code] = more.get(code, 0) + (1 if skip.agent_id else len(agents))
@@ -51,9 +51,9 @@ class _Reasons:
 
 
 def _lines(code: str, text: str, agents: list[AgentRow]) -> list[Skip]:
-    if len(agents) < _TOGETHER:
+    if len(agents) < _MIN_GROUP_SIZE:
         return [Skip(code, f"{agent.host.hostname}: {text}", agent.agent_id) for agent in agents]
-    hosts = ", ".join(agent.host.hostname for agent in agents[:_HOSTS_NAMED])
+    hosts = ", ".join(agent.host.hostname for agent in agents[:_MAX_HOSTS])
     return [Skip(code, f"{len(agents)} agents ({hosts}, ...): {text}")]
 
 
@@ -66,8 +66,8 @@ class Explainer:
     failures: Failures
     shares: Shares
     view: ClusterView
-    ranking: Callable[[OnFailure], Order]
-    room: Callable[[], Room]
+    sorter: Callable[[OnFailure], Sorter]
+    headroom: Callable[[], Headroom]
     piecewise: bool
     now_s: float
 
@@ -97,23 +97,23 @@ class Explainer:
             return general
         if not self.agents:
             return [*general, Skip("no-agents", "no agent is registered with the master")]
-        return self._played(row, competing, general)
+        return self._simulate(row, competing, general)
 
-    def _played(
+    def _simulate(
         self, row: FrameworkRow, competing: list[Contender], general: list[Skip]
     ) -> list[Skip]:
         errors: dict[str, Exception] = {}
-        ranking = self.ranking(errors.__setitem__)
+        sorter = self.sorter(errors.__setitem__)
         reasons = _Reasons()
         holders: str | None = None
-        everywhere = ((agent, None) for agent in self.agents.values())
+        all_agents = ((agent, None) for agent in self.agents.values())
         seen: AgentRow | None = None
-        contest = Contest(
-            self.view, ranking, self.room(), self.now_s, errors.__setitem__, self.piecewise
+        cycle = Cycle(
+            self.view, sorter, self.headroom(), self.now_s, errors.__setitem__, self.piecewise
         )
         # Report against the current headroom, not what remains after the simulated grants.
-        room = self.room()
-        for outcome in contest.over(everywhere):
+        headroom = self.headroom()
+        for outcome in cycle.run(all_agents):
             if outcome.winner in competing:
                 return []
             if row.framework_id in errors:
@@ -124,16 +124,21 @@ class Explainer:
             if holders is None and outcome.agent.active and not outcome.free:
                 holders = self._holders(row.framework_id)
             for contender in competing:
-                code, text = self._reason(contender, outcome, ranking, room, holders or "")
+                code, text = self._reason(contender, outcome, sorter, headroom, holders or "")
                 role = f"role {contender.role!r}: " if len(row.roles) > 1 else ""
-                reasons.add(code, role + text if code in _OF_ROLE else text, outcome.agent)
+                reasons.add(code, role + text if code in _PER_ROLE_CODES else text, outcome.agent)
         if row.framework_id in errors:
             error = errors[row.framework_id]
             general.append(Skip("error", f"the framework's record is invalid: {error!r}"))
         return [*general, *reasons.skips()]
 
     def _reason(
-        self, contender: Contender, outcome: Outcome, ranking: Order, room: Room, holders: str
+        self,
+        contender: Contender,
+        outcome: Outcome,
+        sorter: Sorter,
+        headroom: Headroom,
+        holders: str,
     ) -> tuple[str, str]:
         agent, free = outcome.agent, outcome.free
         if not agent.active:
@@ -143,21 +148,21 @@ class Explainer:
             return "error", f"cannot read the agent's free resources: {outcome.failed!r}"
         if not free:
             return "nothing-free", f"all resources are offered or allocated{holders}"
-        code, part = hindrance(contender, agent, free, room, self.now_s)
+        code, part = diagnose_skip(contender, agent, free, headroom, self.now_s)
         if not code and outcome.winner is not None:
-            return "outranked", _outranked(contender, outcome.winner, ranking)
+            return "outranked", _outranked(contender, outcome.winner, sorter)
         if not code:
             return "outranked", "higher-ranked frameworks take all available resources"
-        return code, self._obstacle_text(code, contender, agent, free, part, room)
+        return code, self._describe_skip(code, contender, agent, free, part, headroom)
 
-    def _obstacle_text(
+    def _describe_skip(
         self,
         code: str,
         contender: Contender,
         agent: AgentRow,
         free: Resources,
         part: Part,
-        room: Room,
+        headroom: Headroom,
     ) -> str:
         if code == "filtered":
             refusals = contender.refusals[agent.agent_id]
@@ -165,29 +170,29 @@ class Explainer:
             left = f"offered again in {(until or self.now_s) - self.now_s:.1f} s"
             return f"declined by the framework itself, {left} or when more is free"
         if code == "too-small":
-            return size_words(room, contender, agent, free, part)
+            return size_reason(headroom, contender, agent, free, part)
         if code == "constraint":
             return f"excluded by the framework's constraint: {contender.constraint}"
         if code == "not-admitted":
-            return room.admission.waiting[contender.framework_id]
+            return headroom.admission.waiting[contender.framework_id]
         if code == "reserved":
-            roles = room.reservations.owners(agent) or set(map(role_of, free.names()))
+            roles = headroom.reservations.owners(agent) or set(map(role_of, free.names()))
             owners = " and ".join(map(repr, sorted(roles)))
             return f"reserved for role {owners} and its subroles"
         if code in ("limit", "quota"):
-            return cap_words(room, contender, agent, free)
+            return cap_reason(headroom, contender, agent, free)
         if code == "held":
             names = {row.framework_id: row.name for row in self.roster.rows()}
-            return f"free resources are held for {room.held.names(agent, contender, names)}"
+            return f"free resources are held for {headroom.held.names(agent, contender, names)}"
         if code == "short-only":
-            return short_words(room, agent, free)
+            return short_task_reason(headroom, agent, free)
         return "has gpus, so it is offered only to GPU-capable frameworks"
 
     def _holders(self, framework_id: str) -> str:
         """Describe the frameworks that hold the most resources cluster-wide."""
         held: dict[str, Resources] = {}
         names = {}
-        for contender in self.roster.everybody():
+        for contender in self.roster.all_contenders():
             try:
                 amounts = dict(self.view.held(contender.framework_id, contender.role))
             except Exception:  # Another framework's broken record is irrelevant here.
@@ -198,20 +203,20 @@ class Explainer:
         order = sorted(held, key=lambda one: (-self.shares.of(held[one].scalars), one))
         texts = [
             f"{'the framework itself' if one == framework_id else names[one]} {held[one]}"
-            for one in order[:_HOLDERS_NAMED]
+            for one in order[:_MAX_HOLDERS]
             if held[one]
         ]
         return f"; largest holders in the cluster: {', '.join(texts)}" if texts else ""
 
 
 # Reasons that may differ between the roles of one framework.
-_OF_ROLE: Final = frozenset(
+_PER_ROLE_CODES: Final = frozenset(
     {"filtered", "too-small", "constraint", "outranked", "reserved", "limit", "quota", "short-only"}
 )
 
 
-def _outranked(contender: Contender, winner: Contender, ranking: Order) -> str:
-    who = f"framework {winner.name!r} ({winner.framework_id})"
+def _outranked(contender: Contender, winner: Contender, sorter: Sorter) -> str:
+    subject = f"framework {winner.name!r} ({winner.framework_id})"
     if winner.role != contender.role:
-        who += f" in role {winner.role!r}"
-    return f"{who} comes first: {ranking.why_behind(contender, winner)}"
+        subject += f" in role {winner.role!r}"
+    return f"{subject} comes first: {sorter.explain_rank(contender, winner)}"

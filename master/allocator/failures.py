@@ -21,19 +21,19 @@ class Failures:
         self._retry: dict[Contender, None] = {}
         self._retry_s: float | None = None
 
-    def note(self, an_id: str, error: Exception) -> None:
-        known = self._by_id.get(an_id)
+    def record(self, record_id: str, error: Exception) -> None:
+        known = self._by_id.get(record_id)
         text = f"{type(error).__name__}: {shown(_text(error), limit=200)}"
-        self._by_id[an_id] = Failure(known.count + 1 if known is not None else 1, text)
+        self._by_id[record_id] = Failure(known.count + 1 if known is not None else 1, text)
 
     def all(self) -> dict[str, Failure]:
         return dict(self._by_id)
 
-    def of(self, an_id: str) -> Failure | None:
-        return self._by_id.get(an_id)
+    def of(self, record_id: str) -> Failure | None:
+        return self._by_id.get(record_id)
 
-    def forget(self, an_id: str) -> None:
-        self._by_id.pop(an_id, None)
+    def forget(self, record_id: str) -> None:
+        self._by_id.pop(record_id, None)
 
     def retry_later(self, contenders: Iterable[Contender], now_s: float) -> None:
         self._retry.update(dict.fromkeys(contenders))

@@ -16,7 +16,7 @@ MAX_PER_AGENT: Final = 8
 _SLACK: Final = 256
 
 # Agent ID -> one contender's filters. Expired filters remain until `Filters.due` removes them.
-Book: TypeAlias = dict[str, list[Refusal]]
+FilterTable: TypeAlias = dict[str, list[Refusal]]
 
 
 def blocked_until(
@@ -51,15 +51,15 @@ class Filters:
 
     def __init__(self) -> None:
         self._live = 0
-        self._heap: list[tuple[float, int, Refusal, Book]] = []
+        self._heap: list[tuple[float, int, Refusal, FilterTable]] = []
         self._numbers = count()
 
     def __len__(self) -> int:
         return self._live
 
-    def add(self, book: Book, refusal: Refusal) -> bool:
+    def add(self, table: FilterTable, refusal: Refusal) -> bool:
         """Store a filter. Return True if one was evicted, which may unblock the agent."""
-        stored = book.get(refusal.agent_id, [])
+        stored = table.get(refusal.agent_id, [])
         if any(_covers(older, refusal) for older in stored):
             return False
         kept = [older for older in stored if not _covers(refusal, older)]
@@ -67,34 +67,34 @@ class Filters:
         evicted = len(kept) > MAX_PER_AGENT
         if evicted:
             kept.remove(min(kept, key=lambda item: item.until_s))
-        book[refusal.agent_id] = kept
+        table[refusal.agent_id] = kept
         self._live += len(kept) - len(stored)
-        heapq.heappush(self._heap, (refusal.until_s, next(self._numbers), refusal, book))
-        self._tidy()
+        heapq.heappush(self._heap, (refusal.until_s, next(self._numbers), refusal, table))
+        self._prune()
         return evicted
 
-    def clear(self, book: Book) -> None:
-        self._live -= sum(map(len, book.values()))
-        book.clear()
-        self._tidy()
+    def clear(self, table: FilterTable) -> None:
+        self._live -= sum(map(len, table.values()))
+        table.clear()
+        self._prune()
 
-    def drop_agent(self, agent_id: str, books: Iterable[Book]) -> None:
-        for book in books:
-            self._live -= len(book.pop(agent_id, ()))
-        self._tidy()
+    def drop_agent(self, agent_id: str, tables: Iterable[FilterTable]) -> None:
+        for table in tables:
+            self._live -= len(table.pop(agent_id, ()))
+        self._prune()
 
     def due(self, now_s: float) -> list[Refusal]:
         """Remove and return the expired filters."""
         ended = []
         while self._heap and self._heap[0][0] <= now_s:
-            _, _, refusal, book = heapq.heappop(self._heap)
-            if _is_live(refusal, book):
+            _, _, refusal, table = heapq.heappop(self._heap)
+            if _is_live(refusal, table):
                 self._live -= 1
-                kept = [item for item in book[refusal.agent_id] if item is not refusal]
+                kept = [item for item in table[refusal.agent_id] if item is not refusal]
                 if kept:
-                    book[refusal.agent_id] = kept
+                    table[refusal.agent_id] = kept
                 else:
-                    del book[refusal.agent_id]
+                    del table[refusal.agent_id]
                 ended.append(refusal)
         return ended
 
@@ -103,14 +103,14 @@ class Filters:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
 
-    def _tidy(self) -> None:
+    def _prune(self) -> None:
         if len(self._heap) > 2 * self._live + _SLACK:
             self._heap = [entry for entry in self._heap if _is_live(entry[2], entry[3])]
             heapq.heapify(self._heap)
 
 
-def _is_live(refusal: Refusal, book: Book) -> bool:
-    for item in book.get(refusal.agent_id, ()):
+def _is_live(refusal: Refusal, table: FilterTable) -> bool:
+    for item in table.get(refusal.agent_id, ()):
         if item is refusal:
             return True
     return False

@@ -14,7 +14,7 @@ UNCOUNTED: Final = None
 SHARED: Final = ""
 
 
-class ReservedSums:
+class ReservedTotals:
     """Totals of free reserved scalars on active agents, in thousandths, by role and name."""
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ def reserved_scalars(bundle: Resources) -> dict[str, dict[str, int]]:
     return found
 
 
-class FreeSums:
+class FreeTotals:
     """Running totals of free scalars on active agents, in thousandths.
 
     Each agent belongs to one pool: SHARED, the role that it is dedicated to, or UNCOUNTED.

@@ -9,11 +9,17 @@ from typing import Final, Literal, TypeAlias
 
 from master.allocator.admission import Admission
 from master.allocator.backlog import Backlog
-from master.allocator.free_totals import SHARED, UNCOUNTED, FreeSums, ReservedSums, reserved_scalars
+from master.allocator.free_totals import (
+    SHARED,
+    UNCOUNTED,
+    FreeTotals,
+    ReservedTotals,
+    reserved_scalars,
+)
 from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
-from master.allocator.revocation.holds import HeldBack, Holds
-from master.allocator.revocation.needs import Lacking
+from master.allocator.revocation.holds import Holds, HoldsView
+from master.allocator.revocation.needs import UnmetNeeds
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
 from mesos_py.policy import RolePolicy
@@ -25,7 +31,7 @@ from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 # resources for tasks of any duration, and the short-task share.
 Stage: TypeAlias = Literal["owed", "needed", "long", "short"]
 
-Wanted: TypeAlias = dict[Contender, Lacking]
+UnmetByContender: TypeAlias = dict[Contender, UnmetNeeds]
 
 # No task can run without these, so a zero cap on either blocks the whole offer.
 ESSENTIAL: Final = ("cpus", "mem")
@@ -47,11 +53,11 @@ class Part:
 
 
 NOTHING = Part(EMPTY)
-_OTHERS = Part(EMPTY, "reserved")
-_TOO_LITTLE = Part(EMPTY, "too-small")
+_RESERVED_FOR_OTHERS = Part(EMPTY, "reserved")
+_TOO_SMALL = Part(EMPTY, "too-small")
 
 
-class Room:
+class Headroom:
     """The restrictions that quota, reservations, holds and offer sizes place on free resources.
 
     Call `begin` at the start of a cycle and `charge` for each grant, because the cluster view does
@@ -70,32 +76,34 @@ class Room:
         self._roster = roster
         self._agents = agents
         self._holds = holds if holds is not None else Holds()
-        self.held = HeldBack(self._holds)
+        self.held = HoldsView(self._holds)
         # Unmet needs that lie within each framework's guarantee.
-        self.wanted: Wanted = {}
+        self.wanted: UnmetByContender = {}
         # Free scalars held after revocation, by (agent, framework, role).
-        self._aside: dict[tuple[str, str, str], dict[str, int]] = {}
-        self._aside_on: set[str] = set()
-        self._sums = FreeSums()
-        self._reserved = ReservedSums()
-        self._piece = dict(options.max_offer.scalars)
+        self._held_free: dict[tuple[str, str, str], dict[str, int]] = {}
+        self._agents_with_holds: set[str] = set()
+        self._free_totals = FreeTotals()
+        self._reserved = ReservedTotals()
+        self._max_offer = dict(options.max_offer.scalars)
         self.admission = admission if admission is not None else Admission(roster, agents)
         # Agents on which quota constrained a role.
-        self._short_of: dict[str, None] = {}
+        self._constrained: dict[str, None] = {}
         self._backlog = Backlog()
         # Scalars granted in this cycle for tasks of any length, by agent.
         self._long: dict[str, dict[str, int]] = {}
         # Roles with no quota left on shared agents in this cycle. In a large cluster this allows
         # most agents to be skipped cheaply.
-        self._gone: set[str] = set()
-        self._all_gone = False
+        self._exhausted: set[str] = set()
+        self._all_exhausted = False
         # Cached short/long split of the last agent; it is queried once per contender.
-        self._of_length_last: tuple[str, Stage, Resources, dict[str, int], Resources] | None = None
-        self.follow_policies()
+        self._duration_split_cache: (
+            tuple[str, Stage, Resources, dict[str, int], Resources] | None
+        ) = None
+        self.reload_policies()
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def follow_policies(self) -> None:
+    def reload_policies(self) -> None:
         """Rebuild the quota and reservation state from the current role policies."""
         policies: dict[str, RolePolicy] = {
             role.name: role.policy
@@ -104,17 +112,17 @@ class Room:
         }
         self.reservations = Reservations(policies)
         self.quota = Quota(policies)
-        self.admission.rule(policies, self.reservations)
-        self._sums = FreeSums()
-        self._reserved = ReservedSums()
-        self._all_unknown = True
-        self._short_of.clear()
+        self.admission.set_policy(policies, self.reservations)
+        self._free_totals = FreeTotals()
+        self._reserved = ReservedTotals()
+        self._totals_stale = True
+        self._constrained.clear()
         self._backlog.clear()
 
     def remove_agent(self, agent_id: str) -> None:
-        self._sums.drop(agent_id)
+        self._free_totals.drop(agent_id)
         self._reserved.put(agent_id, EMPTY)
-        self._short_of.pop(agent_id, None)
+        self._constrained.pop(agent_id, None)
         self.admission.touch()
 
     # --- One cycle -------------------------------------------------------------------------------
@@ -123,15 +131,15 @@ class Room:
         """Start a cycle, re-reading the free resources of the `changed` agents."""
         self._view = view
         self._long.clear()
-        self._of_length_last = None
-        self._hope_again()
-        self.held = HeldBack(self._holds)
+        self._duration_split_cache = None
+        self._reset_exhausted()
+        self.held = HoldsView(self._holds)
         if self.quota:
-            for agent_id in self._counted_agents() if self._all_unknown else changed:
-                self._look(agent_id)
-            self._all_unknown = False
-            self.quota.begin(view, self._sums.pools(), self._reserved.by_role())
-        self._set_aside()
+            for agent_id in self._counted_agents() if self._totals_stale else changed:
+                self._refresh_totals(agent_id)
+            self._totals_stale = False
+            self.quota.begin(view, self._free_totals.pools(), self._reserved.by_role())
+        self._charge_holds()
 
     def _counted_agents(self) -> Iterable[str]:
         """Return the agents whose free resources affect quota."""
@@ -139,13 +147,13 @@ class Room:
             return self._agents
         return (one.agent_id for one in self._agents.values() if one.total.has_reserved)
 
-    def _set_aside(self) -> None:
+    def _charge_holds(self) -> None:
         """Charge held resources to their beneficiaries' quota.
 
         Otherwise other frameworks could use up the shared headroom on other agents.
         """
-        self._aside.clear()
-        self._aside_on.clear()
+        self._held_free.clear()
+        self._agents_with_holds.clear()
         if not self.quota and not self.options.short_share:
             return
         for hold in self._holds:
@@ -157,23 +165,23 @@ class Room:
             amounts = {name: min(m, free.get(name, 0)) for name, m in hold.left().items()}
             # Inactive agents are not included in the free totals.
             if agent is not None and agent.active:
-                self._aside[hold.agent_id, hold.framework_id, hold.role] = amounts
-                self._aside_on.add(hold.agent_id)
+                self._held_free[hold.agent_id, hold.framework_id, hold.role] = amounts
+                self._agents_with_holds.add(hold.agent_id)
                 self.assume(hold.role, agent, amounts)
 
-    def rehearsal(self, view: ClusterView) -> Room:
+    def dry_run_copy(self, view: ClusterView) -> Headroom:
         """Return an independent copy at the start of a cycle, for a dry run."""
         admission = self.admission.copy()
-        room = Room(self.options, self._roster, self._agents, admission, self._holds)
-        room.begin(view, ())
-        return room
+        headroom = Headroom(self.options, self._roster, self._agents, admission, self._holds)
+        headroom.begin(view, ())
+        return headroom
 
-    def planning(self, view: ClusterView) -> Room:
+    def planning_copy(self, view: ClusterView) -> Headroom:
         """Return a copy for revocation planning, which ignores `max_offer` and existing holds."""
         options = replace(self.options, max_offer=EMPTY)
-        room = Room(options, self._roster, self._agents, self.admission.copy())
-        room.begin(view, ())
-        return room
+        headroom = Headroom(options, self._roster, self._agents, self.admission.copy())
+        headroom.begin(view, ())
+        return headroom
 
     def assume(
         self,
@@ -187,7 +195,7 @@ class Room:
         """Charge the role for hypothetical usage on the agent, or credit it if `sign` is -1."""
         changed = {name: sign * milli for name, milli in amounts.items()}
         if self.options.short_share and not short:
-            self._of_length_last = None
+            self._duration_split_cache = None
             long = self._long.setdefault(agent.agent_id, {})
             for name, milli in changed.items():
                 long[name] = long.get(name, 0) + milli
@@ -198,49 +206,49 @@ class Room:
         """Return the contenders whose quota caps have risen since they were constrained."""
         roles = self._backlog.grown(self.quota)
         if roles:
-            self._hope_again()
+            self._reset_exhausted()
         known = (self._roster.roles.get(role) for role in roles)
         return [one for role in known if role is not None for one in role.contending.values()]
 
-    def _hope_again(self) -> None:
-        self._gone.clear()
-        self._all_gone = False
+    def _reset_exhausted(self) -> None:
+        self._exhausted.clear()
+        self._all_exhausted = False
 
-    def held_back(self) -> Collection[str]:
-        return self._short_of
+    def constrained_agents(self) -> Collection[str]:
+        return self._constrained
 
-    def ask_all(self, agent_id: str) -> None:
+    def clear_constrained(self, agent_id: str) -> None:
         """Clear the agent's quota-constrained mark before all contenders are reconsidered."""
-        self._short_of.pop(agent_id, None)
+        self._constrained.pop(agent_id, None)
 
     def stages(self, free: Resources, enough: bool) -> tuple[Stage, ...]:
-        """Return the allocation stages to run on an agent, given the result of `is_enough`."""
+        """Return the stages to run on an agent, given the result of `meets_min_share`."""
         if not enough:
             return ("long",) if free.has_reserved else ()
-        first: tuple[Stage, ...] = ("owed",) if self.quota.owes else ()
+        first: tuple[Stage, ...] = ("owed",) if self.quota.has_unmet_guarantee else ()
         if self.wanted:
             first += ("needed",)
-        return first + self.lengths()
+        return first + self.general_stages()
 
-    def lengths(self) -> tuple[Stage, ...]:
+    def general_stages(self) -> tuple[Stage, ...]:
         """Return the stages that are open to every framework."""
         return ("long", "short") if self.options.short_share else ("long",)
 
-    def wanting(
-        self, agent: AgentRow, free: Resources, who: Collection[Contender] | None
+    def contenders_in_need(
+        self, agent: AgentRow, free: Resources, contenders: Collection[Contender] | None
     ) -> list[Contender]:
         """Return the given contenders (None means all) with unmet needs that fit in `free`."""
         return [
             one
             for one, lacking in self.wanted.items()
-            if (who is None or one in who) and lacking.of(agent.agent_id, free)
+            if (contenders is None or one in contenders) and lacking.of(agent.agent_id, free)
         ]
 
-    def length_s(self, stage: Stage) -> float | None:
+    def max_duration_s(self, stage: Stage) -> float | None:
         """Return the stage's maximum task duration, or None if it is unlimited."""
         return self.options.short_max_s if stage == "short" else None
 
-    def is_enough(self, agent: AgentRow, free: Resources) -> bool:
+    def meets_min_share(self, agent: AgentRow, free: Resources) -> bool:
         """Return whether the agent's free unreserved resources reach `min_offer_share`.
 
         Reserved resources do not count, and are offered to their role regardless.
@@ -248,33 +256,33 @@ class Room:
         share = self.options.min_offer_share
         if not share:
             return True
-        there, whole = free.unreserved.scalars, agent.total.unreserved.scalars
-        return all(there.get(name, 0) >= share * whole.get(name, 0) for name in ESSENTIAL)
+        available, whole = free.unreserved.scalars, agent.total.unreserved.scalars
+        return all(available.get(name, 0) >= share * whole.get(name, 0) for name in ESSENTIAL)
 
-    def gone(self, agent: AgentRow) -> Collection[str]:
+    def exhausted_roles(self, agent: AgentRow) -> Collection[str]:
         """Return the roles whose exhausted quota excludes them from the agent in this cycle.
 
         If there are any, the agent is marked as quota-constrained.
         """
-        if not self._gone or self.reservations.owners(agent) or agent.total.has_reserved:
+        if not self._exhausted or self.reservations.owners(agent) or agent.total.has_reserved:
             return ()
-        if agent.agent_id in self._aside_on:
+        if agent.agent_id in self._agents_with_holds:
             # The beneficiary of a hold is already charged for it and may still take it.
             return ()
-        self._short_of[agent.agent_id] = None
-        return self._gone
+        self._constrained[agent.agent_id] = None
+        return self._exhausted
 
-    def leaves_something(self, agent: AgentRow, free: Resources, stage: Stage) -> bool:
+    def can_grant_any(self, agent: AgentRow, free: Resources, stage: Stage) -> bool:
         """Return whether any framework could receive resources in this stage."""
-        if self._all_gone and self.gone(agent):
+        if self._all_exhausted and self.exhausted_roles(agent):
             return False
         if not self.options.short_share or (stage == "long" and free.has_reserved):
             return True
-        if agent.agent_id in self._aside_on:
+        if agent.agent_id in self._agents_with_holds:
             # Held resources count as allocated here, but their beneficiary may take them.
             return True
         rest = free.unreserved
-        return bool(self._of_length(agent, rest, stage, rest))
+        return bool(self._split_by_duration(agent, rest, stage, rest))
 
     def part(
         self,
@@ -297,22 +305,26 @@ class Room:
         if owners and not may_use(contender.role, owners):
             return Part(EMPTY, "reserved")
         if not free.has_reserved:
-            return self._ruled(contender, agent, free, stage, taken) if enough else _TOO_LITTLE
+            return self._apply_rules(contender, agent, free, stage, taken) if enough else _TOO_SMALL
         own = EMPTY
         if stage == "long":
             # A role's own reservations are exempt from all rules.
             own = free.only(partial(_is_reserved_for, contender))
         rest = free.unreserved
         if not enough:
-            part = _TOO_LITTLE
+            part = _TOO_SMALL
         else:
-            part = self._ruled(contender, agent, rest, stage, taken) if rest else _OTHERS
+            part = (
+                self._apply_rules(contender, agent, rest, stage, taken)
+                if rest
+                else _RESERVED_FOR_OTHERS
+            )
         if not own:
             return part
         whole = (part.whole if part.resources else taken) + own
         return Part(part.resources + own, part.code, part.max_task_s, whole)
 
-    def _ruled(
+    def _apply_rules(
         self,
         contender: Contender,
         agent: AgentRow,
@@ -321,20 +333,20 @@ class Room:
         taken: Resources,
     ) -> Part:
         """Apply the rules to unreserved resources, crediting the contender's own hold."""
-        aside = self._aside.get(_key(contender, agent))
-        if not aside or not any(aside.values()):
+        held_free = self._held_free.get(_key(contender, agent))
+        if not held_free or not any(held_free.values()):
             return self._part(contender, agent, free, stage, taken)
         transfer = stage != "short" and any(
             hold.is_for(contender) and hold.bypasses_deficit
             for hold in self._holds.on(agent.agent_id)
         )
         deficit = self.quota.deficit() if transfer else {}
-        self.assume(contender.role, agent, aside, -1)
+        self.assume(contender.role, agent, held_free, -1)
         try:
             with self.quota.tolerating(deficit):
                 return self._part(contender, agent, free, stage, taken)
         finally:
-            self.assume(contender.role, agent, aside)
+            self.assume(contender.role, agent, held_free)
 
     def _part(
         self,
@@ -344,23 +356,23 @@ class Room:
         stage: Stage,
         taken: Resources,
     ) -> Part:
-        rest, max_task_s = self.held.left_to(contender, agent, free), None
+        rest, max_task_s = self.held.available_to(contender, agent, free), None
         if not rest:
             return Part(EMPTY, "held")
         code = "held" if rest is not free else ""
         if self.options.short_share:
-            long = self._of_length(agent, free, stage, rest)
+            long = self._split_by_duration(agent, free, stage, rest)
             code = "short-only" if long is not rest else code
             rest = long
-            max_task_s = self.length_s(stage)
+            max_task_s = self.max_duration_s(stage)
         if self.quota:
             own = bool(self.reservations.owners(agent))
             rest, code = self._within_caps(contender.role, agent, rest, stage, own, code)
         if stage == "needed":
             lacking = self.wanted.get(contender)
             rest = lacking.of(agent.agent_id, rest) if lacking is not None else EMPTY
-        elif self._piece:
-            rest = self._one_piece(rest, taken)
+        elif self._max_offer:
+            rest = self._cap_to_max_offer(rest, taken)
         if not rest:
             return Part(EMPTY, code)
         return Part(rest, code, max_task_s, taken + rest if taken else rest)
@@ -379,35 +391,35 @@ class Room:
             pool = self._pool(agent)
             # A grant on a dedicated agent can reduce an unmet guarantee without using shared
             # resources, which raises other roles' caps.
-            if pool != SHARED and self.quota.owes:
-                self._backlog.follow(self.quota)
+            if pool != SHARED and self.quota.has_unmet_guarantee:
+                self._backlog.update(self.quota)
             self.quota.charge(contender.role, part.resources.scalars, pool)
             if self.quota.guarantees:
-                self._sums.put(agent.agent_id, pool, left.scalars)
+                self._free_totals.put(agent.agent_id, pool, left.scalars)
             if agent.total.has_reserved:
                 for owner, amounts in reserved_scalars(part.resources).items():
-                    if self.quota.owes:
-                        self._backlog.follow(self.quota)
+                    if self.quota.has_unmet_guarantee:
+                        self._backlog.update(self.quota)
                     self.quota.charge_reserved(contender.role, owner, amounts)
                 self._reserved.put(agent.agent_id, left)
 
     def _charge_hold(self, contender: Contender, agent: AgentRow, part: Part) -> None:
         self.held.charge(contender, agent, part.resources)
-        aside = self._aside.get(_key(contender, agent))
-        if aside:
-            used = {n: min(m, part.resources.scalars.get(n, 0)) for n, m in aside.items()}
+        held_free = self._held_free.get(_key(contender, agent))
+        if held_free:
+            used = {n: min(m, part.resources.scalars.get(n, 0)) for n, m in held_free.items()}
             self.assume(contender.role, agent, used, -1)
             for name, milli in used.items():
-                aside[name] -= milli
+                held_free[name] -= milli
 
     # --- Rules -----------------------------------------------------------------------------------
 
     def withheld(self, role: str, agent: AgentRow, free: Resources) -> dict[str, int]:
         """Return the free scalars that quota or the short-task share keep from the role."""
-        most = self.long_room(agent) if self.options.short_share else {}
+        maximum = self.long_task_allowance(agent) if self.options.short_share else {}
         for name, cap in self.caps(role, agent).items():
-            most[name] = min(cap.most, most.get(name, cap.most))
-        return {n: m - most[n] for n, m in free.scalars.items() if m > most.get(n, m)}
+            maximum[name] = min(cap.maximum, maximum.get(name, cap.maximum))
+        return {n: m - maximum[n] for n, m in free.scalars.items() if m > maximum.get(n, m)}
 
     def caps(self, role: str, agent: AgentRow) -> Mapping[str, Cap]:
         """Return the quota caps that apply to the role on the agent."""
@@ -424,35 +436,43 @@ class Room:
             return resources
         return resources.unreserved + resources.only(partial(_is_reserved_for, contender))
 
-    def long_room(self, agent: AgentRow) -> dict[str, int]:
+    def long_task_allowance(self, agent: AgentRow) -> dict[str, int]:
         """Return the agent's remaining allowance for long tasks, whether or not it is free."""
         held = self._view.held_for_long(agent.agent_id)
         granted = self._long.get(agent.agent_id, {})
         whole = shared_scalars(agent.total)
         return {
-            name: max(milli - self._kept(name, whole) - held.get(name, 0) - granted.get(name, 0), 0)
+            name: max(
+                milli
+                - self._short_task_share(name, whole)
+                - held.get(name, 0)
+                - granted.get(name, 0),
+                0,
+            )
             for name, milli in agent.total.scalars.items()
         }
 
-    def _kept(self, name: str, whole: Mapping[str, int]) -> int:
+    def _short_task_share(self, name: str, whole: Mapping[str, int]) -> int:
         """Return the short-task share of a resource, rounded down if it is indivisible."""
         kept = int(whole.get(name, 0) * self.options.short_share)
         return kept - kept % MILLI if name in WHOLE_ONLY else kept
 
-    def _of_length(
+    def _split_by_duration(
         self, agent: AgentRow, free: Resources, stage: Stage, rest: Resources
     ) -> Resources:
         """Restrict `rest`, a subset of `free`, to the stage's short-task or long-task share."""
-        last = self._of_length_last
+        last = self._duration_split_cache
         known = last is not None and last[2] is free and last[:2] == (agent.agent_id, stage)
         if last is None or not known:
-            most = self.long_room(agent)
+            maximum = self.long_task_allowance(agent)
             if stage == "short":
                 # Resources available to long tasks are never offered as short-task only.
-                most = {name: max(milli - most[name], 0) for name, milli in free.scalars.items()}
-            last = (agent.agent_id, stage, free, most, shrunk(free, most))
-            self._of_length_last = last
-        return last[4] if rest is free else shrunk(rest, last[3])
+                maximum = {
+                    name: max(milli - maximum[name], 0) for name, milli in free.scalars.items()
+                }
+            last = (agent.agent_id, stage, free, maximum, cap_scalars(free, maximum))
+            self._duration_split_cache = last
+        return last[4] if rest is free else cap_scalars(rest, last[3])
 
     def _within_caps(
         self, role: str, agent: AgentRow, rest: Resources, stage: Stage, own: bool, code: str
@@ -461,45 +481,48 @@ class Room:
         owed = self.quota.owed(role) if stage == "owed" else {}
         if stage == "owed" and not any(name in rest.scalars for name in owed):
             return EMPTY, "quota"
-        most = {}
-        gone = False
+        maximum = {}
+        exhausted = False
         for name, cap in caps.items():
-            amount = cap.most
+            amount = cap.maximum
             if name in owed:
                 # Beyond its guarantee, the role competes normally in a later stage.
                 amount = min(amount, owed[name])
             nothing = not amount and name in ESSENTIAL
-            gone = gone or nothing
+            exhausted = exhausted or nothing
             if nothing or amount < rest.scalars.get(name, 0):
-                most[name] = amount
+                maximum[name] = amount
                 if nothing or stage != "owed":
                     code = cap.code
-                    self._note_back(role, own, agent.agent_id, name, amount)
-        if gone:
+                    self._record_constraint(role, own, agent.agent_id, name, amount)
+        if exhausted:
             if not own:
-                self._give_up(role)
+                self._mark_exhausted(role)
             return EMPTY, code
-        return (shrunk(rest, most) if most else rest), code
+        return (cap_scalars(rest, maximum) if maximum else rest), code
 
-    def _give_up(self, role: str) -> None:
-        self._gone.add(role)
-        self._all_gone = all(
-            one.name in self._gone for one in self._roster.roles.values() if one.contending
+    def _mark_exhausted(self, role: str) -> None:
+        self._exhausted.add(role)
+        self._all_exhausted = all(
+            one.name in self._exhausted for one in self._roster.roles.values() if one.contending
         )
 
-    def _one_piece(self, rest: Resources, taken: Resources) -> Resources:
-        most = {
-            name: max(milli - taken.scalars.get(name, 0), 0) for name, milli in self._piece.items()
+    def _cap_to_max_offer(self, rest: Resources, taken: Resources) -> Resources:
+        maximum = {
+            name: max(milli - taken.scalars.get(name, 0), 0)
+            for name, milli in self._max_offer.items()
         }
-        return shrunk(rest, most)
+        return cap_scalars(rest, maximum)
 
-    def _note_back(self, role: str, own: bool, agent_id: str, name: str, most: int) -> None:
-        self._short_of[agent_id] = None
-        self._backlog.note(role, own, name, most)
+    def _record_constraint(
+        self, role: str, own: bool, agent_id: str, name: str, maximum: int
+    ) -> None:
+        self._constrained[agent_id] = None
+        self._backlog.record(role, own, name, maximum)
 
     # --- Free totals -----------------------------------------------------------------------------
 
-    def _look(self, agent_id: str) -> None:
+    def _refresh_totals(self, agent_id: str) -> None:
         agent = self._agents.get(agent_id)
         if agent is None:
             return
@@ -507,7 +530,7 @@ class Room:
             free = self._view.free(agent_id) if agent.active else EMPTY
         except Exception:  # Reported when the cycle reaches this agent.
             free = EMPTY
-        self._sums.put(agent_id, self._pool(agent), free.scalars)
+        self._free_totals.put(agent_id, self._pool(agent), free.scalars)
         self._reserved.put(agent_id, free)
 
     def _pool(self, agent: AgentRow) -> str | None:
@@ -530,17 +553,17 @@ def _key(contender: Contender, agent: AgentRow) -> tuple[str, str, str]:
     return agent.agent_id, contender.framework_id, contender.role
 
 
-def shrunk(resources: Resources, most: Mapping[str, int]) -> Resources:
-    """Cap the scalars named in `most`, leaving other resources unchanged.
+def cap_scalars(resources: Resources, maximum: Mapping[str, int]) -> Resources:
+    """Cap the scalars named in `maximum`, leaving other resources unchanged.
 
     Returns the same object if nothing exceeds its cap, and EMPTY if no scalar remains.
     """
     scalars = resources.scalars
-    if not any(name in scalars and scalars[name] > amount for name, amount in most.items()):
+    if not any(name in scalars and scalars[name] > amount for name, amount in maximum.items()):
         return resources
     cut = {}
     for name, milli in scalars.items():
-        amount = min(milli, most.get(name, milli))
+        amount = min(milli, maximum.get(name, milli))
         if name in WHOLE_ONLY:
             amount -= amount % MILLI
         if amount:

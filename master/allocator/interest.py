@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from master.allocator.cycle import obstacle
-from master.allocator.headroom import ESSENTIAL, Part, Room
+from master.allocator.cycle import skip_code
+from master.allocator.headroom import ESSENTIAL, Headroom, Part
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AgentRow, ClusterView, Grant
 from mesos_py.policy import ancestors, is_under
 
 
 def can_use(
-    contender: Contender, agent: AgentRow, offered: Grant, room: Room, now_s: float
+    contender: Contender, agent: AgentRow, offered: Grant, headroom: Headroom, now_s: float
 ) -> bool:
     """Check suppression, admission, reservations, filters, constraints and minimum sizes."""
     if not contender.contending:
         return False
-    resources = room.eligible(contender, agent, offered.resources)
+    resources = headroom.eligible(contender, agent, offered.resources)
     part = Part(resources, max_task_s=offered.max_task_s, whole=resources)
-    code = obstacle(contender, agent, resources, part, now_s)
+    code = skip_code(contender, agent, resources, part, now_s)
     if code == "too-small" and resources:
         # It may be enough together with the agent's other offers and free resources.
         fits = any(map(agent.total.plain.contains, contender.min_free))
@@ -30,10 +30,10 @@ def at_limit(roster: Roster, role: str, offered: Grant, view: ClusterView) -> bo
     if offered.resources.has_reserved:
         return False
     return any(
-        view.held_under(above).get(name, 0) >= most
+        view.held_under(above).get(name, 0) >= maximum
         for above in ancestors(role)
         if not is_under(offered.role, above)
-        for name, most in roster.tree[above].policy.limit.items()
+        for name, maximum in roster.tree[above].policy.limit.items()
         if name in ESSENTIAL
     )
 

@@ -21,9 +21,9 @@ from typing import Final
 from zlib import crc32
 
 from master.allocator.engine import Engine
-from master.allocator.rng import Dice
+from master.allocator.rng import SplitMix64
 from master.allocator.roles import Contender, Role, Roster
-from master.allocator.sorter import OnFailure, Order, Positions
+from master.allocator.sorter import OnFailure, Positions, Sorter
 from mesos_py.allocation import AllocatorOptions, ClusterView
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
@@ -31,33 +31,33 @@ from mesos_py.resources import Resources
 _by_name: Final = attrgetter("role", "framework_id")
 
 
-class Drum:
+class TicketPool:
     """Weighted entries to draw from: sibling roles, or the frameworks of one role."""
 
     __slots__ = ("_sums", "_tickets", "entries")
 
-    def __init__(self, entries: list[Drum | Contender], weights: list[float]) -> None:
+    def __init__(self, entries: list[TicketPool | Contender], weights: list[float]) -> None:
         self.entries = entries
         # Normalize by the largest weight so that sums cannot overflow.
-        most = max(weights, default=1.0)
-        self._tickets = [weight / most for weight in weights]
-        even = all(weight == most for weight in weights)
+        maximum = max(weights, default=1.0)
+        self._tickets = [weight / maximum for weight in weights]
+        even = all(weight == maximum for weight in weights)
         self._sums = None if even else list(accumulate(self._tickets))
 
-    def draw(self, dice: Dice) -> Iterator[Drum | Contender]:
+    def draw(self, rng: SplitMix64) -> Iterator[TicketPool | Contender]:
         """Draw all entries lazily, without replacement. The first draw usually suffices."""
         if self._sums is None:
-            return _shuffled(self.entries, dice)
-        return self._weighted(self._sums, dice)
+            return _shuffled(self.entries, rng)
+        return self._weighted(self._sums, rng)
 
-    def _weighted(self, sums: list[float], dice: Dice) -> Iterator[Drum | Contender]:
+    def _weighted(self, sums: list[float], rng: SplitMix64) -> Iterator[TicketPool | Contender]:
         last = len(self.entries) - 1
-        first = min(bisect(sums, dice.fraction() * sums[-1]), last)
+        first = min(bisect(sums, rng.fraction() * sums[-1]), last)
         yield self.entries[first]
         # Sorting by exponential waiting time is equivalent to repeated weighted draws (Efraimidis
         # and Spirakis, 2006).
         times = [
-            (-log(dice.fraction()) / tickets if tickets else inf, number)
+            (-log(rng.fraction()) / tickets if tickets else inf, number)
             for number, tickets in enumerate(self._tickets)
             if number != first
         ]
@@ -66,10 +66,12 @@ class Drum:
             yield self.entries[number]
 
 
-def _shuffled(entries: list[Drum | Contender], dice: Dice) -> Iterator[Drum | Contender]:
+def _shuffled(
+    entries: list[TicketPool | Contender], rng: SplitMix64
+) -> Iterator[TicketPool | Contender]:
     rest = list(entries)
     while rest:
-        number = dice.below(len(rest))
+        number = rng.below(len(rest))
         drawn, rest[number] = rest[number], rest[-1]
         rest.pop()
         yield drawn
@@ -82,30 +84,33 @@ class Lottery:
     can predict the next cycle for agents that are open to all frameworks.
     """
 
-    def __init__(self, roster: Roster, drum: Drum, seed: int, grants_made: int) -> None:
+    def __init__(self, roster: Roster, pool: TicketPool, seed: int, grants_made: int) -> None:
         self._root = roster.root
         self._tree = roster.tree
-        self._all = drum
+        self._all = pool
         self._seed = seed
-        self._number = grants_made
+        self._grants_made = grants_made
         self._agent_id = ""
-        self._turn = 0
-        self._some: tuple[Collection[Contender] | None, Drum] = (None, Drum([], []))
+        self._draws = 0
+        self._subset_cache: tuple[Collection[Contender] | None, TicketPool] = (
+            None,
+            TicketPool([], []),
+        )
 
     def walk(
         self, only: Collection[Contender] | None = None, agent_id: str = ""
     ) -> Iterator[Contender]:
         if agent_id != self._agent_id:
             self._agent_id = agent_id
-            self._turn = 0
-        self._turn += 1
+            self._draws = 0
+        self._draws += 1
         agent = crc32(agent_id.encode("utf-8", "surrogatepass"))
-        dice = Dice(self._seed, self._number, agent, self._turn)
-        waiting = [self._drum(only).draw(dice)]
+        rng = SplitMix64(self._seed, self._grants_made, agent, self._draws)
+        waiting = [self._pool(only).draw(rng)]
         while waiting:
             for drawn in waiting[-1]:
-                if isinstance(drawn, Drum):
-                    waiting.append(drawn.draw(dice))
+                if isinstance(drawn, TicketPool):
+                    waiting.append(drawn.draw(rng))
                     break
                 yield drawn
             else:
@@ -114,7 +119,7 @@ class Lottery:
     def charge(self, contender: Contender, granted: Resources) -> None:
         """Do nothing; grants do not affect lottery odds."""
 
-    def why_behind(self, contender: Contender, winner: Contender) -> str:
+    def explain_rank(self, contender: Contender, winner: Contender) -> str:
         return "it won the current lottery draw for this agent"
 
     def positions(self) -> Positions:
@@ -131,43 +136,43 @@ class Lottery:
                 found[child.name, ""] = before + 1, len(weights)
         return found
 
-    def _drum(self, only: Collection[Contender] | None) -> Drum:
+    def _pool(self, only: Collection[Contender] | None) -> TicketPool:
         if only is None:
             return self._all
         # Agents examined for the same woken contenders share one collection object.
-        if self._some[0] is not only:
+        if self._subset_cache[0] is not only:
             # Sort for reproducibility: set order varies between runs.
             contending = (one for one in only if one.contending)
-            self._some = only, _filled(self._tree, sorted(contending, key=_by_name))
-        return self._some[1]
+            self._subset_cache = only, _build_pool_for(self._tree, sorted(contending, key=_by_name))
+        return self._subset_cache[1]
 
 
-def filled(roster: Roster) -> Drum:
+def build_pool(roster: Roster) -> TicketPool:
     """Build the ticket pool for all active contenders."""
     nodes = roster.root.subtree()
-    return _filled(roster.tree, (one for node in nodes for one in node.contending.values()))
+    return _build_pool_for(roster.tree, (one for node in nodes for one in node.contending.values()))
 
 
-def _filled(tree: Mapping[str, Role], contenders: Iterable[Contender]) -> Drum:
+def _build_pool_for(tree: Mapping[str, Role], contenders: Iterable[Contender]) -> TicketPool:
     """Build nested ticket pools for the roles that contain the given contenders."""
     own: dict[str, list[Contender]] = {}
     for contender in contenders:
         own.setdefault(contender.role, []).append(contender)
     inside = dict.fromkeys(above for role in own for above in ancestors(role))
     # Parent role -> child pools and their weights.
-    below: dict[str, list[tuple[Drum, float]]] = {}
+    below: dict[str, list[tuple[TicketPool, float]]] = {}
     for role in sorted(inside, key=_depth, reverse=True):
-        drum = _drum(below.get(role, []), own.get(role, []))
-        below.setdefault(role.rpartition("/")[0], []).append((drum, tree[role].weight))
-    return _drum(below.get("", []), [])
+        pool = _role_pool(below.get(role, []), own.get(role, []))
+        below.setdefault(role.rpartition("/")[0], []).append((pool, tree[role].weight))
+    return _role_pool(below.get("", []), [])
 
 
-def _drum(below: list[tuple[Drum, float]], frameworks: list[Contender]) -> Drum:
-    alone = Drum(list(frameworks), [1.0] * len(frameworks))
+def _role_pool(below: list[tuple[TicketPool, float]], frameworks: list[Contender]) -> TicketPool:
+    alone = TicketPool(list(frameworks), [1.0] * len(frameworks))
     if not below:
         return alone
     both = [*below, (alone, 1.0)] if frameworks else below
-    return Drum([drum for drum, _ in both], [weight for _, weight in both])
+    return TicketPool([pool for pool, _ in both], [weight for _, weight in both])
 
 
 def _depth(role: str) -> int:
@@ -180,9 +185,9 @@ class LotteryAllocator(Engine):
     def __init__(self, options: AllocatorOptions | None = None) -> None:
         super().__init__(options)
         # Cached by roster version, because building the pool costs more than most cycles.
-        self._drum = self.roster.version, filled(self.roster)
+        self._pool = self.roster.version, build_pool(self.roster)
 
-    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Order:
-        if self._drum[0] != self.roster.version:
-            self._drum = self.roster.version, filled(self.roster)
-        return Lottery(self.roster, self._drum[1], self.options.seed, grants_made)
+    def make_sorter(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
+        if self._pool[0] != self.roster.version:
+            self._pool = self.roster.version, build_pool(self.roster)
+        return Lottery(self.roster, self._pool[1], self.options.seed, grants_made)

@@ -12,14 +12,14 @@ from __future__ import annotations
 
 from itertools import zip_longest
 
-from master.allocator.engine import Engine, Seat
+from master.allocator.engine import Engine, FrameworkRole
 from master.allocator.roles import Contender, Role
-from master.allocator.sorter import OnFailure, Order, Ranking
+from master.allocator.sorter import DrfSorter, OnFailure, Sorter
 from mesos_py.allocation import ClusterView
 from mesos_py.policy import ancestors
 
 
-class PriorityRanking(Ranking):
+class PrioritySorter(DrfSorter):
     """A sorter that orders by descending priority, then by weighted DRF."""
 
     def level_of_role(self, role: Role) -> int:
@@ -35,12 +35,12 @@ class PriorityRanking(Ranking):
 class PriorityAllocator(Engine):
     """An allocator that offers resources to the highest-priority role and framework first."""
 
-    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Order:
-        return PriorityRanking(
+    def make_sorter(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
+        return PrioritySorter(
             self.roster.root, view, self.shares_now(view), grants_made, on_failure
         )
 
-    def outranks(self, one: Seat, other: Seat) -> bool:
+    def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         if one.role == other.role:
             return self._priority(one) > self._priority(other)
         # Compare the siblings where the two role paths diverge. A path that ends there competes
@@ -49,8 +49,8 @@ class PriorityAllocator(Engine):
         mine, theirs = next(pair for pair in paths if pair[0] != pair[1])
         return self._role_priority(mine) > self._role_priority(theirs)
 
-    def _priority(self, seat: Seat) -> int:
-        row = self.roster.row(seat.framework_id)
+    def _priority(self, member: FrameworkRole) -> int:
+        row = self.roster.row(member.framework_id)
         return row.priority if row is not None else 0
 
     def _role_priority(self, role: str | None) -> int:

@@ -37,7 +37,7 @@ class Cap(NamedTuple):
     `code` is "limit" or "quota". For a limit, `role` is the role on which it is set.
     """
 
-    most: int
+    maximum: int
     code: str
     role: str = ""
 
@@ -51,10 +51,10 @@ class _Node:
 
     __slots__ = (
         "below",
+        "dedicated_free",
         "error",
         "guarantee",
         "held",
-        "kept",
         "lacking",
         "limit",
         "name",
@@ -72,7 +72,7 @@ class _Node:
     def reset(self) -> None:
         self.held: dict[str, int] = {}
         # Free resources on agents dedicated to the role or its descendants.
-        self.kept: dict[str, int] = {}
+        self.dedicated_free: dict[str, int] = {}
         self.lacking: dict[str, int] = {}
         self.below: dict[str, int] = {}
         self.need: dict[str, int] = {}
@@ -83,9 +83,9 @@ class _Node:
         limit = self.limit.get(name)
         return None if limit is None else max(limit - self.held.get(name, 0), 0)
 
-    def settle(self, name: str) -> int:
+    def recompute(self, name: str) -> int:
         """Recompute the required headroom and return the change."""
-        have = self.held.get(name, 0) + self.kept.get(name, 0)
+        have = self.held.get(name, 0) + self.dedicated_free.get(name, 0)
         self.lacking[name] = max(self.guarantee.get(name, 0) - have, 0)
         need = max(self.lacking[name], self.below.get(name, 0))
         left = self.left(name)
@@ -103,12 +103,12 @@ class Quota:
     def __init__(self, policies: Mapping[str, RolePolicy]) -> None:
         self._nodes: dict[str, _Node] = {}
         self._chains: dict[str, tuple[_Node, ...]] = {}
-        ruled = {role: one for role, one in policies.items() if one.guarantee or one.limit}
-        for role in sorted(ruled, key=lambda name: name.count("/")):
+        with_quota = {role: one for role, one in policies.items() if one.guarantee or one.limit}
+        for role in sorted(with_quota, key=lambda name: name.count("/")):
             above = [self._nodes[name] for name in ancestors(role)[1:] if name in self._nodes]
-            self._nodes[role] = _Node(role, ruled[role], above[0] if above else None)
-        self._guaranteed = frozenset(name for one in ruled.values() for name in one.guarantee)
-        limited = frozenset(name for one in ruled.values() for name in one.limit)
+            self._nodes[role] = _Node(role, with_quota[role], above[0] if above else None)
+        self._guaranteed = frozenset(name for one in with_quota.values() for name in one.guarantee)
+        limited = frozenset(name for one in with_quota.values() for name in one.limit)
         self._names = tuple(sorted(self._guaranteed | limited))
         self._free: dict[str, int] = {}
         # Total headroom required for unmet guarantees.
@@ -151,14 +151,14 @@ class Quota:
         for pool, free in pools.items():
             for node in self.chain(pool) if pool != SHARED else ():
                 for name, milli in free.items():
-                    node.kept[name] = node.kept.get(name, 0) + milli
+                    node.dedicated_free[name] = node.dedicated_free.get(name, 0) + milli
         for role, amounts in reserved.items():
             for node in self.chain(role):
                 for name, milli in amounts.items():
                     node.held[name] = node.held.get(name, 0) + milli
         for node in reversed(self._nodes.values()):
             for name in self._names:
-                self._raise_need(node, name, node.settle(name))
+                self._raise_need(node, name, node.recompute(name))
 
     def charge(self, role: str, granted: Mapping[str, int], pool: str | None) -> None:
         """Charge a grant from `pool` to the role and its ancestors."""
@@ -172,8 +172,8 @@ class Quota:
             for node in chain:
                 node.held[name] = node.held.get(name, 0) + milli
                 if node in owners:
-                    node.kept[name] = node.kept.get(name, 0) - milli
-                self._raise_need(node, name, node.settle(name))
+                    node.dedicated_free[name] = node.dedicated_free.get(name, 0) - milli
+                self._raise_need(node, name, node.recompute(name))
         self._caps.clear()
         self._owed.clear()
 
@@ -186,7 +186,7 @@ class Quota:
                     node.held[name] = node.held.get(name, 0) + milli
                 if name in self._names:
                     # The owners' usage is unchanged, but their descendants' shortfall is not.
-                    self._raise_need(node, name, node.settle(name))
+                    self._raise_need(node, name, node.recompute(name))
         self._caps.clear()
         self._owed.clear()
 
@@ -214,14 +214,14 @@ class Quota:
             chain = self.chain(role)
             found = {}
             for name in self._guaranteed:
-                before, after = self._served(chain, name, {})
+                before, after = self._headroom_before_after(chain, name, {})
                 if before > after:
                     found[name] = before - after
             self._owed[role] = found
         return found
 
     @property
-    def owes(self) -> bool:
+    def has_unmet_guarantee(self) -> bool:
         """Whether any guarantee is unmet."""
         return any(self._needed.values())
 
@@ -254,12 +254,12 @@ class Quota:
     def limit(self, role: str, name: str) -> int:
         return self._nodes[role].limit[name]
 
-    def lacking(self, name: str, besides: str) -> list[tuple[str, int, int]]:
+    def lacking(self, name: str, excluded: str) -> list[tuple[str, int, int]]:
         """Return (role, guarantee, shortfall) for unmet guarantees, largest shortfall first.
 
-        The role `besides` and its ancestors are omitted.
+        The role `excluded` and its ancestors are omitted.
         """
-        chain = self.chain(besides)
+        chain = self.chain(excluded)
         found = [
             (node.name, node.guarantee.get(name, 0), node.lacking.get(name, 0))
             for node in self._nodes.values()
@@ -271,7 +271,7 @@ class Quota:
         """Return the quota nodes of the role and its ancestors, innermost first."""
         known = self._chains.get(role)
         if known is None:
-            if len(self._chains) >= _CHAINS:
+            if len(self._chains) >= _MAX_CACHED_CHAINS:
                 self._chains.clear()
             known = tuple(self._nodes[name] for name in ancestors(role) if name in self._nodes)
             self._chains[role] = known
@@ -284,16 +284,18 @@ class Quota:
                 raise node.error
         caps: dict[str, Cap] = {}
         for name in self._names:
-            before, after = self._served(chain, name, caps)
+            before, after = self._headroom_before_after(chain, name, caps)
             if own or name not in self._guaranteed:
                 continue
             surplus = self._free.get(name, 0) - self._needed.get(name, 0)
-            most = before - after + max(surplus + self._tolerated.get(name, 0), 0)
-            if name not in caps or most < caps[name].most:
-                caps[name] = Cap(most, "quota")
+            maximum = before - after + max(surplus + self._tolerated.get(name, 0), 0)
+            if name not in caps or maximum < caps[name].maximum:
+                caps[name] = Cap(maximum, "quota")
         return caps
 
-    def _served(self, chain: Iterable[_Node], name: str, caps: dict[str, Cap]) -> tuple[int, int]:
+    def _headroom_before_after(
+        self, chain: Iterable[_Node], name: str, caps: dict[str, Cap]
+    ) -> tuple[int, int]:
         """Return the top role's required headroom before and after satisfying the chain.
 
         The difference is available to the chain's innermost role. Limits found along the way are
@@ -306,9 +308,9 @@ class Quota:
             others = below - before + after
             left = node.left(name)
             if left is not None:
-                most = min(left, below - others + max(left - below, 0))
-                if name not in caps or most < caps[name].most:
-                    caps[name] = Cap(most, "limit", node.name)
+                maximum = min(left, below - others + max(left - below, 0))
+                if name not in caps or maximum < caps[name].maximum:
+                    caps[name] = Cap(maximum, "limit", node.name)
             # If the limit cannot cover all descendants, every grant reduces the headroom.
             after = others if left is None or below <= left else 0
             before = node.need.get(name, 0)
@@ -316,4 +318,4 @@ class Quota:
 
 
 # Maximum number of cached ancestor chains.
-_CHAINS = 10_000
+_MAX_CACHED_CHAINS = 10_000

@@ -32,8 +32,8 @@ class Reservations:
     def owners(self, agent: AgentRow) -> frozenset[str]:
         """Return the roles that the agent is dedicated to; empty for a shared agent."""
         if not self._owners:
-            return _NOBODY
-        named = self._owners.get(agent.agent_id, _NOBODY)
+            return _NO_OWNERS
+        named = self._owners.get(agent.agent_id, _NO_OWNERS)
         for name in agent_names(agent.host.hostname):
             if by_host := self._owners.get(name):
                 named = named | by_host if named else by_host
@@ -51,7 +51,7 @@ def _lowest(roles: frozenset[str]) -> frozenset[str]:
     return roles - {above for role in roles for above in ancestors(role)[1:]}
 
 
-_NOBODY: frozenset[str] = frozenset()
+_NO_OWNERS: frozenset[str] = frozenset()
 
 
 def shared_scalars(total: Resources) -> Mapping[str, int]:

@@ -6,18 +6,18 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from master.allocator.filters import Book
+from master.allocator.filters import FilterTable
 from mesos_py.allocation import AllocatorOptions, FrameworkRow
 from mesos_py.constraints import Constraint, Host
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 from mesos_py.resources import Resources
 
 # Maximum number of recent grants remembered per contender.
-GRANTS_KEPT: Final = 1000
+MAX_RECENT_GRANTS: Final = 1000
 
 
 @dataclass(slots=True)
-class Passed:
+class SkipStats:
     """How often a contender was skipped for one reason, with the latest time and agent."""
 
     count: int
@@ -44,11 +44,11 @@ class Contender:
         "granted_short",
         "min_free",
         "name",
-        "passed",
         "priority",
         "refines",
         "refusals",
         "role",
+        "skips",
     )
 
     def __init__(self, framework_id: str, role: str) -> None:
@@ -68,12 +68,12 @@ class Contender:
         # Last regular and short-task grant on each agent.
         self.granted: dict[str, Resources] = {}
         self.granted_short: dict[str, Resources] = {}
-        self.refusals: Book = {}
+        self.refusals: FilterTable = {}
         # Skip statistics by skip code.
-        self.passed: dict[str, Passed] = {}
+        self.skips: dict[str, SkipStats] = {}
         self._allowed: dict[str, tuple[Host, bool]] = {}
 
-    def follow(self, row: FrameworkRow, default_min: tuple[Resources, ...]) -> bool:
+    def update(self, row: FrameworkRow, default_min: tuple[Resources, ...]) -> bool:
         """Apply the framework's settings; return True if more agents may now be eligible."""
         constraint = row.constraints.get(self.role)
         min_free = tuple(row.min_free.get(self.role, default_min))
@@ -100,14 +100,14 @@ class Contender:
         """Return the last grant per agent: regular if `max_task_s` is None, else short-task."""
         return self.granted if max_task_s is None else self.granted_short
 
-    def was_granted(
+    def record_grant(
         self, agent_id: str, resources: Resources, max_task_s: float | None = None
     ) -> None:
         """Remember a grant, evicting the oldest so that memory does not grow with the cluster."""
         known = self.granted_for(max_task_s)
         known.pop(agent_id, None)
         known[agent_id] = resources
-        if len(known) > GRANTS_KEPT:
+        if len(known) > MAX_RECENT_GRANTS:
             del known[next(iter(known))]
 
     def allows(self, agent_id: str, host: Host) -> bool:
@@ -119,15 +119,15 @@ class Contender:
             known = self._allowed[agent_id] = (host, self.constraint.allows(host))
         return known[1]
 
-    def pass_over(self, code: str, agent_id: str, now_s: float) -> None:
+    def record_skip(self, code: str, agent_id: str, now_s: float) -> None:
         """Record that the contender was skipped on an agent."""
-        told = self.passed.get(code)
-        if told is None:
-            self.passed[code] = Passed(1, now_s, agent_id)
+        stats = self.skips.get(code)
+        if stats is None:
+            self.skips[code] = SkipStats(1, now_s, agent_id)
             return
-        told.count += 1
-        told.last_s = now_s
-        told.agent_id = agent_id
+        stats.count += 1
+        stats.last_s = now_s
+        stats.agent_id = agent_id
 
     def forget_agent(self, agent_id: str) -> None:
         self.granted.pop(agent_id, None)
@@ -199,11 +199,11 @@ class Role:
 
 
 @dataclass(slots=True)
-class Shift:
+class RosterChange:
     """The contenders that a framework update made eligible or deactivated."""
 
     woken: list[Contender] = field(default_factory=list)
-    silenced: list[Contender] = field(default_factory=list)
+    deactivated: list[Contender] = field(default_factory=list)
 
 
 class Roster:
@@ -224,7 +224,7 @@ class Roster:
         # Incremented when the active contenders or a policy change.
         self.version = 0
         for role, policy in options.policies.items():
-            self.rule(role, policy)
+            self.set_policy(role, policy)
 
     def row(self, framework_id: str) -> FrameworkRow | None:
         return self._rows.get(framework_id)
@@ -246,24 +246,24 @@ class Roster:
                 found.append(contender)
         return found
 
-    def everybody(self) -> Iterator[Contender]:
+    def all_contenders(self) -> Iterator[Contender]:
         for role in self._populated.values():
             yield from role.members.values()
 
-    def change(self, row: FrameworkRow) -> Shift:
-        shift = Shift()
+    def change(self, row: FrameworkRow) -> RosterChange:
+        change = RosterChange()
         for member in self.contenders_of(row.framework_id):
             if member.role not in row.roles:
-                self._drop(member, shift)
+                self._drop(member, change)
         self._rows[row.framework_id] = row
         for name in row.roles:
-            role = self._populated[name] = self._named(name)
+            role = self._populated[name] = self._ensure_role(name)
             known = role.members.get(row.framework_id)
             contender = known if known is not None else Contender(row.framework_id, name)
             role.members[row.framework_id] = contender
             was = contender.contending
-            if contender.follow(row, self._default_min):
-                shift.woken.append(contender)
+            if contender.update(row, self._default_min):
+                change.woken.append(contender)
             if contender.contending and not was:
                 # Reactivation signals new demand, so forget the last decline.
                 contender.declined = False
@@ -274,23 +274,23 @@ class Roster:
                 self._count(role, -1)
             if (was or contender.refusals) and not contender.contending and not row.silent:
                 # A framework paused for unanswered offers keeps its filters.
-                shift.silenced.append(contender)
-        return shift
+                change.deactivated.append(contender)
+        return change
 
-    def remove(self, framework_id: str) -> Shift:
-        shift = Shift()
+    def remove(self, framework_id: str) -> RosterChange:
+        change = RosterChange()
         for contender in self.contenders_of(framework_id):
-            self._drop(contender, shift)
+            self._drop(contender, change)
         self._rows.pop(framework_id, None)
-        return shift
+        return change
 
-    def rule(self, role: str, policy: RolePolicy) -> None:
+    def set_policy(self, role: str, policy: RolePolicy) -> None:
         """Set the role's policy. Raises the errors of `RolePolicy.check`."""
         policy.check(role)
-        known = self._named(role)
+        known = self._ensure_role(role)
         known.policy = policy
         self.version += 1
-        self._tidy(known)
+        self._prune(known)
 
     def granted(self, winner: Contender, number: int) -> None:
         """Record a grant's sequence number on the winner, its role and all ancestors."""
@@ -303,7 +303,7 @@ class Roster:
             node.granted_at = number
             node = node.parent
 
-    def _named(self, name: str) -> Role:
+    def _ensure_role(self, name: str) -> Role:
         role = self.roles.get(name)
         if role is not None:
             return role
@@ -316,7 +316,7 @@ class Roster:
         self.roles[name] = parent
         return parent
 
-    def _drop(self, contender: Contender, shift: Shift) -> None:
+    def _drop(self, contender: Contender, change: RosterChange) -> None:
         role = self.roles[contender.role]
         del role.members[contender.framework_id]
         if not role.members:
@@ -324,10 +324,10 @@ class Roster:
         if role.contending.pop(contender.framework_id, None) is not None:
             self._count(role, -1)
         contender.contending = False
-        shift.silenced.append(contender)
-        self._tidy(role)
+        change.deactivated.append(contender)
+        self._prune(role)
 
-    def _tidy(self, role: Role) -> None:
+    def _prune(self, role: Role) -> None:
         if not role.members and role.policy.is_default:
             del self.roles[role.name]
         node = role

@@ -11,7 +11,7 @@ from master.allocator.sorter import Positions, Shares
 from mesos_py.allocation import ClusterView, Standing
 
 
-class Amounts(NamedTuple):
+class Entitlement(NamedTuple):
     """The guarantee, limit and unmet needs of a role or framework, in thousandths."""
 
     guarantee: Mapping[str, int] = {}
@@ -20,21 +20,25 @@ class Amounts(NamedTuple):
 
 
 # Lookup by (role, framework ID); an empty ID selects the role itself.
-Entitled: TypeAlias = Callable[[str, str], Amounts]
+EntitlementLookup: TypeAlias = Callable[[str, str], Entitlement]
 
 
-def from_policies(roster: Roster) -> Entitled:
+def from_policies(roster: Roster) -> EntitlementLookup:
     """Return a lookup of the configured guarantees and limits; frameworks have none."""
 
-    def entitled(role: str, framework_id: str) -> Amounts:
+    def entitled(role: str, framework_id: str) -> Entitlement:
         known = roster.roles.get(role) if not framework_id else None
-        return Amounts(known.policy.guarantee, known.policy.limit) if known else Amounts()
+        return Entitlement(known.policy.guarantee, known.policy.limit) if known else Entitlement()
 
     return entitled
 
 
 def standings(
-    roster: Roster, positions: Positions, shares: Shares, view: ClusterView, entitled: Entitled
+    roster: Roster,
+    positions: Positions,
+    shares: Shares,
+    view: ClusterView,
+    entitled: EntitlementLookup,
 ) -> list[Standing]:
     """List the share and rank of each role, followed by its frameworks and subroles.
 
@@ -46,9 +50,9 @@ def standings(
         role = roster.tree[name]
         for framework_id in ("", *sorted(role.members)):
             try:
-                beside = len(role.contending) if framework_id else competing(role.parent)
-                place = positions.get((name, framework_id), (0, beside))
-                found.append(_standing(role, framework_id, place, shares, view, entitled))
+                peers = len(role.contending) if framework_id else competing(role.parent)
+                rank = positions.get((name, framework_id), (0, peers))
+                found.append(_standing(role, framework_id, rank, shares, view, entitled))
             except Exception:  # One broken record must not fail the report.
                 continue
     return found
@@ -57,10 +61,10 @@ def standings(
 def _standing(
     role: Role,
     framework_id: str,
-    place: tuple[int, int],
+    rank: tuple[int, int],
     shares: Shares,
     view: ClusterView,
-    entitled: Entitled,
+    entitled: EntitlementLookup,
 ) -> Standing:
     if framework_id:
         held, weight = view.held(framework_id, role.name), 1.0
@@ -68,7 +72,7 @@ def _standing(
     else:
         held, weight = view.held_under(role.name), role.weight
         priority = role.policy.priority
-    position, contenders = place
+    position, contenders = rank
     amounts = entitled(role.name, framework_id)
     return Standing(
         role=role.name,

@@ -71,7 +71,7 @@ def dominant(held: Mapping[str, int], totals: Mapping[str, float]) -> float:
     return share
 
 
-class Place:
+class Node:
     """The share and sort key of a role or framework during a cycle."""
 
     __slots__ = ("_held", "_own", "_totals", "key", "share")
@@ -85,7 +85,7 @@ class Place:
         self.share = dominant(held, totals)
         self.key: Key = (level, self.share, *tie)
 
-    def take(self, granted: Resources, number: int) -> None:
+    def charge(self, granted: Resources, number: int) -> None:
         # Copy on write: the mapping belongs to the view.
         held = self._own
         if held is None:
@@ -100,32 +100,32 @@ class Place:
         self.key = (self.key[0], share, False, number, self.key[4])
 
 
-class FrameworkPlace(Place):
+class FrameworkNode(Node):
     """A framework's node in the sorter; `group` is the node of its role."""
 
     __slots__ = ("contender", "group")
 
     contender: Contender
-    group: RolePlace
+    group: RoleNode
 
 
-class RolePlace(Place):
+class RoleNode(Node):
     """The sorter node for a role's subtree or, if `own`, for only its direct frameworks."""
 
-    __slots__ = ("above", "below", "branches", "frameworks", "own", "role", "siblings")
+    __slots__ = ("below", "branches", "frameworks", "own", "parent", "role", "siblings")
 
     role: Role
     own: bool
     branches: bool
-    above: RolePlace | None
+    parent: RoleNode | None
     # The sorted list that contains this node.
-    siblings: list[RolePlace]
+    siblings: list[RoleNode]
     # Sorted children, built lazily: subroles if the node branches, otherwise frameworks.
-    below: list[RolePlace] | None
-    frameworks: list[FrameworkPlace] | None
+    below: list[RoleNode] | None
+    frameworks: list[FrameworkNode] | None
 
 
-class Order(Protocol):
+class Sorter(Protocol):
     """The order in which frameworks receive offers during one cycle."""
 
     def walk(
@@ -141,7 +141,7 @@ class Order(Protocol):
         """Account for a grant that the cluster view does not reflect yet."""
         ...
 
-    def why_behind(self, contender: Contender, winner: Contender) -> str:
+    def explain_rank(self, contender: Contender, winner: Contender) -> str:
         """Explain why `winner` ranks higher, as text to follow "comes first: "."""
         ...
 
@@ -150,7 +150,7 @@ class Order(Protocol):
         ...
 
 
-class Ranking:
+class DrfSorter:
     """A hierarchical DRF sorter that keeps contenders ordered as grants are made.
 
     Usage is read from the view lazily, once per cycle. Grants are added locally because the ledger
@@ -172,9 +172,9 @@ class Ranking:
         self._number = grants_made
         self._size = root.competing
         # `_own` has the virtual leaves for the direct frameworks of roles with subroles.
-        self._by_role: dict[str, RolePlace] = {}
-        self._own: dict[str, RolePlace] = {}
-        self._by_contender: dict[Contender, FrameworkPlace] = {}
+        self._by_role: dict[str, RoleNode] = {}
+        self._own: dict[str, RoleNode] = {}
+        self._by_contender: dict[Contender, FrameworkNode] = {}
         self._top = self._children(root, None)
 
     # --- Hooks for subclasses --------------------------------------------------------------------
@@ -200,29 +200,29 @@ class Ranking:
             yield from self._sorted(only)
             return
         for frameworks in self._groups():
-            for place in frameworks:
-                if only is None or place.contender in only:
-                    yield place.contender
+            for leaf in frameworks:
+                if only is None or leaf.contender in only:
+                    yield leaf.contender
 
     def charge(self, contender: Contender, granted: Resources) -> None:
         """Add a grant to the shares of the framework and its roles, and re-sort them."""
         self._number += 1
-        place = self._place(contender)
-        if place is None:
+        leaf = self._node_of(contender)
+        if leaf is None:
             return
-        frameworks = self._frameworks(place.group)
-        del frameworks[bisect_left(frameworks, place.key, key=_by_key)]
-        place.take(granted, self._number)
-        insort(frameworks, place, key=_by_key)
-        node: RolePlace | None = place.group
+        frameworks = self._frameworks(leaf.group)
+        del frameworks[bisect_left(frameworks, leaf.key, key=_by_key)]
+        leaf.charge(granted, self._number)
+        insort(frameworks, leaf, key=_by_key)
+        node: RoleNode | None = leaf.group
         while node is not None:
             siblings = node.siblings
             del siblings[bisect_left(siblings, node.key, key=_by_key)]
-            node.take(granted, self._number)
+            node.charge(granted, self._number)
             insort(siblings, node, key=_by_key)
-            node = node.above
+            node = node.parent
 
-    def why_behind(self, contender: Contender, winner: Contender) -> str:
+    def explain_rank(self, contender: Contender, winner: Contender) -> str:
         pairs = zip(self._path(winner), self._path(contender), strict=False)
         for theirs, mine in pairs:
             if theirs is not mine:
@@ -234,7 +234,7 @@ class Ranking:
             text = self.level_text(theirs.key[0], mine.key[0])
         elif theirs.share == mine.share:
             text = f"the same share, {mine.share:.3f}, and waiting longer"
-        if isinstance(theirs, RolePlace) and isinstance(mine, RolePlace):
+        if isinstance(theirs, RoleNode) and isinstance(mine, RoleNode):
             names = theirs.role.name, mine.role.name
             if names != (winner.role, contender.role):
                 text += f", comparing role {names[0]!r} and role {names[1]!r}"
@@ -252,14 +252,14 @@ class Ranking:
                     waiting.append(self._below(node))
                     continue
                 frameworks = self._frameworks(node)
-                for own_position, place in enumerate(frameworks, 1):
-                    key = node.role.name, place.contender.framework_id
+                for own_position, leaf in enumerate(frameworks, 1):
+                    key = node.role.name, leaf.contender.framework_id
                     found[key] = own_position, len(frameworks)
         return found
 
     # --- The tree --------------------------------------------------------------------------------
 
-    def _groups(self) -> Iterator[list[FrameworkPlace]]:
+    def _groups(self) -> Iterator[list[FrameworkNode]]:
         """Yield each role's sorted frameworks, in role order."""
         waiting = [iter(self._top)]
         while waiting:
@@ -271,34 +271,34 @@ class Ranking:
             else:
                 waiting.pop()
 
-    def _below(self, node: RolePlace) -> list[RolePlace]:
+    def _below(self, node: RoleNode) -> list[RoleNode]:
         if node.below is None:
             node.below = self._children(node.role, node)
         return node.below
 
-    def _children(self, role: Role, above: RolePlace | None) -> list[RolePlace]:
-        siblings: list[RolePlace] = []
+    def _children(self, role: Role, parent: RoleNode | None) -> list[RoleNode]:
+        siblings: list[RoleNode] = []
         for child in role.children.values():
             if child.competing:
-                self._add(child, above, siblings)
+                self._add(child, parent, siblings)
         if role.contending:
-            self._add(role, above, siblings, own=True)
+            self._add(role, parent, siblings, own=True)
         siblings.sort(key=_by_key)
         return siblings
 
     def _add(
-        self, role: Role, above: RolePlace | None, siblings: list[RolePlace], own: bool = False
+        self, role: Role, parent: RoleNode | None, siblings: list[RoleNode], own: bool = False
     ) -> None:
         try:
             if own:
-                place = RolePlace(
+                leaf = RoleNode(
                     self._view.held_by_role(role.name),
                     self._totals,
                     0,
                     (role.own_declined(), role.own_granted_at, role.name + "/."),
                 )
             else:
-                place = RolePlace(
+                leaf = RoleNode(
                     self._view.held_under(role.name),
                     self._shares.scaled(role.weight),
                     self.level_of_role(role),
@@ -309,21 +309,21 @@ class Ranking:
                 for framework_id in node.contending:
                     self._on_failure(framework_id, error)
             return
-        place.role = role
-        place.own = own
-        place.branches = not own and role.branches
-        place.above = above
-        place.siblings = siblings
-        place.below = place.frameworks = None
-        siblings.append(place)
-        (self._own if own else self._by_role)[role.name] = place
+        leaf.role = role
+        leaf.own = own
+        leaf.branches = not own and role.branches
+        leaf.parent = parent
+        leaf.siblings = siblings
+        leaf.below = leaf.frameworks = None
+        siblings.append(leaf)
+        (self._own if own else self._by_role)[role.name] = leaf
 
-    def _frameworks(self, node: RolePlace) -> list[FrameworkPlace]:
+    def _frameworks(self, node: RoleNode) -> list[FrameworkNode]:
         if node.frameworks is None:
             node.frameworks = []
             for framework_id, contender in node.role.contending.items():
                 try:
-                    place = FrameworkPlace(
+                    leaf = FrameworkNode(
                         self._view.held(framework_id, contender.role),
                         self._totals,
                         self.level_of(contender),
@@ -332,26 +332,26 @@ class Ranking:
                 except Exception as error:
                     self._on_failure(framework_id, error)
                     continue
-                place.contender = contender
-                place.group = node
-                node.frameworks.append(place)
-                self._by_contender[contender] = place
+                leaf.contender = contender
+                leaf.group = node
+                node.frameworks.append(leaf)
+                self._by_contender[contender] = leaf
             node.frameworks.sort(key=_by_key)
         return node.frameworks
 
     # --- Node lookup -----------------------------------------------------------------------------
 
-    def _place(self, contender: Contender) -> FrameworkPlace | None:
+    def _node_of(self, contender: Contender) -> FrameworkNode | None:
         """Return the contender's node, or None if it is inactive or a share is unreadable."""
-        place = self._by_contender.get(contender)
-        if place is None:
+        leaf = self._by_contender.get(contender)
+        if leaf is None:
             node = self._group(contender.role)
             if node is not None:
                 self._frameworks(node)
-            place = self._by_contender.get(contender)
-        return place
+            leaf = self._by_contender.get(contender)
+        return leaf
 
-    def _group(self, role_name: str) -> RolePlace | None:
+    def _group(self, role_name: str) -> RoleNode | None:
         node = None
         for name in reversed(ancestors(role_name)):
             node = self._by_role.get(name)
@@ -361,26 +361,26 @@ class Ranking:
                 self._below(node)
         return self._own.get(role_name) if node is not None and node.branches else node
 
-    def _path(self, contender: Contender) -> list[Place]:
+    def _path(self, contender: Contender) -> list[Node]:
         """Return the nodes from the top-level role to the framework; empty if it has no node."""
-        place = self._place(contender)
-        if place is None:
+        leaf = self._node_of(contender)
+        if leaf is None:
             return []
-        path: list[Place] = [place]
-        above: RolePlace | None = place.group
-        while above is not None:
-            path.append(above)
-            above = above.above
+        path: list[Node] = [leaf]
+        parent: RoleNode | None = leaf.group
+        while parent is not None:
+            path.append(parent)
+            parent = parent.parent
         return path[::-1]
 
     def _sorted(self, only: Collection[Contender]) -> list[Contender]:
         found: list[tuple[tuple[Key, ...], Contender]] = []
         for contender in only:
-            place = self._place(contender)
-            if place is None:
+            leaf = self._node_of(contender)
+            if leaf is None:
                 continue
-            if place.group.above is None:
-                found.append(((place.group.key, place.key), contender))
+            if leaf.group.parent is None:
+                found.append(((leaf.group.key, leaf.key), contender))
             else:
                 found.append((tuple(each.key for each in self._path(contender)), contender))
         found.sort(key=itemgetter(0))

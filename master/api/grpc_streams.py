@@ -25,30 +25,36 @@ Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 Serve: TypeAlias = Callable[[object, Context], Coroutine[Any, Any, None]]
 
 
-def add_streams(server: grpc.aio.Server, soon: Callable[[], Awaitable[Streams]]) -> None:
+def add_streams(
+    server: grpc.aio.Server, wait_for_streams: Callable[[], Awaitable[Streams]]
+) -> None:
     """Register SchedulerService and AgentService on `server`.
 
-    `soon` returns the handlers of the current or imminent term, or raises NotLeader.
+    `wait_for_streams` returns the handlers of the current or imminent term, or raises NotLeader.
     """
 
     async def schedulers(requests: object, context: Context) -> None:
-        await _serve((await _leading(soon, context)).schedulers, context)
+        await _serve((await _require_streams(wait_for_streams, context)).schedulers, context)
 
     async def agents(requests: object, context: Context) -> None:
-        await _serve((await _leading(soon, context)).agents, context)
+        await _serve((await _require_streams(wait_for_streams, context)).agents, context)
 
-    _add(server, scheduler_pb2, "SchedulerService", "Subscribe", schedulers)
-    _add(server, agent_pb2, "AgentService", "Connect", agents)
+    _register(server, scheduler_pb2, "SchedulerService", "Subscribe", schedulers)
+    _register(server, agent_pb2, "AgentService", "Connect", agents)
 
 
-async def _leading(soon: Callable[[], Awaitable[Streams]], context: Context) -> Streams:
+async def _require_streams(
+    wait_for_streams: Callable[[], Awaitable[Streams]], context: Context
+) -> Streams:
     try:
-        return await soon()
+        return await wait_for_streams()
     except NotLeader as error:
         await rpc.abort(context, error)
 
 
-def _add(server: grpc.aio.Server, module: Any, service: str, method: str, serve: Serve) -> None:
+def _register(
+    server: grpc.aio.Server, module: Any, service: str, method: str, serve: Serve
+) -> None:
     # The generated registration function would serialize responses, which are already bytes.
     name = module.DESCRIPTOR.services_by_name[service].full_name
     handler: grpc.RpcMethodHandler[Any, Any] = grpc.stream_stream_rpc_method_handler(
@@ -63,14 +69,14 @@ async def _serve(handler: StreamHandler, context: Context) -> None:
     """Serve one peer until either side ends the stream."""
     task = asyncio.current_task()
     assert task is not None
-    certainty = handler.shell.certainty
-    handler.shell.turns.hurry()
+    lease = handler.shell.lease
+    handler.shell.fair_queue.shorten_iterations()
     link = handler.links.open(context.peer(), task.cancel)
     reader = asyncio.create_task(_read(handler, context, link))
     try:
         async for events in link.queue.batches(MAX_BATCH_ITEMS, MAX_BATCH_BYTES):
             # Queued events must not be sent after the leader lease has expired.
-            if not certainty.certain() and not await certainty.wait():
+            if not lease.is_valid() and not await lease.wait():
                 break
             await context.write(b"".join(events) + handler.tail)
         if (closing := handler.closing_error()) is not None:
@@ -84,15 +90,15 @@ async def _serve(handler: StreamHandler, context: Context) -> None:
 
 async def _read(handler: StreamHandler, context: Context, link: Link) -> None:
     shell = handler.shell
-    turns, certainty, rearm = shell.turns, shell.certainty, shell.rearm
+    fair_queue, lease, rearm = shell.fair_queue, shell.lease, shell.rearm
     try:
         while (batch := await context.read()) is not grpc.aio.EOF:
-            if not certainty.certain() and not await certainty.wait():
+            if not lease.is_valid() and not await lease.wait():
                 return
-            if turns.free():
+            if fair_queue.can_run_now():
                 succeeded = handler.handle_batch(link, batch, rearm)
             else:
-                succeeded = await turns.take(partial(handler.handle_batch, link, batch, rearm))
+                succeeded = await fair_queue.take(partial(handler.handle_batch, link, batch, rearm))
             if not succeeded:
                 return
     except Exception:

@@ -19,7 +19,7 @@ from master.api.operator.service import (
     health_response,
     version_response,
 )
-from master.api.runtime.fair_queue import Turns
+from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import NotLeader
@@ -29,12 +29,12 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
 # How long a stream waits for an imminent term; well below the peers' response timeout.
-SOON_S: Final = 2.0
+TERM_WAIT_S: Final = 2.0
 
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 
 
-class Leading:
+class LeaderState:
     """The services of the current leader term, if any, and the detected leader's address."""
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ class Leading:
     def not_leader(self) -> NotLeader:
         return NotLeader(None if self.detected is None else str(self.detected))
 
-    def http_of_other(self) -> Address | None:
+    def other_leader_http(self) -> Address | None:
         """Return the leader's HTTP address, or None if it is unknown or is this master."""
         leader = self._detected
         if leader is None or leader == self.own:
@@ -77,65 +77,68 @@ class Leading:
 
     def http_leader(self) -> Address | None:
         """Return the leader's HTTP address, even if it is this master."""
-        return self.own_http if self.streams is not None else self.http_of_other()
+        return self.own_http if self.streams is not None else self.other_leader_http()
 
-    def streams_now(self) -> Streams:
+    def require_streams(self) -> Streams:
         """Return the current term's stream handlers, or raise NotLeader."""
         if self.streams is None:
             raise self.not_leader()
         return self.streams
 
-    async def streams_soon(self) -> Streams:
-        """Like `streams_now`, but wait briefly if this master may be about to lead.
+    async def wait_for_streams(self) -> Streams:
+        """Like `require_streams`, but wait briefly if this master may be about to lead.
 
         Peers learn of an election before the winner has loaded the registry. Rejecting them would
         cost each a reconnect delay.
         """
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(SOON_S):
+            async with asyncio.timeout(TERM_WAIT_S):
                 while self.streams is None and self.detected in (None, self.own):
                     await self._changed.wait()
-        return self.streams_now()
+        return self.require_streams()
 
     def _wake(self) -> None:
         self._changed.set()
         self._changed = asyncio.Event()
 
 
-class OperatorFront(operator_pb2_grpc.OperatorServiceServicer):
+class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
     """A servicer that forwards to the current term, or answers local calls on a standby."""
 
     def __init__(
-        self, leading: Leading, flags: Mapping[str, str], metrics: Callable[[], list[pb.Metric]]
+        self,
+        leader_state: LeaderState,
+        flags: Mapping[str, str],
+        metrics: Callable[[], list[pb.Metric]],
     ) -> None:
-        self._leading = leading
+        self._leader_state = leader_state
         self._flags = flags
         self._metrics = metrics
 
     async def Execute(self, request: op.Call, context: Context) -> op.Response:
-        operator = self._leading.operator
+        operator = self._leader_state.operator
         if operator is not None:
             return await operator.Execute(request, context)
         answer = _LOCAL.get(request.type)
         if answer is None:
-            await rpc.abort(context, self._leading.not_leader())
+            await rpc.abort(context, self._leader_state.not_leader())
         return answer(self)
 
     async def ReadLog(
         self, request: agent_pb2.ReadLogRequest, context: Context
     ) -> AsyncIterator[agent_pb2.LogChunk]:
-        operator = self._leading.operator
+        operator = self._leader_state.operator
         if operator is None:
-            await rpc.abort(context, self._leading.not_leader())
+            await rpc.abort(context, self._leader_state.not_leader())
         async for chunk in operator.ReadLog(request, context):
             yield chunk
 
     async def ReadOutput(
         self, request: agent_pb2.OutputRequest, context: Context
     ) -> agent_pb2.OutputResponse:
-        operator = self._leading.operator
+        operator = self._leader_state.operator
         if operator is None:
-            await rpc.abort(context, self._leading.not_leader())
+            await rpc.abort(context, self._leader_state.not_leader())
         return await operator.ReadOutput(request, context)
 
     # --- Calls that a standby answers ------------------------------------------------------------
@@ -155,7 +158,7 @@ class OperatorFront(operator_pb2_grpc.OperatorServiceServicer):
 
     def get_master(self) -> op.Response:
         answer = op.Response.GetMaster(leading=False)
-        leader = self._leading.detected
+        leader = self._leader_state.detected
         if leader is not None:
             http = getattr(leader, "http", None) or leader
             answer.master_info.address.hostname = http.host
@@ -164,40 +167,40 @@ class OperatorFront(operator_pb2_grpc.OperatorServiceServicer):
         return op.Response(type=op.Response.GET_MASTER, get_master=answer)
 
 
-_LOCAL: Final[dict[int, Callable[[OperatorFront], op.Response]]] = {
-    op.Call.GET_HEALTH: OperatorFront.get_health,
-    op.Call.GET_VERSION: OperatorFront.get_version,
-    op.Call.GET_FLAGS: OperatorFront.get_flags,
-    op.Call.GET_METRICS: OperatorFront.get_metrics,
-    op.Call.GET_MASTER: OperatorFront.get_master,
+_LOCAL: Final[dict[int, Callable[[OperatorRouter], op.Response]]] = {
+    op.Call.GET_HEALTH: OperatorRouter.get_health,
+    op.Call.GET_VERSION: OperatorRouter.get_version,
+    op.Call.GET_FLAGS: OperatorRouter.get_flags,
+    op.Call.GET_METRICS: OperatorRouter.get_metrics,
+    op.Call.GET_MASTER: OperatorRouter.get_master,
 }
 
 
-class Front:
+class GrpcServer:
     """The gRPC server: grpc.aio, or the built-in HTTP/2 server for `--front lean`."""
 
     def __init__(self, kind: str) -> None:
         self.server: Any
-        self.turns = Turns()
-        self._lean: Any = None
+        self.fair_queue = FairQueue()
+        self._builtin: Any = None
         if kind == "lean":
             # Imported lazily to keep start-up fast.
-            from master.api.http2.server import LeanServer
+            from master.api.http2.server import Http2Server
 
-            self.server = self._lean = LeanServer(self.turns)
+            self.server = self._builtin = Http2Server(self.fair_queue)
         else:
             self.server = rpc.new_server()
 
     def bind(self, ip: str, port: int) -> int:
         """Bind the server and return its port. Raises like `rpc.bind`."""
-        if self._lean is not None:
-            return int(self._lean.bind(ip, port))
+        if self._builtin is not None:
+            return int(self._builtin.bind(ip, port))
         return rpc.bind(self.server, ip, port)
 
-    def serve(self, leading: Leading, operator: OperatorFront) -> None:
+    def serve(self, leader_state: LeaderState, operator: OperatorRouter) -> None:
         """Register all services. Call before starting the server."""
-        if self._lean is not None:
-            self._lean.add_streams(lambda: leading.streams, leading.streams_soon)
+        if self._builtin is not None:
+            self._builtin.add_streams(lambda: leader_state.streams, leader_state.wait_for_streams)
         else:
-            add_streams(self.server, leading.streams_soon)
+            add_streams(self.server, leader_state.wait_for_streams)
         operator_pb2_grpc.add_OperatorServiceServicer_to_server(operator, self.server)

@@ -55,7 +55,7 @@ class StreamHandler:
         `rearm` is `Shell.rearm` or `Shell.rearm_soon`, whichever suits the transport.
         """
         shell = self.shell
-        if not shell.certainty.certain():
+        if not shell.lease.is_valid():
             # The lease expired while the batch was queued. The peer sees a lost connection.
             link.queue.close("this master cannot confirm its leadership")
             return False
@@ -65,7 +65,7 @@ class StreamHandler:
         rearm()
         return succeeded
 
-    def hand_in_one(self, link: int, call: Any) -> bool:
+    def handle_call(self, link: int, call: Any) -> bool:
         """Pass a single call to the core. Return False if it raised."""
         return self.shell.guarded(self._on_call_step, self._on_call, link, call, self.shell.now())
 
@@ -80,7 +80,7 @@ class StreamHandler:
 
     def closing_error(self) -> MesosPyError | None:
         """Return the error to finish streams with, or None while the term continues."""
-        if self.links.ended is None and self.shell.certainty.over.is_set():
+        if self.links.ended is None and self.shell.lease.ended.is_set():
             return NotLeader(None)
         return self.links.ended
 
@@ -89,7 +89,7 @@ class StreamHandler:
         self.links.forget(link)
         shell = self.shell
         # The core must not run after the term has ended.
-        if not shell.certainty.over.is_set():
+        if not shell.lease.ended.is_set():
             shell.guarded(self._on_end_step, self._on_end, link.number, shell.now())
             rearm()
 

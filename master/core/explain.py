@@ -37,7 +37,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found = recovery.findings(c)
     if not framework.connected:
         found.append("the framework is not connected, so it is offered nothing")
-    found.extend(_standing_by(c, framework))
+    found.extend(_standby_findings(c, framework))
     found.extend(revocation.findings(c, framework, now))
     found.extend(needs.findings(c, framework))
     uncovered = _uncovered(c, framework)
@@ -48,26 +48,26 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         tasks = "1 task is running" if running == 1 else f"{running} tasks are running"
         found.append(f"{tasks}; the framework has declared no unmet needs")
     if framework.connected:
-        found.extend(_holding(c, framework))
+        found.extend(_offer_findings(c, framework))
         skips = c.allocator.explain(framework.framework_id, c.ledger, now.monotonic_s)
-        found.extend(_passed_over(skips))
+        found.extend(_skip_findings(skips))
         found.extend(_unreachable(c))
         if not skips and not framework.offers and not c.recovery.held:
             found.append("an offer is due in the next allocation cycle")
-    found.extend(framework_sentences(c, framework))
+    found.extend(share_findings(c, framework))
     found.append(_last_offer(framework, now))
     return found
 
 
-def _standing_by(c: Cluster, framework: Framework) -> list[str]:
+def _standby_findings(c: Cluster, framework: Framework) -> list[str]:
     """Describe the framework's standby instances and why none has been promoted."""
     count = len(c.standbys.get(framework.framework_id, ()))
     if not count:
         return []
-    who = "1 standby waits" if count == 1 else f"{count} standbys wait"
+    subject = "1 standby waits" if count == 1 else f"{count} standbys wait"
     if framework.connected:
-        return [f"{who} behind its active instance"]
-    return [f"{who} up to {c.options.standby_hold_s:g} s for the previously active instance"]
+        return [f"{subject} behind its active instance"]
+    return [f"{subject} up to {c.options.standby_hold_s:g} s for the previously active instance"]
 
 
 def _uncovered(c: Cluster, framework: Framework) -> list[pb.Request]:
@@ -145,15 +145,15 @@ def _not_free(wanted: Resources, free: list[Resources]) -> str:
     """Describe resources that are in use, as in `4 cpus, at most 1.5 are free on one agent`."""
     parts: list[str] = []
     for name, milli in wanted.scalars.items():
-        most = max(amount.scalars.get(name, 0) for amount in free)
-        if most < milli:
+        maximum = max(amount.scalars.get(name, 0) for amount in free)
+        if maximum < milli:
             parts.append(
-                f"{milli_text(milli)} {name}, at most {milli_text(most)} are free on one agent"
+                f"{milli_text(milli)} {name}, at most {milli_text(maximum)} are free on one agent"
             )
     return "; ".join(parts) or f"{wanted}: not free together on one agent now"
 
 
-def _holding(c: Cluster, framework: Framework) -> list[str]:
+def _offer_findings(c: Cluster, framework: Framework) -> list[str]:
     if not framework.offers:
         return []
     hosts = sorted({c.agents[c.offers[o].agent_id].info.hostname for o in framework.offers})
@@ -163,7 +163,7 @@ def _holding(c: Cluster, framework: Framework) -> list[str]:
     return [f"it holds {offers} that it has not answered ({shown})"]
 
 
-def _passed_over(skips: list[Skip]) -> list[str]:
+def _skip_findings(skips: list[Skip]) -> list[str]:
     """Format the allocator's skip reasons, up to MAX_REASONS."""
     found = [f"{skip.message} ({skip.code})" for skip in skips[:MAX_REASONS]]
     if len(skips) > MAX_REASONS:
@@ -215,7 +215,7 @@ def task_findings(c: Cluster, framework: Framework, task: Task) -> list[str]:
     return found
 
 
-def of_framework(c: Cluster, framework: Framework) -> list[Standing]:
+def framework_standings(c: Cluster, framework: Framework) -> list[Standing]:
     """Return the share and rank of each of the framework's role paths, from the top down."""
     found = {(each.role, each.framework_id): each for each in c.allocator.standings(c.ledger)}
     keys: list[tuple[str, str]] = []
@@ -225,7 +225,7 @@ def of_framework(c: Cluster, framework: Framework) -> list[Standing]:
     return [found[key] for key in dict.fromkeys(keys) if key in found]
 
 
-def of_role(c: Cluster, role: str) -> list[Standing]:
+def role_standings(c: Cluster, role: str) -> list[Standing]:
     """Return the share and rank of the role's ancestors, the role and its direct members."""
     found = c.allocator.standings(c.ledger)
     below = [
@@ -243,8 +243,11 @@ def _path(found: Sequence[Standing], role: str) -> list[Standing]:
     return [roles[name] for name in reversed(ancestors(role)) if name in roles]
 
 
-def framework_sentences(c: Cluster, framework: Framework) -> list[str]:
-    return [_sentence(each, own=bool(each.framework_id)) for each in of_framework(c, framework)]
+def share_findings(c: Cluster, framework: Framework) -> list[str]:
+    return [
+        _describe_share(each, own=bool(each.framework_id))
+        for each in framework_standings(c, framework)
+    ]
 
 
 def role_findings(c: Cluster, role: str, now: Now) -> list[str]:
@@ -263,14 +266,16 @@ def role_findings(c: Cluster, role: str, now: Now) -> list[str]:
     )
     if not members and not below and role not in c.policies:
         raise NotFound("role", role, "has no frameworks and no policy")
-    found = [_sentence(each, own=False) for each in _path(c.allocator.standings(c.ledger), role)]
+    found = [
+        _describe_share(each, own=False) for each in _path(c.allocator.standings(c.ledger), role)
+    ]
     found += _policy_findings(c, role)
     if below:
         found.append(f"subroles: {', '.join(below)}")
     if not members:
         found.append("no framework is in the role itself")
     for framework in members[:MAX_FRAMEWORKS]:
-        found.append(_member(c, framework, role, now))
+        found.append(_describe_member(c, framework, role, now))
     if len(members) > MAX_FRAMEWORKS:
         found.append(f"{len(members) - MAX_FRAMEWORKS} more frameworks are in it")
     return found
@@ -280,25 +285,32 @@ def _policy_findings(c: Cluster, role: str) -> list[str]:
     found = []
     held = c.ledger.held_under(role)
     policy = c.policy(role)
-    missing = _rest(policy.guarantee, held)
+    missing = _shortfall(policy.guarantee, held)
     if policy.guarantee:
-        text = f"it is guaranteed {_text(policy.guarantee)}"
+        text = f"it is guaranteed {_format_scalars(policy.guarantee)}"
         found.append(
-            f"{text}, and lacks {_text(missing)} of that" if missing else f"{text}, which is met"
+            f"{text}, and lacks {_format_scalars(missing)} of that"
+            if missing
+            else f"{text}, which is met"
         )
     for name in ancestors(role):
         limit = c.policy(name).limit
         reached = [
-            what for what, most in limit.items() if c.ledger.held_under(name).get(what, 0) >= most
+            what
+            for what, maximum in limit.items()
+            if c.ledger.held_under(name).get(what, 0) >= maximum
         ]
-        whose = "its limit" if name == role else f"the limit of role {name!r}"
+        label = "its limit" if name == role else f"the limit of role {name!r}"
         if reached:
-            found.append(f"{whose} is reached: {_text({what: limit[what] for what in reached})}")
+            found.append(
+                f"{label} is reached: {_format_scalars({what: limit[what] for what in reached})}"
+            )
         elif limit:
-            found.append(f"{whose} is {_text(limit)}")
+            found.append(f"{label} is {_format_scalars(limit)}")
     if policy.need_limit:
         found.append(
-            f"each of its frameworks may declare needs of up to {_text(policy.need_limit)}"
+            f"each of its frameworks may declare needs of up to "
+            f"{_format_scalars(policy.need_limit)}"
         )
     if policy.agents:
         known = {name for one in c.agents.values() for name in agent_names(one.info.hostname)}
@@ -310,7 +322,7 @@ def _policy_findings(c: Cluster, role: str) -> list[str]:
     return found
 
 
-def _member(c: Cluster, framework: Framework, role: str, now: Now) -> str:
+def _describe_member(c: Cluster, framework: Framework, role: str, now: Now) -> str:
     name = f"framework {framework.info.name!r} ({framework.framework_id})"
     if not framework.connected:
         return f"{name} is not connected"
@@ -324,26 +336,26 @@ def _member(c: Cluster, framework: Framework, role: str, now: Now) -> str:
     return f"{name}: {skips[0].message} ({skips[0].code}){rest}"
 
 
-def _sentence(each: Standing, own: bool) -> str:
+def _describe_share(each: Standing, own: bool) -> str:
     what = f"in role {each.role!r} it" if own else f"role {each.role!r}"
     parts = [f"{what} holds a share of {each.share:.3f}"]
     if each.weight != 1:
         parts.append(f"{each.weighted_share:.3f} at weight {each.weight:g}")
-    beside = "frameworks" if own else "roles"
+    peer_kind = "frameworks" if own else "roles"
     if each.position:
-        parts.append(f"rank {each.position} of {each.contenders} {beside}")
+        parts.append(f"rank {each.position} of {each.contenders} {peer_kind}")
     else:
         parts.append("unranked because it accepts no offers")
     if each.priority:
         parts.append(f"priority {each.priority}")
     if each.guarantee:
-        parts.append(f"guaranteed {_text(each.guarantee)}")
+        parts.append(f"guaranteed {_format_scalars(each.guarantee)}")
     if each.lacking:
-        parts.append(f"lacks {_text(each.lacking)} of what it needs")
+        parts.append(f"lacks {_format_scalars(each.lacking)} of what it needs")
     return ", ".join(parts)
 
 
-def _rest(wanted: Mapping[str, int], held: Mapping[str, int]) -> dict[str, int]:
+def _shortfall(wanted: Mapping[str, int], held: Mapping[str, int]) -> dict[str, int]:
     return {
         name: milli - held.get(name, 0)
         for name, milli in wanted.items()
@@ -351,5 +363,5 @@ def _rest(wanted: Mapping[str, int], held: Mapping[str, int]) -> dict[str, int]:
     }
 
 
-def _text(amounts: Mapping[str, int]) -> str:
+def _format_scalars(amounts: Mapping[str, int]) -> str:
     return str(Resources({name: milli for name, milli in amounts.items() if milli})) or "nothing"

@@ -15,22 +15,22 @@ def check(c: Cluster) -> None:
     _check_holders(c)
     for link, framework_id in c.framework_of_link.items():
         _require(c.frameworks[framework_id].link == link, "framework link", framework_id)
-    counted = sum(framework.connected for framework in c.frameworks.values())
-    _require(counted == len(c.framework_of_link), "connected frameworks", str(counted))
+    count = sum(framework.connected for framework in c.frameworks.values())
+    _require(count == len(c.framework_of_link), "connected frameworks", str(count))
     _check_standbys(c)
-    _check_takings(c)
+    _check_revocations(c)
     for link, agent_id in c.agent_of_link.items():
         _require(c.agents[agent_id].link == link, "agent link", agent_id)
-    counted = sum(agent.connected for agent in c.agents.values())
-    _require(counted == len(c.agent_of_link), "connected agents", str(counted))
+    count = sum(agent.connected for agent in c.agents.values())
+    _require(count == len(c.agent_of_link), "connected agents", str(count))
     for agent in c.agents.values():
         present = c.ledger.has(agent.agent_id)
         _require(present == (agent.unreachable is None), "agent row", agent.agent_id)
         _require(not (agent.deactivated and agent.offers), "offers deactivated", agent.agent_id)
 
 
-def _require(true: bool, what: str, name: str) -> None:
-    if not true:
+def _require(condition: bool, what: str, name: str) -> None:
+    if not condition:
         raise InternalError(f"records disagree: {what}", name=name)
 
 
@@ -45,35 +45,39 @@ def _check_standbys(c: Cluster) -> None:
         _require(active != held, "standby hold timer", framework_id)
         _require(("standby-heartbeat", framework_id) in timers, "heartbeat", framework_id)
         for ahead, standby in enumerate(queue):
-            _require(standby.told_ahead == ahead, "standby position", framework_id)
+            _require(standby.reported_position == ahead, "standby position", framework_id)
             _require(c.standby_of_link[standby.link] == framework_id, "link", framework_id)
             _require(standby.link not in c.framework_of_link, "standby is active", framework_id)
-    counted = sum(len(queue) for queue in c.standbys.values())
-    _require(counted == len(c.standby_of_link), "standbys", str(counted))
+    count = sum(len(queue) for queue in c.standbys.values())
+    _require(count == len(c.standby_of_link), "standbys", str(count))
     for kind, name in timers:
         _require(not kind.startswith("standby-") or name in c.standbys, kind, name)
 
 
-def _check_takings(c: Cluster) -> None:
+def _check_revocations(c: Cluster) -> None:
     """Check that revocations are indexed consistently and have a timer unless overdue."""
-    book = c.revoking
-    for place, account in book.accounts.items():
-        _require(bool(account.takings), "empty revocation account", str(place))
-        _require(place in book.agents.get(place.agent_id, ()), "revocation agent", str(place))
-        for taking in account.takings:
-            waits = ("revoke", taking.name) in c.timers
-            _require(waits != taking.over, "revocation deadline", taking.name)
-            _require(book.by_name.get(taking.name) is taking, "taking", taking.name)
-    counted = sum(len(account.takings) for account in book.accounts.values())
-    _require(counted == len(book.by_name), "takings", str(counted))
-    for offer_id, taking in book.by_offer.items():
-        _require(taking.offer_id == offer_id, "revocation inverse offer", offer_id)
+    state = c.revocations
+    for key, account in state.accounts.items():
+        _require(bool(account.revocations), "empty revocation account", str(key))
+        _require(key in state.agents.get(key.agent_id, ()), "revocation agent", str(key))
+        for revocation in account.revocations:
+            has_timer = ("revoke", revocation.name) in c.timers
+            _require(has_timer != revocation.overdue, "revocation deadline", revocation.name)
+            _require(
+                state.by_name.get(revocation.name) is revocation, "revocation", revocation.name
+            )
+    count = sum(len(account.revocations) for account in state.accounts.values())
+    _require(count == len(state.by_name), "revocations", str(count))
+    for offer_id, revocation in state.by_offer.items():
+        _require(revocation.offer_id == offer_id, "revocation inverse offer", offer_id)
         _require(
-            book.by_name.get(taking.name) is taking, "inverse offer without revocation", offer_id
+            state.by_name.get(revocation.name) is revocation,
+            "inverse offer without revocation",
+            offer_id,
         )
     for framework in c.frameworks.values():
-        waits = ("silent", framework.framework_id) in c.timers
-        _require(waits == framework.silent, "silent framework", framework.framework_id)
+        has_timer = ("silent", framework.framework_id) in c.timers
+        _require(has_timer == framework.silent, "silent framework", framework.framework_id)
 
 
 def _check_offers(c: Cluster) -> None:
@@ -81,10 +85,10 @@ def _check_offers(c: Cluster) -> None:
         framework, agent = c.frameworks[offer.framework_id], c.agents[offer.agent_id]
         _require(framework.connected and agent.connected, "offer with disconnected peer", offer_id)
         _require(offer_id in framework.offers and offer_id in agent.offers, "offer", offer_id)
-    counted = sum(len(framework.offers) for framework in c.frameworks.values())
-    _require(counted == len(c.offers), "framework offers", str(counted))
-    counted = sum(len(agent.offers) for agent in c.agents.values())
-    _require(counted == len(c.offers), "agent offers", str(counted))
+    count = sum(len(framework.offers) for framework in c.frameworks.values())
+    _require(count == len(c.offers), "framework offers", str(count))
+    count = sum(len(agent.offers) for agent in c.agents.values())
+    _require(count == len(c.offers), "agent offers", str(count))
 
 
 def _check_tasks(c: Cluster) -> None:
@@ -99,12 +103,12 @@ def _check_tasks(c: Cluster) -> None:
             _require(known, "agent does not know its task", task.task_id)
         for task in framework.unreachable_tasks.values():
             _require(task.task_id not in framework.tasks, "task twice", task.task_id)
-            there = c.unreachable_on.get(task.agent_id, ())
-            indexed = (framework.framework_id, task.task_id) in there
+            task_keys = c.unreachable_on.get(task.agent_id, ())
+            indexed = (framework.framework_id, task.task_id) in task_keys
             _require(indexed, "unreachable task not indexed", task.task_id)
-    counted = sum(len(framework.unreachable_tasks) for framework in c.frameworks.values())
+    count = sum(len(framework.unreachable_tasks) for framework in c.frameworks.values())
     indexed_tasks = sum(map(len, c.unreachable_on.values()))
-    _require(counted == indexed_tasks, "unreachable tasks", str(indexed_tasks))
+    _require(count == indexed_tasks, "unreachable tasks", str(indexed_tasks))
     _require(all(c.unreachable_on.values()), "agents without unreachable tasks", "")
     for agent in c.agents.values():
         for framework_id, task_id in agent.tasks:

@@ -29,7 +29,7 @@ from master.core.offers import (
     revocation,
 )
 from master.core.roles import guarantees, needs, policies
-from master.core.state.cluster import JUDGED, STALL_S, Cluster, Options
+from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Task
 from master.core.tasks import kills
@@ -46,9 +46,9 @@ from mesos_py.v1 import types_pb2 as pb
 _RETRY_S: Final = 1.0
 # Maximum postponement of a cycle during a backlog. The longer limit applies when more than
 # MANY_OFFERS offers are outstanding.
-BEHIND_S: Final = 0.25
+POSTPONE_S: Final = 0.25
 MANY_OFFERS: Final = 200
-BEHIND_MOST_S: Final = 2.0
+MAX_POSTPONE_S: Final = 2.0
 
 
 class Master:
@@ -120,18 +120,18 @@ class Master:
             case agent_pb2.Call.EXECUTOR_EXITED:
                 liveness.executor_exited(c, agent, call.executor_exited, now)
             case agent_pb2.Call.UPDATE_OPERATION:
-                if not operation_status.updated(c, agent, call.update_operation, now):
-                    liveness.ask_anew(
+                if not operation_status.on_update(c, agent, call.update_operation, now):
+                    liveness.force_reregistration(
                         c, agent, "the agent's resources differ from the master's record", now
                     )
             case agent_pb2.Call.UNREGISTER:
-                liveness.leave(c, agent, call.unregister.message or "it unregistered", now)
+                liveness.unregister(c, agent, call.unregister.message or "it unregistered", now)
             case _:
                 c.drop("agent-call-unknown", agent=agent_id, call=call.type)
 
     def agent_disconnected(self, link: int, now: Now) -> None:
         if link in self.cluster.admission_of_link:
-            registration.vanished(self.cluster, link, now)
+            registration.cancel_admission(self.cluster, link, now)
         else:
             liveness.disconnected(self.cluster, link, now)
 
@@ -170,7 +170,7 @@ class Master:
     def set_policy(self, role: str, policy: RolePolicy, now: Now) -> None:
         """Apply a role policy without persisting it. Raises InvalidValue."""
         policy.check(role)
-        self.cluster.decided_policies[role] = policy
+        self.cluster.latest_policies[role] = policy
         policies.take_effect(self.cluster, {role: policy}, now)
 
     def teardown(self, framework_id: str, now: Now) -> None:
@@ -183,11 +183,11 @@ class Master:
 
     def operate(self, agent_id: str, operation: pb.Offer.Operation, now: Now) -> None:
         """Apply an operator's reservation or volume operation, or raise without changing state."""
-        resource_operations.carry_out(self.cluster, agent_id, operation, now)
+        resource_operations.apply_for_operator(self.cluster, agent_id, operation, now)
 
     def kill_task(self, task: Task, policy: pb.KillPolicy | None) -> None:
         """Ask the agent to kill a non-terminal task."""
-        kills.order_kill(self.cluster, task, policy)
+        kills.send_kill(self.cluster, task, policy)
 
     # --- Time ------------------------------------------------------------------------------------
 
@@ -222,14 +222,14 @@ class Master:
         c = self.cluster
         earliest = c.timers.next_s()
         if earliest is not None and now.monotonic_s - earliest > STALL_S:
-            self._forgive(now.monotonic_s - earliest, now)
+            self._compensate_stall(now.monotonic_s - earliest, now)
         for kind, name in c.timers.due(now.monotonic_s):
             if behind and kind == "offer" and offer_lifecycle.postpone(c, name, now):
                 continue
             _TIMERS[kind](c, name, now)
         wake = c.allocator.next_wake_s()
         if wake is not None and wake <= now.monotonic_s:
-            c.want_allocation(now)
+            c.request_allocation(now)
         due = self._allocation_due_s()
         if due is not None and due <= now.monotonic_s:
             if behind and not self._overdue(now):
@@ -241,10 +241,10 @@ class Master:
         clock = self.cluster.allocation
         if clock.postponed_s is None:
             clock.postponed_s = now.monotonic_s
-        most_s = BEHIND_MOST_S if len(self.cluster.offers) > MANY_OFFERS else BEHIND_S
-        return now.monotonic_s - clock.postponed_s >= most_s
+        max_s = MAX_POSTPONE_S if len(self.cluster.offers) > MANY_OFFERS else POSTPONE_S
+        return now.monotonic_s - clock.postponed_s >= max_s
 
-    def _forgive(self, late_s: float, now: Now) -> None:
+    def _compensate_stall(self, late_s: float, now: Now) -> None:
         """Extend peers' timeouts after this process was stalled.
 
         Each deadline moves by the length of the stall, and leaves at least that long again (up to
@@ -255,10 +255,10 @@ class Master:
         c.drop("late-wake-up", seconds=round(late_s, 1))
         long = late_s >= c.options.agent_ping_s / 2
         for (kind, name), at_s in c.timers.items():
-            patience_s = self._patience_s(kind, name)
-            if patience_s is not None:
-                least_s = patience_s if long else min(patience_s, late_s)
-                until_s = max(at_s + late_s, now.monotonic_s + least_s)
+            timeout_s = self._peer_timeout_s(kind, name)
+            if timeout_s is not None:
+                min_s = timeout_s if long else min(timeout_s, late_s)
+                until_s = max(at_s + late_s, now.monotonic_s + min_s)
                 c.timers.set((kind, name), until_s)
                 if kind == "removal":
                     c.removals.postpone(until_s)
@@ -267,13 +267,13 @@ class Master:
                 if agent.connected:
                     liveness.pong(c, agent, now)
 
-    def _patience_s(self, kind: str, name: str) -> float | None:
+    def _peer_timeout_s(self, kind: str, name: str) -> float | None:
         """Return the timeout to restart after a stall, or None if the timer awaits no peer."""
         options = self.cluster.options
         if kind == "failover":
             timeout_s = framework_lifecycle.failover_s(self.cluster, self.cluster.frameworks[name])
             return min(timeout_s, options.agent_timeout_s)
-        if kind in JUDGED:
+        if kind in LIVENESS_TIMERS:
             return options.agent_timeout_s
         if kind == "holdoff":
             return options.allocation_recovery_timeout_s
@@ -292,21 +292,21 @@ class Master:
         started = seconds_of() if seconds_of is not None else 0.0
         # If the allocator raises, the cycle stays pending and is retried.
         c.allocation.not_before_s = now.monotonic_s + _RETRY_S
-        revocation.settle(c, now)
+        revocation.check_progress(c, now)
         grants = c.allocator.allocate(c.ledger, now.monotonic_s)
         c.allocation.wanted_since_s = c.allocation.postponed_s = None
         offer_lifecycle.make_offers(c, grants, now)
-        inverse_offers.look_after(c, now)
-        needs.answer(c)
-        guarantees.look_after(c, now)
-        revocation.look_after(c, now)
-        self._note_failures()
+        inverse_offers.send_pending(c, now)
+        needs.send_updates(c)
+        guarantees.schedule_push(c, now)
+        revocation.apply_plans(c, now)
+        self._log_failures()
         took = seconds_of() - started if seconds_of is not None else 0.0
         c.counters["allocation_cycles"] += 1
-        c.allocation.note(took)
+        c.allocation.record(took)
         c.allocation.not_before_s = now.monotonic_s + took / c.options.allocation_load
 
-    def _note_failures(self) -> None:
+    def _log_failures(self) -> None:
         """Log allocator failures that are new since the last cycle."""
         c = self.cluster
         failures = c.allocator.failures()
@@ -324,20 +324,20 @@ def _heartbeat(c: Cluster, name: str, now: Now) -> None:
 # Timer kind -> handler, which receives the timer's name.
 _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "offer": offer_lifecycle.expire,
-    "silent": offer_lifecycle.try_again,
-    "revoke": revocation.due,
+    "silent": offer_lifecycle.pause_expired,
+    "revoke": revocation.on_deadline,
     "guarantees": guarantees.push,
     "inverse": inverse_offers.expire,
-    "inverse-again": inverse_offers.ask_again,
+    "inverse-again": inverse_offers.expire_filter,
     "heartbeat": _heartbeat,
     "failover": framework_lifecycle.failover_expired,
     "standby-hold": framework_lifecycle.promote,
     "standby-heartbeat": standbys.heartbeat,
     "ping": liveness.ping,
     "unreachable": liveness.timed_out,
-    "drained": decommission.drained,
-    "expected": recovery.missed,
-    "removal": lambda c, _, now: liveness.take_removals(c, now),
-    "holdoff": lambda c, _, now: recovery.release(c, now),
-    "pulse": lambda c, _, now: c.keep_pulse(now),
+    "drained": decommission.check_drained,
+    "expected": recovery.on_timeout,
+    "removal": lambda c, _, now: liveness.process_removals(c, now),
+    "holdoff": lambda c, _, now: recovery.resume_offers(c, now),
+    "pulse": lambda c, _, now: c.renew_pulse(now),
 }

@@ -20,7 +20,7 @@ Call = sched.Call
 Handler: TypeAlias = Callable[[Cluster, Framework, sched.Call, Now], None]
 
 HANDLERS: Final[dict[int, Handler]] = {
-    Call.SUBSCRIBE: lambda c, f, call, now: framework_lifecycle.subscribe_again(c, f, now),
+    Call.SUBSCRIBE: lambda c, f, call, now: framework_lifecycle.reject_resubscribe(c, f, now),
     Call.ACCEPT: lambda c, f, call, now: accept.accept(c, f, call.accept, now),
     Call.DECLINE: lambda c, f, call, now: offer_lifecycle.decline(c, f, call.decline, now),
     Call.ACCEPT_INVERSE_OFFERS: lambda c, f, call, now: inverse_offers.accept(
@@ -57,7 +57,7 @@ HANDLERS: Final[dict[int, Handler]] = {
 
 
 # Calls that show that a framework is handling offers, and so end an offer pause.
-ANSWERS: Final = frozenset({Call.ACCEPT, Call.DECLINE, Call.REVIVE, Call.REQUEST})
+RESUMES_OFFERS: Final = frozenset({Call.ACCEPT, Call.DECLINE, Call.REVIVE, Call.REQUEST})
 
 
 def on_call(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
@@ -82,18 +82,18 @@ def on_call(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
     given = call.framework_id.value
     if given and given != framework_id:
         error = InvalidValue("framework_id", given, f"this stream belongs to {framework_id}")
-        c.refuse_call(framework, _known(call), error, now)
+        c.refuse_call(framework, _call_type(call), error, now)
         return
     handler = HANDLERS.get(call.type)
     if handler is None:
         error = InvalidValue("type", call.type, "is not supported by this master")
-        c.refuse_call(framework, _known(call), error, now)
+        c.refuse_call(framework, _call_type(call), error, now)
         return
-    if call.type in ANSWERS:
-        offer_lifecycle.heard(c, framework, now)
+    if call.type in RESUMES_OFFERS:
+        offer_lifecycle.resume_offers(c, framework, now)
     handler(c, framework, call, now)
 
 
-def _known(call: sched.Call) -> sched.Call.Type.ValueType:
+def _call_type(call: sched.Call) -> sched.Call.Type.ValueType:
     """Return the call's type, or UNKNOWN for an unrecognized enum value."""
     return call.type if call.type in Call.Type.values() else Call.UNKNOWN

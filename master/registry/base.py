@@ -104,9 +104,9 @@ def size_of(operations: Sequence[Operation]) -> int:
     )
 
 
-def fold(operations: Sequence[Operation]) -> dict[str, bytes | None]:
+def coalesce(operations: Sequence[Operation]) -> dict[str, bytes | None]:
     """Merge operations into one; the last write to each key wins."""
-    folded: dict[str, bytes | None] = {}
+    merged: dict[str, bytes | None] = {}
     for operation in operations:
-        folded.update(operation)
-    return folded
+        merged.update(operation)
+    return merged

@@ -19,7 +19,7 @@ from typing import Final
 import zstandard
 from google.protobuf.message import DecodeError
 
-from master.registry.base import Operation, fold, size_of
+from master.registry.base import Operation, coalesce, size_of
 from mesos_py.errors import InvalidValue, TooLarge, shown
 from mesos_py.v1 import registry_pb2
 
@@ -65,9 +65,9 @@ class Buckets:
 
     def __init__(self, buckets: Mapping[str, Bucket] | None = None) -> None:
         self._buckets = dict(buckets or {})
-        self._arrange()
+        self._reindex()
 
-    def _arrange(self) -> None:
+    def _reindex(self) -> None:
         self._names = sorted(self._buckets, key=lambda name: self._buckets[name].begin)
         self._begins = [self._buckets[name].begin for name in self._names]
 
@@ -89,7 +89,7 @@ class Buckets:
 
         Raises TooLarge if the first operation alone does not fit.
         """
-        count = self._fitting(operations)
+        count = self._estimate_fitting(operations)
         while (plan := self.plan(operations[:count])).size > MAX_TRANSACTION:
             if count == 1:
                 raise _too_large(operations[0], plan.size)
@@ -99,7 +99,7 @@ class Buckets:
     def plan(self, operations: Sequence[Operation]) -> Plan:
         """Plan a transaction for all of `operations`, without modifying the buckets."""
         changed: dict[str, dict[str, bytes]] = {}
-        for key, value in fold(operations).items():
+        for key, value in coalesce(operations).items():
             name = self._name_of(key)
             if name not in changed:
                 changed[name] = dict(self._buckets[name].records) if name in self._buckets else {}
@@ -107,14 +107,14 @@ class Buckets:
                 changed[name].pop(key, None)
             else:
                 changed[name][key] = value
-        return self._written(changed)
+        return self._build_plan(changed)
 
     def adopt(self, plan: Plan) -> None:
         """Apply a committed plan to the in-memory buckets."""
         for name in plan.removed:
             del self._buckets[name]
         self._buckets.update(plan.buckets)
-        self._arrange()
+        self._reindex()
 
     def after(self, plan: Plan) -> int:
         """Return the number of buckets after the plan is applied."""
@@ -128,7 +128,7 @@ class Buckets:
             return _name(0)
         return self._names[bisect.bisect_right(self._begins, key) - 1]
 
-    def _fitting(self, operations: Sequence[Operation]) -> int:
+    def _estimate_fitting(self, operations: Sequence[Operation]) -> int:
         """Estimate how many leading operations fit in a transaction; always at least one."""
         touched: set[str] = set()
         size = 0
@@ -142,7 +142,7 @@ class Buckets:
                 return count
         return len(operations)
 
-    def _written(self, changed: Mapping[str, dict[str, bytes]]) -> Plan:
+    def _build_plan(self, changed: Mapping[str, dict[str, bytes]]) -> Plan:
         """Build the plan that stores these bucket contents, splitting and removing as needed."""
         created: dict[str, bytes] = {}
         replaced: dict[str, bytes] = {}
@@ -165,7 +165,7 @@ class Buckets:
         return Plan(created, replaced, frozenset(removed), buckets)
 
 
-def decoded(nodes: Iterable[tuple[str, bytes]]) -> Buckets:
+def decode(nodes: Iterable[tuple[str, bytes]]) -> Buckets:
     """Decode and validate the stored nodes. Raises InvalidValue if one is corrupt."""
     found: dict[str, Bucket] = {}
     expander = zstandard.ZstdDecompressor()
@@ -219,7 +219,7 @@ def _names(first: str, free: Iterator[int]) -> Iterator[str]:
 
 def _split(begin: str, records: dict[str, bytes]) -> Iterator[tuple[Bucket, bytes]]:
     """Yield buckets and their encodings, halving recursively while above SPLIT_BYTES."""
-    data = _encoded(begin, records)
+    data = _encode(begin, records)
     if len(data) <= SPLIT_BYTES or len(records) < 2:
         yield Bucket(begin, records, len(data)), data
         return
@@ -229,7 +229,7 @@ def _split(begin: str, records: dict[str, bytes]) -> Iterator[tuple[Bucket, byte
     yield from _split(keys[middle], {key: records[key] for key in keys[middle:]})
 
 
-def _encoded(begin: str, records: Mapping[str, bytes]) -> bytes:
+def _encode(begin: str, records: Mapping[str, bytes]) -> bytes:
     message = registry_pb2.Bucket(
         begin=begin,
         records=[registry_pb2.Record(key=key, value=value) for key, value in records.items()],

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from master.registry.base import Claimed, Operation, Storage, check, fold, next_epoch
+from master.registry.base import Claimed, Operation, Storage, check, coalesce, next_epoch
 from mesos_py.errors import InternalError, Superseded
 
 
 @dataclass
-class Shelf:
+class MemoryState:
     """The stored epoch and records, which several MemoryStorage instances may share."""
 
     epoch: int = 0
@@ -18,26 +18,26 @@ class Shelf:
 
 
 class MemoryStorage(Storage):
-    def __init__(self, shelf: Shelf | None = None) -> None:
-        self._shelf = Shelf() if shelf is None else shelf
+    def __init__(self, state: MemoryState | None = None) -> None:
+        self._state = MemoryState() if state is None else state
         self._epoch = 0
 
     async def claim(self, at_least: int = 0) -> Claimed:
-        self._epoch = self._shelf.epoch = next_epoch(self._shelf.epoch, at_least)
-        return Claimed(self._epoch, dict(self._shelf.records))
+        self._epoch = self._state.epoch = next_epoch(self._state.epoch, at_least)
+        return Claimed(self._epoch, dict(self._state.records))
 
     async def write(self, operations: Sequence[Operation]) -> None:
         self._fence()
         check(operations)
-        for key, value in fold(operations).items():
+        for key, value in coalesce(operations).items():
             if value is None:
-                self._shelf.records.pop(key, None)
+                self._state.records.pop(key, None)
             else:
-                self._shelf.records[key] = value
+                self._state.records[key] = value
 
     async def raise_epoch(self, at_least: int) -> int:
         self._fence()
-        self._epoch = self._shelf.epoch = next_epoch(self._shelf.epoch, at_least)
+        self._epoch = self._state.epoch = next_epoch(self._state.epoch, at_least)
         return self._epoch
 
     async def close(self) -> None:
@@ -46,5 +46,5 @@ class MemoryStorage(Storage):
     def _fence(self) -> None:
         if not self._epoch:
             raise InternalError("the registry was not claimed")
-        if self._epoch != self._shelf.epoch:
-            raise Superseded(self._epoch, self._shelf.epoch)
+        if self._epoch != self._state.epoch:
+            raise Superseded(self._epoch, self._state.epoch)

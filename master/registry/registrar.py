@@ -22,7 +22,7 @@ MAX_BYTES: Final = 4 * 1024 * 1024
 
 
 @dataclass
-class Figures:
+class RegistrarStats:
     """Write statistics of the registrar, for metrics."""
 
     batches: int = 0
@@ -55,9 +55,9 @@ class Registrar:
         self._clock = clock
         self._woken = asyncio.Event()
         # Pending epoch raise: (epoch to exceed, callback).
-        self._to_pass: tuple[int, Callable[[int], None]] | None = None
+        self._epoch_request: tuple[int, Callable[[int], None]] | None = None
         self._task: asyncio.Task[None] | None = None
-        self.figures = Figures()
+        self.stats = RegistrarStats()
 
     def start(self) -> None:
         """Start the writer task. Call once, after the storage has been claimed."""
@@ -74,8 +74,8 @@ class Registrar:
 
         A higher request replaces a pending one.
         """
-        if self._to_pass is None or at_least > self._to_pass[0]:
-            self._to_pass = (at_least, then)
+        if self._epoch_request is None or at_least > self._epoch_request[0]:
+            self._epoch_request = (at_least, then)
             self._woken.set()
 
     @property
@@ -98,12 +98,12 @@ class Registrar:
             while True:
                 await self._woken.wait()
                 self._woken.clear()
-                if self._to_pass is not None:
-                    at_least, then = self._to_pass
-                    self._to_pass = None
+                if self._epoch_request is not None:
+                    at_least, then = self._epoch_request
+                    self._epoch_request = None
                     then(await self._storage.raise_epoch(at_least))
                 while self._writes:
-                    await self._batch()
+                    await self._write_batch()
         except MesosPyError as error:
             log.error("registry lost", error=error, waiting=self.waiting)
             self._on_lost(error)
@@ -111,8 +111,8 @@ class Registrar:
             log.exception("registrar failed", waiting=self.waiting)
             self._on_lost(InternalError(f"registrar: {error!r}"))
 
-    async def _batch(self) -> None:
-        number, operations = self._taken()
+    async def _write_batch(self) -> None:
+        number, operations = self._next_batch()
         # Empty writes are only ordering barriers.
         if operations:
             begun_s = self._clock.now().monotonic_s
@@ -120,7 +120,7 @@ class Registrar:
             self._count(operations, self._clock.now().monotonic_s - begun_s)
         self._stored(number)
 
-    def _taken(self) -> tuple[int, list[Operation]]:
+    def _next_batch(self) -> tuple[int, list[Operation]]:
         """Pop the next batch; return the number of its last write and its operations."""
         number, changes = self._writes.popleft()
         operations = [changes] if changes else []
@@ -135,9 +135,9 @@ class Registrar:
         return number, operations
 
     def _count(self, operations: list[Operation], seconds: float) -> None:
-        figures = self.figures
-        figures.batches += 1
-        figures.operations += len(operations)
-        figures.bytes += size_of(operations)
-        figures.seconds += seconds
-        figures.last_seconds = seconds
+        stats = self.stats
+        stats.batches += 1
+        stats.operations += len(operations)
+        stats.bytes += size_of(operations)
+        stats.seconds += seconds
+        stats.last_seconds = seconds

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from master.registry.base import Claimed, Operation, Storage, check, fold, next_epoch
+from master.registry.base import Claimed, Operation, Storage, check, coalesce, next_epoch
 from mesos_py.errors import InternalError, InvalidValue, Superseded, Unavailable, shown
 
 NAME: Final = "registry.sqlite"
@@ -24,8 +24,8 @@ FORMAT: Final = 1
 # "mprg"; distinguishes a registry from other SQLite files.
 _APPLICATION_ID: Final = 0x6D707267
 # Busy timeout. Normally only a backup locks the file.
-_LOCKED_S: Final = 5.0
-_WAY_OUT: Final = "restore a backup, or move the file away to start with an empty registry"
+_BUSY_TIMEOUT_S: Final = 5.0
+_RECOVERY_HINT: Final = "restore a backup, or move the file away to start with an empty registry"
 
 _SCHEMA: Final = (
     "CREATE TABLE head (one INTEGER PRIMARY KEY CHECK (one = 1), epoch INTEGER NOT NULL)",
@@ -80,7 +80,7 @@ class _File:
         self._epoch = 0
         try:
             path.touch(mode=0o600)
-            self._db = sqlite3.connect(path, isolation_level=None, timeout=_LOCKED_S)
+            self._db = sqlite3.connect(path, isolation_level=None, timeout=_BUSY_TIMEOUT_S)
         except (sqlite3.Error, OSError) as error:
             raise self._invalid(f"cannot be opened: {error}") from None
         try:
@@ -88,7 +88,7 @@ class _File:
             self._read()
         except sqlite3.Error as error:
             self._db.close()
-            raise self._invalid(f"cannot be used: {error}; {_WAY_OUT}") from None
+            raise self._invalid(f"cannot be used: {error}; {_RECOVERY_HINT}") from None
         except InvalidValue:
             self._db.close()
             raise
@@ -112,12 +112,12 @@ class _File:
                 db.execute(f"PRAGMA user_version = {FORMAT}")
         (found,) = db.execute("PRAGMA integrity_check(1)").fetchone()
         if found != "ok":
-            raise self._invalid(f"is damaged: {found}; {_WAY_OUT}")
+            raise self._invalid(f"is damaged: {found}; {_RECOVERY_HINT}")
 
     # --- Calls -----------------------------------------------------------------------------------
 
     def claim(self, at_least: int) -> Claimed:
-        with self._reported(), self._transaction():
+        with self._translate_errors(), self._transaction():
             epoch = next_epoch(self._stored_epoch(), at_least)
             self._db.execute("UPDATE head SET epoch = ?", (epoch,))
             records = self._read()
@@ -125,15 +125,15 @@ class _File:
         return Claimed(epoch, records)
 
     def write(self, operations: Sequence[Operation]) -> None:
-        with self._reported(), self._fenced():
-            for key, value in fold(operations).items():
+        with self._translate_errors(), self._fenced():
+            for key, value in coalesce(operations).items():
                 if value is None:
                     self._db.execute(_REMOVE, (key,))
                 else:
                     self._db.execute(_PUT, (key, zlib.crc32(value), value))
 
     def raise_epoch(self, at_least: int) -> int:
-        with self._reported(), self._fenced():
+        with self._translate_errors(), self._fenced():
             epoch = next_epoch(self._epoch, at_least)
             self._db.execute("UPDATE head SET epoch = ?", (epoch,))
         self._epoch = epoch
@@ -147,7 +147,7 @@ class _File:
     def _stored_epoch(self) -> int:
         row = self._db.execute("SELECT epoch FROM head").fetchone()
         if row is None or not isinstance(row[0], int):
-            raise self._invalid(f"is damaged: it has no epoch; {_WAY_OUT}")
+            raise self._invalid(f"is damaged: it has no epoch; {_RECOVERY_HINT}")
         return row[0]
 
     def _read(self) -> dict[str, bytes]:
@@ -155,7 +155,7 @@ class _File:
         records: dict[str, bytes] = {}
         for key, crc, data in self._db.execute("SELECT key, crc, data FROM records"):
             if not isinstance(data, bytes) or zlib.crc32(data) != crc:
-                raise self._invalid(f"is damaged at record {shown(key)}; {_WAY_OUT}")
+                raise self._invalid(f"is damaged at record {shown(key)}; {_RECOVERY_HINT}")
             records[key] = data
         return records
 
@@ -184,7 +184,7 @@ class _File:
             yield
 
     @contextlib.contextmanager
-    def _reported(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except sqlite3.Error as error:

@@ -80,13 +80,13 @@ class ZooKeeperStorage(Storage):
 
     async def claim(self, at_least: int = 0) -> Claimed:
         self._head = None
-        async with self._limited():
-            head, version = await self._take(at_least)
+        async with self._with_timeout():
+            head, version = await self._claim_head(at_least)
             try:
                 nodes = await self._read_all()
                 now, _ = await self._read_head()
             except NotFound:
-                raise self._gone() from None
+                raise self._removed_error() from None
         if now.claim != head.claim:
             raise Superseded(head.epoch, now.epoch)
         if len(nodes) != head.buckets:
@@ -94,14 +94,14 @@ class ZooKeeperStorage(Storage):
             raise self._invalid(text, self._records_path)
         try:
             # Decompressing megabytes would block the event loop.
-            self._buckets = await asyncio.to_thread(buckets.decoded, nodes)
+            self._buckets = await asyncio.to_thread(buckets.decode, nodes)
         except InvalidValue as error:
             raise self._invalid(error.reason, f"{self._records_path}/{error.value}") from None
         self._head, self._version = head, version
         return Claimed(head.epoch, self._buckets.records())
 
     async def write(self, operations: Sequence[Operation]) -> None:
-        self._claimed()
+        self._require_head()
         check(operations)
         done = 0
         while done < len(operations):
@@ -112,21 +112,21 @@ class ZooKeeperStorage(Storage):
             done += count
 
     async def raise_epoch(self, at_least: int) -> int:
-        epoch = next_epoch(self._claimed().epoch, at_least)
+        epoch = next_epoch(self._require_head().epoch, at_least)
         await self._commit([], epoch=epoch)
         return epoch
 
     async def close(self) -> None:
         await self._tree.close()
 
-    def _claimed(self) -> Head:
+    def _require_head(self) -> Head:
         if self._head is None:
             raise InternalError("the registry was not claimed")
         return self._head
 
     # --- The head --------------------------------------------------------------------------------
 
-    async def _take(self, at_least: int) -> tuple[Head, int]:
+    async def _claim_head(self, at_least: int) -> tuple[Head, int]:
         """Write this term's claim to the head, and return the head and its version."""
         claim = os.urandom(_CLAIM_BYTES)
         backoff = _backoff()
@@ -134,7 +134,7 @@ class ZooKeeperStorage(Storage):
             try:
                 head, version = await self._read_head()
             except NotFound:
-                await self._make()
+                await self._create_empty()
                 continue
             # A matching claim means that an earlier attempt succeeded but lost its response.
             if head.claim != claim:
@@ -152,12 +152,12 @@ class ZooKeeperStorage(Storage):
                 version += 1
             return head, version
 
-    async def _make(self) -> None:
+    async def _create_empty(self) -> None:
         """Create the nodes of an empty registry, keeping any that exist."""
-        await self._answered(lambda: self._tree.make(self._records_path))
+        await self._with_retries(lambda: self._tree.make(self._records_path))
         head = Create(self._head_path, Head(format=FORMAT).SerializeToString())
         try:
-            await self._answered(lambda: self._tree.commit([head]))
+            await self._with_retries(lambda: self._tree.commit([head]))
         except Conflict:
             pass  # Already exists.
 
@@ -168,7 +168,7 @@ class ZooKeeperStorage(Storage):
             await self._tree.catch_up()
             return await self._tree.read(self._head_path)
 
-        data, version = await self._answered(read)
+        data, version = await self._with_retries(read)
         head = Head()
         try:
             head.ParseFromString(data)
@@ -187,7 +187,7 @@ class ZooKeeperStorage(Storage):
         self, steps: Sequence[Step], *, epoch: int | None = None, buckets: int | None = None
     ) -> None:
         """Atomically apply the steps and advance the head, retrying until the timeout."""
-        before = self._claimed()
+        before = self._require_head()
         head = Head()
         head.CopyFrom(before)
         head.transaction += 1
@@ -197,13 +197,13 @@ class ZooKeeperStorage(Storage):
         # The head is unknown until the transaction is confirmed.
         self._head = None
         backoff = _backoff()
-        async with self._limited():
-            while not await self._done([put, *steps], before, head):
+        async with self._with_timeout():
+            while not await self._try_commit([put, *steps], before, head):
                 await self._pause(backoff.next())
         self._head = head
         self._version += 1
 
-    async def _done(self, steps: Sequence[Step], before: Head, after: Head) -> bool:
+    async def _try_commit(self, steps: Sequence[Step], before: Head, after: Head) -> bool:
         """Attempt a transaction. Return False if it got no response and has not been applied."""
         conflict: Conflict | None = None
         try:
@@ -217,7 +217,7 @@ class ZooKeeperStorage(Storage):
         try:
             now, _ = await self._read_head()
         except NotFound:
-            raise self._gone() from None
+            raise self._removed_error() from None
         if now == after:
             # This attempt or an earlier unconfirmed one committed.
             return True
@@ -240,7 +240,7 @@ class ZooKeeperStorage(Storage):
 
     async def _read_all(self) -> list[tuple[str, bytes]]:
         """Read all buckets, skipping any that are deleted concurrently."""
-        names = await self._answered(lambda: self._tree.children(self._records_path))
+        names = await self._with_retries(lambda: self._tree.children(self._records_path))
         # Read concurrently, because round trips dominate.
         found = await asyncio.gather(*map(self._read_bucket, names), return_exceptions=True)
         nodes: list[tuple[str, bytes]] = []
@@ -253,10 +253,10 @@ class ZooKeeperStorage(Storage):
         return nodes
 
     async def _read_bucket(self, name: str) -> bytes:
-        data, _ = await self._answered(lambda: self._tree.read(f"{self._records_path}/{name}"))
+        data, _ = await self._with_retries(lambda: self._tree.read(f"{self._records_path}/{name}"))
         return data
 
-    async def _answered(self, ask: Callable[[], Awaitable[T]]) -> T:
+    async def _with_retries(self, ask: Callable[[], Awaitable[T]]) -> T:
         """Retry an idempotent request with backoff until ZooKeeper responds."""
         backoff = _backoff()
         while True:
@@ -267,7 +267,7 @@ class ZooKeeperStorage(Storage):
             await self._pause(backoff.next())
 
     @asynccontextmanager
-    async def _limited(self) -> AsyncIterator[None]:
+    async def _with_timeout(self) -> AsyncIterator[None]:
         try:
             async with asyncio.timeout(self._limit_s):
                 yield
@@ -278,13 +278,13 @@ class ZooKeeperStorage(Storage):
     # --- Errors ----------------------------------------------------------------------------------
 
     def _invalid(self, reason: str, path: str | None = None) -> InvalidValue:
-        way_out = (
+        hint = (
             f"restore a backup, or stop all masters and remove {self._path} to start with an "
             "empty registry"
         )
-        return InvalidValue("registry", path or self._head_path, f"{reason}; {way_out}")
+        return InvalidValue("registry", path or self._head_path, f"{reason}; {hint}")
 
-    def _gone(self) -> Unavailable:
+    def _removed_error(self) -> Unavailable:
         return Unavailable(f"registry {self._path}: removed externally", path=self._path)
 
 

@@ -17,14 +17,14 @@ from dataclasses import dataclass, field
 from math import frexp, ldexp
 from typing import TypeAlias
 
-from master.allocator.revocation.quantities import Amounts, add
+from master.allocator.revocation.quantities import Quantities, add
 from master.allocator.roles import Contender, Role, Roster
 from mesos_py.allocation import AllocatorOptions, ClusterView
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
 
-_NOTHING: Amounts = {}
+_NOTHING: Quantities = {}
 # (framework ID, role) -> whether the framework declares needs in that role.
-States: TypeAlias = Callable[[str, str], bool]
+DeclaresNeeds: TypeAlias = Callable[[str, str], bool]
 OnFailure: TypeAlias = Callable[[str, Exception], None]
 
 
@@ -37,7 +37,7 @@ class _Node:
     # Total assigned to the role and its descendants.
     amounts: dict[str, int] = field(default_factory=dict)
     # The resources of the agents dedicated to it, while it is idle.
-    idle_agents: Amounts = field(default_factory=dict)
+    idle_agents: Quantities = field(default_factory=dict)
 
     def set_aside(self, name: str) -> int:
         """Return the role's explicit guarantee or, if it has none, the sum over its children."""
@@ -68,10 +68,10 @@ class Guarantees:
         roster: Roster,
         view: ClusterView,
         options: AllocatorOptions,
-        states_needs: States,
+        declares_needs: DeclaresNeeds,
         on_failure: OnFailure,
-        reserved: Amounts = _NOTHING,
-        dedicated: Mapping[str, Amounts] | None = None,
+        reserved: Quantities = _NOTHING,
+        dedicated: Mapping[str, Quantities] | None = None,
     ) -> None:
         """Compute the guarantees.
 
@@ -79,7 +79,7 @@ class Guarantees:
         dedicated agents.
         """
         self._view = view
-        self._states_needs = states_needs
+        self._declares_needs = declares_needs
         self._on_failure = on_failure
         self._by_pair: dict[tuple[str, str], dict[str, int]] = {}
         self._by_framework: dict[str, dict[str, int]] = {}
@@ -95,17 +95,17 @@ class Guarantees:
             if options.fair_guarantee and name not in options.unfair:
                 shared = totals.get(name, 0) - reserved.get(name, 0)
                 left = max(0, shared - root.unshared(name))
-            self._give(root, name, left, options.fair_guarantee)
+            self._distribute(root, name, left, options.fair_guarantee)
 
-    def of(self, framework_id: str, role: str) -> Amounts:
+    def of(self, framework_id: str, role: str) -> Quantities:
         """Return the framework's guarantee in a role, omitting resources without one."""
         return self._by_pair.get((framework_id, role), _NOTHING)
 
-    def of_framework(self, framework_id: str) -> Amounts:
+    def of_framework(self, framework_id: str) -> Quantities:
         """Return the framework's guarantee summed over its roles."""
         return self._by_framework.get(framework_id, _NOTHING)
 
-    def of_role(self, role: str) -> Amounts:
+    def of_role(self, role: str) -> Quantities:
         """Return the role's explicit guarantee, falling back to its subtree's computed share."""
         node = self._nodes.get(role)
         return {**node.amounts, **node.policy.guarantee} if node is not None else _NOTHING
@@ -145,14 +145,14 @@ class Guarantees:
         try:
             return (
                 contender.contending
-                or self._states_needs(contender.framework_id, contender.role)
+                or self._declares_needs(contender.framework_id, contender.role)
                 or any(self._view.held(contender.framework_id, contender.role).values())
             )
         except Exception as error:
             self._on_failure(contender.framework_id, error)
             return False
 
-    def _give(self, node: _Node, name: str, amount: int, said: bool) -> None:
+    def _distribute(self, node: _Node, name: str, amount: int, guaranteed: bool) -> None:
         """Divide `amount` among the node's frameworks and subroles without explicit guarantees."""
         if name in node.policy.limit and node.population() > 1:
             # Larger shares would protect a framework that holds the whole limit.
@@ -163,9 +163,9 @@ class Guarantees:
             for child in node.children
             if name not in child.policy.guarantee and child.shares(name)
         ]
-        parts = _parts([child.policy.weight for child in sharing], bool(node.members))
+        parts = _scale_weights([child.policy.weight for child in sharing], bool(node.members))
         weight = sum(parts)
-        if node.members and said:
+        if node.members and guaranteed:
             each = int(amount * parts[-1] / weight) // len(node.members)
             for member in node.members:
                 pair = member.framework_id, member.role
@@ -177,16 +177,18 @@ class Guarantees:
             own = child.policy.guarantee.get(name)
             if own is not None:
                 below = sum(grandchild.set_aside(name) for grandchild in child.children)
-                self._give(child, name, max(0, own - below), said=True)
+                self._distribute(child, name, max(0, own - below), guaranteed=True)
             elif child.name in part_of:
-                self._give(child, name, int(amount * part_of[child.name] / weight), said)
+                self._distribute(
+                    child, name, int(amount * part_of[child.name] / weight), guaranteed
+                )
             else:
-                self._give(child, name, 0, said)
+                self._distribute(child, name, 0, guaranteed)
             if name in child.amounts:
                 add(node.amounts, {name: child.amounts[name]})
 
 
-def _parts(weights: list[float], own: bool) -> list[float]:
+def _scale_weights(weights: list[float], own: bool) -> list[float]:
     """Scale weights below 1 to avoid overflow, appending a weight of 1 first if `own`.
 
     Scaling by a power of two introduces no rounding error.

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from master.allocator.revocation.needs import Bundle
-from master.allocator.revocation.quantities import Amounts, add, covers, keep_back, less
+from master.allocator.revocation.quantities import Quantities, add, covers, subtract, withhold
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, Revocation
 from mesos_py.resources import Resources
@@ -35,7 +35,7 @@ class Hold:
     # The part of the first bundle already granted through partial offers.
     granted: dict[str, int] = field(default_factory=dict)
     # Free on the agent at planning time, but not available to this framework.
-    withheld: Amounts = field(default_factory=dict)
+    withheld: Quantities = field(default_factory=dict)
     # Planned while too little was free to cover the unmet guarantees.
     in_deficit: bool = False
 
@@ -44,12 +44,12 @@ class Hold:
         """Whether the revoked resources are back, and go to the framework despite a deficit."""
         return self.in_deficit and self.freed and not self.in_progress
 
-    def left(self) -> Amounts:
+    def left(self) -> Quantities:
         """Return the scalars still to be granted."""
         wanted: dict[str, int] = {}
         for bundle in self.bundles:
             add(wanted, bundle.resources.scalars)
-        return less(wanted, self.granted)
+        return subtract(wanted, self.granted)
 
     def is_for(self, contender: Contender) -> bool:
         return self.framework_id == contender.framework_id and self.role == contender.role
@@ -104,7 +104,7 @@ class Holds:
         if not holds:
             self._by_agent.pop(hold.agent_id, None)
 
-    def kept(self, agent_id: str) -> Amounts:
+    def total_held(self, agent_id: str) -> Quantities:
         """Return the total scalars held on the agent."""
         kept: dict[str, int] = {}
         for hold in self.on(agent_id):
@@ -112,7 +112,7 @@ class Holds:
         return kept
 
 
-class HeldBack:
+class HoldsView:
     """A copy-on-write view of the holds for one allocation cycle or dry run.
 
     `charge` affects only this view. The real holds are updated after the cycle.
@@ -122,7 +122,7 @@ class HeldBack:
         self._holds = holds
         self._own: dict[str, list[Hold]] = {}
 
-    def left_to(self, contender: Contender, agent: AgentRow, free: Resources) -> Resources:
+    def available_to(self, contender: Contender, agent: AgentRow, free: Resources) -> Resources:
         """Return the part of `free` not held for others, or EMPTY if no scalar remains.
 
         Earlier holds take precedence and do not wait for later ones to fill.
@@ -136,7 +136,7 @@ class HeldBack:
             if hold.is_for(contender) and hold.is_ready(rest):
                 add(own, hold.left())
             else:
-                rest = keep_back(rest, _beside(own, rest, hold.left()))
+                rest = withhold(rest, _cap_hold(own, rest, hold.left()))
         return rest if rest is free or rest.scalars else EMPTY
 
     def charge(self, contender: Contender, agent: AgentRow, resources: Resources) -> None:
@@ -152,19 +152,21 @@ class HeldBack:
             if hold.is_for(contender):
                 hold.take(resources)
 
-    def names(self, agent: AgentRow, but: Contender, known: Mapping[str, str]) -> str:
+    def names(self, agent: AgentRow, excluded: Contender, known: Mapping[str, str]) -> str:
         """Describe the frameworks for which the agent's resources are held."""
         found = dict.fromkeys(
-            hold.framework_id for hold in self._holds.on(agent.agent_id) if not hold.is_for(but)
+            hold.framework_id
+            for hold in self._holds.on(agent.agent_id)
+            if not hold.is_for(excluded)
         )
         if not found:
             return "the framework itself, until a whole bundle is free"
         return ", ".join(f"{known.get(one, one)!r} ({one})" for one in found)
 
 
-def _beside(own: Amounts, free: Resources, kept: Amounts) -> Amounts:
+def _cap_hold(own: Quantities, free: Resources, kept: Quantities) -> Quantities:
     """Cap the held scalars at what remains free after deducting `own`."""
     if not own:
         return kept
-    left = less(free.scalars, own)
+    left = subtract(free.scalars, own)
     return {name: min(milli, left[name]) for name, milli in kept.items() if name in left}

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from master.allocator.revocation.quantities import Amounts, add, covers
+from master.allocator.revocation.quantities import Quantities, add, covers
 from mesos_py.allocation import FrameworkRow, Need
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -31,15 +31,15 @@ class Demand:
     bundles: dict[Bundle, int] = field(default_factory=dict)
     total: dict[str, int] = field(default_factory=dict)
     # Cached last argument and result; holdings rarely change between cycles.
-    _last: tuple[Amounts, Mapping[Bundle, int]] | None = field(default=None, compare=False)
+    _last: tuple[Quantities, Mapping[Bundle, int]] | None = field(default=None, compare=False)
 
-    def lacking(self, held: Amounts) -> Mapping[Bundle, int]:
+    def lacking(self, held: Quantities) -> Mapping[Bundle, int]:
         """Return the counts of bundles that `held` does not cover."""
         if self._last is None or self._last[0] != held:
-            self._last = dict(held), self._lacking(dict(held))
+            self._last = dict(held), self._find_unmet(dict(held))
         return self._last[1]
 
-    def _lacking(self, pool: dict[str, int]) -> dict[Bundle, int]:
+    def _find_unmet(self, pool: dict[str, int]) -> dict[Bundle, int]:
         found = {}
         for bundle, count in self.bundles.items():
             scalars = bundle.resources.scalars
@@ -53,23 +53,23 @@ class Demand:
 
 
 @dataclass(slots=True)
-class Lacking:
+class UnmetNeeds:
     """Unmet bundles that a framework is offered ahead of others.
 
-    `most` caps each resource so that the framework stays within its guarantee.
+    `maximum` caps each resource so that the framework stays within its guarantee.
     """
 
     bundles: list[Bundle]
-    most: dict[str, int]
+    maximum: dict[str, int]
     # Set when the shortfall has grown since the framework last declined.
-    anew: bool = False
+    ignore_filters: bool = False
 
     def of(self, agent_id: str, free: Resources) -> Resources:
         """Return the part of `free` to offer for these needs, or EMPTY if no bundle fits.
 
         Resources that the needs do not mention are included, as in any offer.
         """
-        scalars = {name: min(m, self.most.get(name, m)) for name, m in free.scalars.items()}
+        scalars = {name: min(m, self.maximum.get(name, m)) for name, m in free.scalars.items()}
         scalars = {name: milli for name, milli in scalars.items() if milli}
         part = Resources(scalars, free.ranges, free.sets) if scalars else EMPTY
         fits = any(
@@ -80,9 +80,9 @@ class Lacking:
     def take(self, resources: Resources) -> bool:
         """Deduct a grant, reserved or not, and return whether another bundle may be granted."""
         granted = resources.plain.scalars
-        for name in self.most:
-            self.most[name] = max(0, self.most[name] - granted.get(name, 0))
-        return any(covers(self.most, one.resources.scalars) for one in self.bundles)
+        for name in self.maximum:
+            self.maximum[name] = max(0, self.maximum[name] - granted.get(name, 0))
+        return any(covers(self.maximum, one.resources.scalars) for one in self.bundles)
 
 
 def demands(row: FrameworkRow) -> dict[str, Demand]:

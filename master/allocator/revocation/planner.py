@@ -13,21 +13,21 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import Room
+from master.allocator.headroom import Headroom
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.needs import Bundle, Demand
 from master.allocator.revocation.quantities import (
     add,
     common,
+    count_fitting,
     covers,
-    keep_back,
-    less,
     repeated,
-    times,
+    subtract,
+    withhold,
 )
 from master.allocator.revocation.spare import Spare
-from master.allocator.revocation.victim_selection import Choice, Chooser, OnFailure
+from master.allocator.revocation.victim_selection import Choice, OnFailure, VictimSelector
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, ClusterView, Tenant
 from mesos_py.policy import is_under
@@ -35,11 +35,11 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 # Maximum victim searches per round; takes about 0.1 s.
-_LOOKS: Final = 500
+_MAX_SEARCHES: Final = 500
 # Maximum agent and bundle pairs scanned per round; takes about as long.
-_STEPS: Final = 25_000
+_MAX_STEPS: Final = 25_000
 # Stop searching at this number of candidate agents, plus two per needed bundle.
-_ENOUGH: Final = 100
+_TARGET_CANDIDATES: Final = 100
 # Heap of (cost, victim count, agent index, bundles placed when evaluated, choice).
 _Queue: TypeAlias = list[tuple[float, int, int, int, Choice]]
 
@@ -57,7 +57,7 @@ class Claim:
 
 
 @dataclass(slots=True)
-class Taking:
+class AgentPlan:
     """The victims chosen on one agent for one claim, and the bundles that will then fit."""
 
     contender: Contender
@@ -81,14 +81,14 @@ class Rules:
         cap: Maximum fraction of the cluster to revoke in the round.
     """
 
-    room: Room
+    headroom: Headroom
     strict: Callable[[Contender, Tenant, bool], bool]
     old_enough: Callable[[Tenant], bool]
     cap: float
 
 
 @dataclass(frozen=True, slots=True)
-class Scene:
+class RoundInput:
     """The cluster state for a round; `agents` is the subset to examine."""
 
     view: ClusterView
@@ -98,7 +98,7 @@ class Scene:
 
 
 @dataclass(slots=True)
-class _Place:
+class _AgentState:
     """An agent's simulated state during a round.
 
     `available` is unclaimed once the chosen victims have ended. `own` is currently on offer to the
@@ -106,67 +106,72 @@ class _Place:
     """
 
     agent: AgentRow
-    room: Resources
+    available: Resources
     own: Resources = EMPTY
     taken: set[str] = field(default_factory=set)
     offers_taken: set[tuple[str, str]] = field(default_factory=set)
 
-    def in_all(self) -> Resources:
-        return self.room + self.own if self.own else self.room
+    def total_available(self) -> Resources:
+        return self.available + self.own if self.own else self.available
 
     def use(self, resources: Resources) -> None:
         """Consume resources for the current claim, using its own offers first."""
-        left = self.in_all() - resources
+        left = self.total_available() - resources
         self.own = common(self.own, left)
-        self.room = left - self.own
+        self.available = left - self.own
 
 
 class Round:
-    """One revocation round, which collects its result in `takings`.
+    """One revocation round, which collects its result in `plans`.
 
     The round is `exhausted` once its search budget is spent, even if needs remain unmet.
     """
 
     def __init__(
-        self, scene: Scene, spare: Spare, chooser: Chooser, rules: Rules, on_failure: OnFailure
+        self,
+        inputs: RoundInput,
+        spare: Spare,
+        selector: VictimSelector,
+        rules: Rules,
+        on_failure: OnFailure,
     ) -> None:
-        self._view = scene.view
-        self._agents = scene.agents
-        self._by_id = {agent.agent_id: agent for agent in scene.agents}
-        self._guarantees = scene.guarantees
-        self._holds = scene.holds
+        self._view = inputs.view
+        self._agents = inputs.agents
+        self._by_id = {agent.agent_id: agent for agent in inputs.agents}
+        self._guarantees = inputs.guarantees
+        self._holds = inputs.holds
         self._spare = spare
-        self._chooser = chooser
+        self._selector = selector
         self._rules = rules
         self._on_failure = on_failure
-        self._places: dict[str, _Place | None] = {}
-        for hold in scene.holds:
+        self._states: dict[str, _AgentState | None] = {}
+        for hold in inputs.holds:
             spare.use(hold.left())
             agent = self._by_id.get(hold.agent_id)
             if agent is not None:
-                rules.room.assume(hold.role, agent, hold.left())
+                rules.headroom.assume(hold.role, agent, hold.left())
         # The quota deficit before the current claim was served.
         self._deficit: Mapping[str, int] = {}
         self._spent = 0.0
-        self._looks = self._steps = 0
-        self.takings: list[Taking] = []
+        self._searches = self._steps = 0
+        self.plans: list[AgentPlan] = []
 
     @property
     def exhausted(self) -> bool:
-        return self._looks >= _LOOKS or self._steps >= _STEPS
+        return self._searches >= _MAX_SEARCHES or self._steps >= _MAX_STEPS
 
     def in_progress(self, agent_id: str, tenant: Tenant, task_ids: Iterable[str]) -> None:
         """Account for an ongoing revocation as if its resources were already released."""
         self._spare.take(tenant)
-        place = self._place(agent_id)
-        if place is not None:
-            self._assume(place.agent, [tenant], -1)
-            self._mark(place, tenant, task_ids)
+        state = self._state(agent_id)
+        if state is not None:
+            self._assume(state.agent, [tenant], -1)
+            self._mark(state, tenant, task_ids)
 
-    def _mark(self, place: _Place, tenant: Tenant, task_ids: Iterable[str]) -> None:
-        place.taken.update(task_ids)
+    def _mark(self, state: _AgentState, tenant: Tenant, task_ids: Iterable[str]) -> None:
+        state.taken.update(task_ids)
         if not task_ids:
-            place.offers_taken.add((tenant.framework_id, tenant.role))
+            state.offers_taken.add((tenant.framework_id, tenant.role))
 
     def serve(self, claim: Claim, held: Mapping[str, int]) -> bool:
         """Plan revocations for one claim. Return False if some of its needs stay unmet."""
@@ -176,38 +181,38 @@ class Round:
             add(mine, offer.resources.scalars)
             self._assume(agent, [offer], -1)
         self._spare.use(mine, -1)
-        self._deficit = self._rules.room.quota.deficit()
+        self._deficit = self._rules.headroom.quota.deficit()
         try:
-            return self._serve(claim, less(held, mine))
+            return self._serve(claim, subtract(held, mine))
         finally:
             self._spare.use(mine)
             for agent, offer in offers:
                 self._assume(agent, [offer], 1)
-            for place in self._places.values():
-                if place is not None:
-                    place.own = EMPTY
+            for state in self._states.values():
+                if state is not None:
+                    state.own = EMPTY
 
     def _with_own_offers(self, contender: Contender) -> list[tuple[AgentRow, Tenant]]:
         """Count the contender's outstanding offers as available to it, and return them."""
         mine = []
         for agent in self._agents:
-            place = self._place(agent.agent_id)
-            if place is None:
+            state = self._state(agent.agent_id)
+            if state is None:
                 continue
             for offer in self._view.on_offer(agent.agent_id):
                 if (offer.framework_id, offer.role) == (contender.framework_id, contender.role):
-                    place.own = place.own + offer.resources
+                    state.own = state.own + offer.resources
                     mine.append((agent, offer))
         return mine
 
-    def _serve(self, claim: Claim, has: dict[str, int]) -> bool:
-        lacking = dict(claim.demand.lacking(has))
+    def _serve(self, claim: Claim, holdings: dict[str, int]) -> bool:
+        lacking = dict(claim.demand.lacking(holdings))
         for hold in self._holds:
             if hold.is_for(claim.contender):
-                add(has, hold.left())
+                add(holdings, hold.left())
                 for bundle in hold.bundles:
                     lacking[bundle] = lacking.get(bundle, 0) - 1
-        here: dict[str, Taking] = {}
+        plans: dict[str, AgentPlan] = {}
         served = True
         for bundle, count in lacking.items():
             if count <= 0:
@@ -215,25 +220,25 @@ class Round:
             if self.exhausted:
                 served = False
                 break
-            able = self._able(claim.contender, bundle)
-            left = count - self._from_free(claim.contender, able, bundle, count, here)
-            add(has, bundle.resources.scalars, count - left)
+            eligible = self._eligible_agents(claim.contender, bundle)
+            left = count - self._from_free(claim.contender, eligible, bundle, count, plans)
+            add(holdings, bundle.resources.scalars, count - left)
             if left:
-                left -= self._from_others(claim, able, bundle, left, has, here)
+                left -= self._from_others(claim, eligible, bundle, left, holdings, plans)
             served = served and not left
-        for taking in here.values():
-            self._tighten(taking)
-            if taking.victims:
-                self.takings.append(taking)
+        for plan in plans.values():
+            self._prune_victims(plan)
+            if plan.victims:
+                self.plans.append(plan)
         return served
 
-    def _able(self, contender: Contender, bundle: Bundle) -> list[AgentRow]:
+    def _eligible_agents(self, contender: Contender, bundle: Bundle) -> list[AgentRow]:
         """Return the agents that could host the bundle if they were empty."""
         self._steps += 1 if bundle.agent_id else len(self._agents)
         if bundle.agent_id:
             agent = self._by_id.get(bundle.agent_id)
-            return [agent] if agent is not None and _suits(contender, agent, bundle) else []
-        return [agent for agent in self._agents if _suits(contender, agent, bundle)]
+            return [agent] if agent is not None and _can_host(contender, agent, bundle) else []
+        return [agent for agent in self._agents if _can_host(contender, agent, bundle)]
 
     # --- Free resources --------------------------------------------------------------------------
 
@@ -243,7 +248,7 @@ class Round:
         agents: Iterable[AgentRow],
         bundle: Bundle,
         count: int,
-        here: dict[str, Taking],
+        plans: dict[str, AgentPlan],
     ) -> int:
         """Place up to `count` bundles on free resources and return how many fit.
 
@@ -251,25 +256,25 @@ class Round:
         """
         found = 0
         for agent in agents:
-            place = self._place(agent.agent_id)
+            state = self._state(agent.agent_id)
             if found == count:
                 break
-            room = place.in_all() if place is not None else EMPTY
-            if place is None or not room.contains(bundle.resources):
+            available = state.total_available() if state is not None else EMPTY
+            if state is None or not available.contains(bundle.resources):
                 continue
-            usable = self._usable(contender, agent, room)
-            fitting = min(count - found, times(usable, bundle.resources))
+            usable = self._usable(contender, agent, available)
+            fitting = min(count - found, count_fitting(usable, bundle.resources))
             if fitting:
                 amounts = repeated(bundle.resources, fitting).scalars
                 self._spare.use(amounts)
-                if not self._spare.keeps_promises():
+                if not self._spare.preserves_guarantees():
                     self._spare.use(amounts, -1)
                     continue
-                place.use(repeated(bundle.resources, fitting))
-                self._rules.room.assume(contender.role, agent, amounts)
+                state.use(repeated(bundle.resources, fitting))
+                self._rules.headroom.assume(contender.role, agent, amounts)
                 found += fitting
-                taking = here.setdefault(agent.agent_id, Taking(contender, agent))
-                taking.bundles += [bundle] * fitting
+                plan = plans.setdefault(agent.agent_id, AgentPlan(contender, agent))
+                plan.bundles += [bundle] * fitting
         return found
 
     # --- Resources of other frameworks -----------------------------------------------------------
@@ -280,8 +285,8 @@ class Round:
         agents: Sequence[AgentRow],
         bundle: Bundle,
         count: int,
-        has: dict[str, int],
-        here: dict[str, Taking],
+        holdings: dict[str, int],
+        plans: dict[str, AgentPlan],
     ) -> int:
         """Choose victims for up to `count` bundles and return how many bundles they free."""
         contender = claim.contender
@@ -293,10 +298,12 @@ class Round:
         entitled: bool | None = None
         queue: _Queue = []
         while found < count:
-            if entitled != (entitled := self._is_entitled(contender, bundle, has)):
+            if entitled != (entitled := self._is_entitled(contender, bundle, holdings)):
                 queue = []
                 # Save half the budget for re-evaluation: each victim changes the other costs.
-                enough = min(_ENOUGH + 2 * (count - found), (_LOOKS - self._looks) // 2)
+                enough = min(
+                    _TARGET_CANDIDATES + 2 * (count - found), (_MAX_SEARCHES - self._searches) // 2
+                )
                 for number, agent in enumerate(agents):
                     if queue and len(queue) >= enough:
                         break
@@ -305,12 +312,12 @@ class Round:
             if best is None:
                 break
             number, choice = best
-            share = sum(self._chooser.share(one) for one in choice.victims if one.task_id)
+            share = sum(self._selector.share(one) for one in choice.victims if one.task_id)
             if self._spent and self._spent + share > self._rules.cap:
                 break
             self._spent += share
-            self._take(contender, agents[number], bundle, choice, here)
-            add(has, bundle.resources.scalars)
+            self._commit_choice(contender, agents[number], bundle, choice, plans)
+            add(holdings, bundle.resources.scalars)
             found += 1
             self._queue(queue, contender, agents[number], bundle, number, found, entitled)
         return found
@@ -349,33 +356,33 @@ class Round:
     def _choice(
         self, contender: Contender, agent: AgentRow, bundle: Bundle, entitled: bool
     ) -> Choice | None:
-        place = self._place(agent.agent_id)
-        if place is None or self.exhausted:
+        state = self._state(agent.agent_id)
+        if state is None or self.exhausted:
             return None
-        self._looks += 1
+        self._searches += 1
         # The bundle's resources will not be available to other frameworks.
         self._spare.use(bundle.resources.scalars)
         deficit = self._deficit if entitled else {}
         try:
             # Only what was revoked here may bypass a deficit: nothing is held elsewhere.
-            withheld = self._withheld(contender, place, deficit if place.taken else {})
-            found = self._chooser.choose(
+            withheld = self._withheld(contender, state, deficit if state.taken else {})
+            found = self._selector.choose(
                 bundle.resources,
-                keep_back(place.in_all(), withheld),
-                self._within_limits(contender, agent, bundle, self._candidates(contender, place)),
+                withhold(state.total_available(), withheld),
+                self._within_limits(contender, agent, bundle, self._candidates(contender, state)),
                 lambda tenant: self._rules.strict(contender, tenant, entitled),
             )
             if found is None:
                 return None
-            if not self._spare.keeps_promises(found.victims):
+            if not self._spare.preserves_guarantees(found.victims):
                 return None
-            room = place.in_all()
+            available = state.total_available()
             for tenant in found.victims:
-                room = room + tenant.resources
+                available = available + tenant.resources
             self._assume(agent, found.victims, -1)
             try:
-                with self._rules.room.quota.tolerating(deficit):
-                    usable = self._usable(contender, agent, room)
+                with self._rules.headroom.quota.tolerating(deficit):
+                    usable = self._usable(contender, agent, available)
             finally:
                 self._assume(agent, found.victims, 1)
             if not usable.contains(bundle.resources):
@@ -386,15 +393,17 @@ class Round:
         finally:
             self._spare.use(bundle.resources.scalars, -1)
         refusals = contender.refusals.get(agent.agent_id)
-        if refusals and blocked_until(refusals, room, self._chooser.now_s) is not None:
+        if refusals and blocked_until(refusals, available, self._selector.now_s) is not None:
             return None
         return found
 
     def _withheld(
-        self, contender: Contender, place: _Place, deficit: Mapping[str, int]
+        self, contender: Contender, state: _AgentState, deficit: Mapping[str, int]
     ) -> dict[str, int]:
-        with self._rules.room.quota.tolerating(deficit):
-            return self._rules.room.withheld(contender.role, place.agent, place.in_all())
+        with self._rules.headroom.quota.tolerating(deficit):
+            return self._rules.headroom.withheld(
+                contender.role, state.agent, state.total_available()
+            )
 
     def _within_limits(
         self, contender: Contender, agent: AgentRow, bundle: Bundle, tenants: Iterable[Tenant]
@@ -402,21 +411,21 @@ class Round:
         """Drop tenants outside a limit that blocks the bundle: revoking them cannot help."""
         limited = [
             cap.role
-            for name, cap in self._rules.room.caps(contender.role, agent).items()
-            if cap.role and cap.most < bundle.resources.scalars.get(name, 0)
+            for name, cap in self._rules.headroom.caps(contender.role, agent).items()
+            if cap.role and cap.maximum < bundle.resources.scalars.get(name, 0)
         ]
         if not limited:
             return tenants
         return (one for one in tenants if all(is_under(one.role, role) for role in limited))
 
-    def _candidates(self, contender: Contender, place: _Place) -> Iterable[Tenant]:
-        agent_id = place.agent.agent_id
+    def _candidates(self, contender: Contender, state: _AgentState) -> Iterable[Tenant]:
+        agent_id = state.agent.agent_id
         for tenant in self._view.on_offer(agent_id):
             holder = tenant.framework_id, tenant.role
             if (
                 tenant.framework_id != contender.framework_id
                 and not tenant.short
-                and holder not in place.offers_taken
+                and holder not in state.offers_taken
                 and self._rules.old_enough(tenant)
             ):
                 yield tenant
@@ -424,13 +433,13 @@ class Round:
             if (
                 tenant.framework_id != contender.framework_id
                 and not tenant.short
-                and tenant.task_id not in place.taken
+                and tenant.task_id not in state.taken
             ):
                 yield tenant
 
     def _may_come_back(self, contender: Contender, agent: AgentRow, bundle: Bundle) -> bool:
         """Return whether the bundle would fit if the agent's recent offers were declined."""
-        place = self._place(agent.agent_id)
+        state = self._state(agent.agent_id)
         young = [
             one
             for one in self._view.on_offer(agent.agent_id)
@@ -438,121 +447,121 @@ class Round:
             and not one.short
             and not self._rules.old_enough(one)
         ]
-        if place is None or not young:
+        if state is None or not young:
             return False
-        room = keep_back(place.in_all(), self._withheld(contender, place, {}))
+        available = withhold(state.total_available(), self._withheld(contender, state, {}))
         for one in young:
-            room = room + one.resources
-        return room.contains(bundle.resources)
+            available = available + one.resources
+        return available.contains(bundle.resources)
 
-    def _take(
+    def _commit_choice(
         self,
         contender: Contender,
         agent: AgentRow,
         bundle: Bundle,
         choice: Choice,
-        here: dict[str, Taking],
+        plans: dict[str, AgentPlan],
     ) -> None:
-        place = self._place(agent.agent_id)
-        assert place is not None, "victims chosen on an unknown agent"
-        taking = here.setdefault(agent.agent_id, Taking(contender, agent))
-        taking.bundles.append(bundle)
-        if not taking.victims:
-            taking.withheld = self._withheld(contender, place, {})
-            taking.in_deficit = bool(self._deficit)
+        state = self._state(agent.agent_id)
+        assert state is not None, "victims chosen on an unknown agent"
+        plan = plans.setdefault(agent.agent_id, AgentPlan(contender, agent))
+        plan.bundles.append(bundle)
+        if not plan.victims:
+            plan.withheld = self._withheld(contender, state, {})
+            plan.in_deficit = bool(self._deficit)
         for tenant in choice.victims:
             self._spare.take(tenant)
-            taking.victims.append((self._chooser.cost(tenant) or 0.0, tenant))
-            self._mark(place, tenant, [tenant.task_id] if tenant.task_id else [])
-            place.room = place.room + tenant.resources
-        place.use(bundle.resources)
+            plan.victims.append((self._selector.cost(tenant) or 0.0, tenant))
+            self._mark(state, tenant, [tenant.task_id] if tenant.task_id else [])
+            state.available = state.available + tenant.resources
+        state.use(bundle.resources)
         self._spare.use(bundle.resources.scalars)
         self._assume(agent, choice.victims, -1)
-        self._rules.room.assume(contender.role, agent, bundle.resources.scalars)
+        self._rules.headroom.assume(contender.role, agent, bundle.resources.scalars)
 
     def _assume(self, agent: AgentRow, tenants: Iterable[Tenant], sign: int) -> None:
         for tenant in tenants:
-            self._rules.room.assume(
+            self._rules.headroom.assume(
                 tenant.role, agent, tenant.resources.scalars, sign, short=tenant.short
             )
 
-    def _usable(self, contender: Contender, agent: AgentRow, room: Resources) -> Resources:
+    def _usable(self, contender: Contender, agent: AgentRow, available: Resources) -> Resources:
         """Return the part of the given resources that could be offered to the contender."""
-        rules = self._rules.room
-        enough = rules.is_enough(agent, room)
-        usable = rules.part(contender, agent, room, enough=enough).resources
+        rules = self._rules.headroom
+        enough = rules.meets_min_share(agent, available)
+        usable = rules.part(contender, agent, available, enough=enough).resources
         wanted = not contender.min_free or any(map(usable.contains, contender.min_free))
         return usable if wanted else EMPTY
 
-    def _tighten(self, taking: Taking) -> None:
+    def _prune_victims(self, plan: AgentPlan) -> None:
         """Drop victims that later choices made unnecessary, most expensive first."""
-        place = self._place(taking.agent.agent_id)
-        assert place is not None, "victims chosen on an unknown agent"
-        for item in sorted(
-            taking.victims, key=lambda one: (-one[0], one[1].since_s, one[1].task_id)
-        ):
+        state = self._state(plan.agent.agent_id)
+        assert state is not None, "victims chosen on an unknown agent"
+        for item in sorted(plan.victims, key=lambda one: (-one[0], one[1].since_s, one[1].task_id)):
             tenant = item[1]
-            if place.room.contains(tenant.resources) and self._fits_beside(taking, place, tenant):
-                place.room = place.room - tenant.resources
-                taking.victims.remove(item)
+            if state.available.contains(tenant.resources) and self._fits_with(plan, state, tenant):
+                state.available = state.available - tenant.resources
+                plan.victims.remove(item)
                 self._spare.take(tenant, -1)
-                self._assume(taking.agent, [tenant], 1)
-                place.taken.discard(tenant.task_id)
-                self._spent -= self._chooser.share(tenant) if tenant.task_id else 0.0
+                self._assume(plan.agent, [tenant], 1)
+                state.taken.discard(tenant.task_id)
+                self._spent -= self._selector.share(tenant) if tenant.task_id else 0.0
 
-    def _fits_beside(self, taking: Taking, place: _Place, tenant: Tenant) -> bool:
+    def _fits_with(self, plan: AgentPlan, state: _AgentState, tenant: Tenant) -> bool:
         """Check that the rules still allow the planned bundles if the tenant stays."""
-        rules, role, agent = self._rules.room, taking.contender.role, taking.agent
+        rules, role, agent = self._rules.headroom, plan.contender.role, plan.agent
         planned: dict[str, int] = {}
-        for bundle in taking.bundles:
+        for bundle in plan.bundles:
             add(planned, bundle.resources.scalars)
-        room = place.in_all() - tenant.resources + Resources(planned)
+        available = state.total_available() - tenant.resources + Resources(planned)
         rules.assume(role, agent, planned, -1)
         self._assume(agent, [tenant], 1)
         try:
             with rules.quota.tolerating(self._deficit):
-                usable = less(room.scalars, rules.withheld(role, agent, room))
-            return rules.is_enough(agent, room) and covers(usable, planned)
+                usable = subtract(available.scalars, rules.withheld(role, agent, available))
+            return rules.meets_min_share(agent, available) and covers(usable, planned)
         finally:
             self._assume(agent, [tenant], -1)
             rules.assume(role, agent, planned)
 
-    def _is_entitled(self, contender: Contender, bundle: Bundle, has: Mapping[str, int]) -> bool:
+    def _is_entitled(
+        self, contender: Contender, bundle: Bundle, holdings: Mapping[str, int]
+    ) -> bool:
         """Return whether one more bundle stays within the contender's guarantee."""
         guarantee = self._guarantees.of(contender.framework_id, contender.role)
         concerned = [name for name in bundle.resources.scalars if name in guarantee]
         return bool(concerned) and all(
-            has.get(name, 0) + bundle.resources.scalars[name] <= guarantee[name]
+            holdings.get(name, 0) + bundle.resources.scalars[name] <= guarantee[name]
             for name in concerned
         )
 
     # --- Agents ----------------------------------------------------------------------------------
 
-    def _place(self, agent_id: str) -> _Place | None:
+    def _state(self, agent_id: str) -> _AgentState | None:
         """Return the agent's simulated state, or None if it cannot be used in this round."""
-        if agent_id not in self._places:
-            self._places[agent_id] = self._opened(agent_id)
-        return self._places[agent_id]
+        if agent_id not in self._states:
+            self._states[agent_id] = self._new_state(agent_id)
+        return self._states[agent_id]
 
-    def _opened(self, agent_id: str) -> _Place | None:
+    def _new_state(self, agent_id: str) -> _AgentState | None:
         agent = self._by_id.get(agent_id)
         if agent is None:
             return None
         try:
-            room = self._view.free(agent_id)
+            available = self._view.free(agent_id)
             for hold in self._holds.on(agent_id):
                 for one in hold.in_progress:
-                    room = room + one.resources
+                    available = available + one.resources
         except Exception as error:
             self._on_failure(agent_id, error)
             return None
-        kept = self._holds.kept(agent_id)
-        if not covers(room.scalars, kept):
+        kept = self._holds.total_held(agent_id)
+        if not covers(available.scalars, kept):
             return None
-        return _Place(agent, keep_back(room, kept))
+        return _AgentState(agent, withhold(available, kept))
 
 
-def _suits(contender: Contender, agent: AgentRow, bundle: Bundle) -> bool:
+def _can_host(contender: Contender, agent: AgentRow, bundle: Bundle) -> bool:
     """Return whether the agent could host the contender's bundle if it were empty."""
     return (
         agent.active

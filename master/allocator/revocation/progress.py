@@ -9,8 +9,8 @@ from typing import Final, TypeAlias, TypeVar
 
 from master.allocator.revocation.holds import Hold, Holds
 from master.allocator.revocation.needs import Bundle
-from master.allocator.revocation.planner import Taking
-from master.allocator.revocation.quantities import keep_back
+from master.allocator.revocation.planner import AgentPlan
+from master.allocator.revocation.quantities import withhold
 from master.allocator.revocation.victim_selection import OnFailure
 from mesos_py.allocation import (
     AllocatorOptions,
@@ -27,8 +27,8 @@ V = TypeVar("V")
 Pair: TypeAlias = tuple[str, str]
 
 # A revocation that has not ended after this many hold periods is abandoned.
-_FORGET: Final = 10.0
-_LEAST_FORGET_S: Final = 600.0
+_ABANDON_AFTER_HOLDS: Final = 10.0
+_MIN_ABANDON_S: Final = 600.0
 
 
 @dataclass(slots=True)
@@ -46,16 +46,16 @@ class Progress:
     """
 
     def __init__(self, options: AllocatorOptions) -> None:
-        self._patience_s = options.revocation_patience_s
+        self._delay_s = options.revocation_patience_s
         self._hold_s = options.revocation_hold_s
         self.holds = Holds()
         self.released: dict[str, None] = {}
         self._entries: dict[Revocation, _Entry] = {}
-        self._called_off: list[Revocation] = []
+        self._cancelled: list[Revocation] = []
         # (victim, beneficiary) -> end of the cooldown on revoking in the other direction.
-        self._lost: dict[Pair, float] = {}
+        self._cooldowns: dict[Pair, float] = {}
         # Latest grant of held resources, by (framework, role, agent).
-        self._fed: dict[tuple[str, str, str], Resources] = {}
+        self._granted_from_hold: dict[tuple[str, str, str], Resources] = {}
 
     def __iter__(self) -> Iterator[Revocation]:
         """Iterate over revocations that the master has not ended, including cancelled ones."""
@@ -66,11 +66,11 @@ class Progress:
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def begin(self, taking: Taking, now_s: float) -> list[Revocation]:
+    def begin(self, plan: AgentPlan, now_s: float) -> list[Revocation]:
         """Create the revocations and the hold for an agent's plan, and return the revocations."""
-        contender, agent_id = taking.contender, taking.agent.agent_id
+        contender, agent_id = plan.contender, plan.agent.agent_id
         by_holder: dict[tuple[str, str, bool], list[Tenant]] = {}
-        for _, tenant in taking.victims:
+        for _, tenant in plan.victims:
             key = tenant.framework_id, tenant.role, not tenant.task_id
             by_holder.setdefault(key, []).append(tenant)
         reason = f"for framework {contender.name!r} ({contender.framework_id}), "
@@ -86,16 +86,16 @@ class Progress:
                 framework_id, role, agent_id, resources, task_ids, beneficiary, reason
             )
             found[revocation] = None
-            self._lost[framework_id, beneficiary] = now_s + self._hold_s
+            self._cooldowns[framework_id, beneficiary] = now_s + self._hold_s
         hold = self.holds.add(
             Hold(
                 contender.framework_id,
                 contender.role,
                 agent_id,
-                taking.bundles,
+                plan.bundles,
                 found,
-                withheld=taking.withheld,
-                in_deficit=taking.in_deficit,
+                withheld=plan.withheld,
+                in_deficit=plan.in_deficit,
             )
         )
         self._entries.update((one, _Entry(hold, now_s)) for one in found)
@@ -110,17 +110,19 @@ class Progress:
             self.released[revocation.agent_id] = None
 
     def granted(self, grants: Collection[Grant]) -> None:
-        if self.holds or self._fed:
+        if self.holds or self._granted_from_hold:
             # Short-task grants do not come from revoked resources.
             grants = [grant for grant in grants if grant.max_task_s is None]
-        for grant in grants if self._fed else ():
+        for grant in grants if self._granted_from_hold else ():
             # Later declines refer to this grant, not to the earlier grant of held resources.
-            self._fed.pop((grant.framework_id, grant.role, grant.agent_id), None)
+            self._granted_from_hold.pop((grant.framework_id, grant.role, grant.agent_id), None)
         for grant in grants:
             for hold in list(self.holds.on(grant.agent_id)):
                 if (hold.framework_id, hold.role) == (grant.framework_id, grant.role):
                     hold.take(grant.resources)
-                    self._fed[grant.framework_id, grant.role, grant.agent_id] = grant.resources
+                    self._granted_from_hold[grant.framework_id, grant.role, grant.agent_id] = (
+                        grant.resources
+                    )
                     if not hold.bundles:
                         self._release(hold)
 
@@ -129,8 +131,8 @@ class Progress:
         if refusal.max_task_s is not None:
             return False
         key = refusal.framework_id, refusal.role, refusal.agent_id
-        fed = self._fed.pop(key, None)
-        if fed is None or not refusal.resources.contains(fed):
+        granted = self._granted_from_hold.pop(key, None)
+        if granted is None or not refusal.resources.contains(granted):
             return False
         for hold in list(self.holds.on(refusal.agent_id)):
             if (hold.framework_id, hold.role) == key[:2]:
@@ -142,61 +144,61 @@ class Progress:
         for hold in self.holds:
             if hold.framework_id == framework_id:
                 self._release(hold)
-        drop(self._fed, lambda key: key[0] == framework_id)
-        drop(self._lost, lambda pair: framework_id in pair)
+        remove_if(self._granted_from_hold, lambda key: key[0] == framework_id)
+        remove_if(self._cooldowns, lambda pair: framework_id in pair)
 
     def forget_agent(self, agent_id: str) -> None:
-        drop(self._entries, lambda revocation: revocation.agent_id == agent_id)
+        remove_if(self._entries, lambda revocation: revocation.agent_id == agent_id)
         for hold in list(self.holds.on(agent_id)):
             self.holds.drop(hold)
-        drop(self._fed, lambda key: key[2] == agent_id)
+        remove_if(self._granted_from_hold, lambda key: key[2] == agent_id)
 
     def has_lost(self, loser: str, winner: str, now_s: float) -> bool:
         """Return whether resources were recently revoked from `loser` for `winner`."""
-        # Check the expiry here, because `tidy` does not run while nothing is in progress.
-        return self._lost.get((loser, winner), -math.inf) > now_s
+        # Check the expiry here, because `expire` does not run while nothing is in progress.
+        return self._cooldowns.get((loser, winner), -math.inf) > now_s
 
     def called_off(self) -> list[Revocation]:
         """Return and clear the revocations that are no longer needed."""
-        found, self._called_off = self._called_off, []
+        found, self._cancelled = self._cancelled, []
         return found
 
-    def moments_s(self) -> Iterator[float]:
+    def deadlines_s(self) -> Iterator[float]:
         """Yield the times at which holds expire or shrink."""
         for hold in self.holds:
             if hold.until_s is not None:
                 yield hold.until_s
             if hold.idle_since_s is not None:
-                yield hold.idle_since_s + self._patience_s
+                yield hold.idle_since_s + self._delay_s
 
     # --- Start of a cycle ------------------------------------------------------------------------
 
-    def tidy(
+    def expire(
         self,
         view: ClusterView,
         now_s: float,
         lacking: Mapping[Pair, Mapping[Bundle, int]],
-        restated: Iterable[str],
+        needs_changed: Iterable[str],
         on_failure: OnFailure,
     ) -> list[Pair]:
         """Shrink or release holds that have expired or are no longer needed.
 
-        `restated` lists frameworks whose needs changed. Returns the (framework, role) pairs whose
-        holds expired unused.
+        `needs_changed` lists frameworks whose needs changed. Returns the (framework, role) pairs
+        whose holds expired unused.
         """
-        lost_s = max(_LEAST_FORGET_S, _FORGET * self._hold_s)
+        lost_s = max(_MIN_ABANDON_S, _ABANDON_AFTER_HOLDS * self._hold_s)
         for revocation, entry in list(self._entries.items()):
             if entry.since_s + lost_s <= now_s:
                 self.ended(revocation, freed=False)
-        drop(self._lost, lambda pair: self._lost[pair] <= now_s)
+        remove_if(self._cooldowns, lambda pair: self._cooldowns[pair] <= now_s)
         wanted = {key: dict(what) for key, what in lacking.items()}
         late: list[Pair] = []
         for hold in self.holds:
             key = hold.framework_id, hold.role
-            patience_s = 0.0 if hold.framework_id in restated else self._patience_s
+            delay_s = 0.0 if hold.framework_id in needs_changed else self._delay_s
             try:
-                self._fit(view, now_s, hold, wanted.setdefault(key, {}), patience_s)
-                if self._is_over(view, now_s, hold):
+                self._shrink(view, now_s, hold, wanted.setdefault(key, {}), delay_s)
+                if self._has_expired(view, now_s, hold):
                     self._release(hold)
                     if now_s >= (math.inf if hold.until_s is None else hold.until_s):
                         late.append(key)
@@ -205,7 +207,7 @@ class Progress:
                 on_failure(hold.agent_id, error)
         return late
 
-    def _is_over(self, view: ClusterView, now_s: float, hold: Hold) -> bool:
+    def _has_expired(self, view: ClusterView, now_s: float, hold: Hold) -> bool:
         if hold.in_progress or not hold.bundles:
             return False
         if hold.until_s is None:
@@ -216,76 +218,76 @@ class Progress:
             return True
         return hold.until_s <= now_s
 
-    def _fit(
+    def _shrink(
         self,
         view: ClusterView,
         now_s: float,
         hold: Hold,
         wanted: dict[Bundle, int],
-        patience_s: float,
+        delay_s: float,
     ) -> None:
-        """Shrink a hold to the framework's unmet needs after `patience_s`.
+        """Shrink a hold to the framework's unmet needs after `delay_s`.
 
         The delay matters when the needs were met by an offer elsewhere, which may be declined.
         """
-        needless = []
+        unneeded = []
         for bundle in hold.bundles:
             if wanted.get(bundle, 0) > 0:
                 wanted[bundle] -= 1
             else:
-                needless.append(bundle)
-        if not needless:
+                unneeded.append(bundle)
+        if not unneeded:
             hold.idle_since_s = None
             return
         if hold.idle_since_s is None:
             hold.idle_since_s = now_s
-        if now_s - hold.idle_since_s >= patience_s:
-            for bundle in needless:
+        if now_s - hold.idle_since_s >= delay_s:
+            for bundle in unneeded:
                 hold.bundles.remove(bundle)
             hold.idle_since_s = None
             self.released[hold.agent_id] = None
-            self._call_off_needless(view, hold)
+            self._cancel_unneeded(view, hold)
 
-    def _call_off_needless(self, view: ClusterView, hold: Hold) -> None:
+    def _cancel_unneeded(self, view: ClusterView, hold: Hold) -> None:
         if not hold.bundles:
             self._release(hold)
             return
-        room = _available(view, hold)
+        available = _available(view, hold)
         for one in hold.in_progress:
-            room = room + one.resources
+            available = available + one.resources
         for one in list(hold.in_progress):
-            rest = room - one.resources
+            rest = available - one.resources
             if _fits_all(rest, hold.bundles):
-                room = rest
-                self._call_off(hold, one)
+                available = rest
+                self._cancel(hold, one)
 
     def _release(self, hold: Hold) -> None:
         for revocation in list(hold.in_progress):
-            self._call_off(hold, revocation)
+            self._cancel(hold, revocation)
         self.holds.drop(hold)
         self.released[hold.agent_id] = None
 
-    def _call_off(self, hold: Hold, revocation: Revocation) -> None:
+    def _cancel(self, hold: Hold, revocation: Revocation) -> None:
         """Cancel a revocation. It still counts until the master confirms, as it may be too late."""
         hold.in_progress.pop(revocation, None)
         entry = self._entries.get(revocation)
         if entry is not None:
             entry.hold = None
-            self._called_off.append(revocation)
+            self._cancelled.append(revocation)
 
 
-def drop(known: MutableMapping[K, V], over: Callable[[K], bool]) -> None:
-    for key in [key for key in known if over(key)]:
+def remove_if(known: MutableMapping[K, V], predicate: Callable[[K], bool]) -> None:
+    for key in [key for key in known if predicate(key)]:
         del known[key]
 
 
 def _available(view: ClusterView, hold: Hold) -> Resources:
-    return keep_back(view.free(hold.agent_id), hold.withheld)
+    return withhold(view.free(hold.agent_id), hold.withheld)
 
 
-def _fits_all(room: Resources, bundles: Iterable[Bundle]) -> bool:
+def _fits_all(available: Resources, bundles: Iterable[Bundle]) -> bool:
     for bundle in bundles:
-        if not room.contains(bundle.resources):
+        if not available.contains(bundle.resources):
             return False
-        room = room - bundle.resources
+        available = available - bundle.resources
     return True

@@ -7,29 +7,29 @@ from typing import TypeAlias
 
 from mesos_py.resources import Resources
 
-Amounts: TypeAlias = Mapping[str, int]
+Quantities: TypeAlias = Mapping[str, int]
 
 
-def add(amounts: dict[str, int], more: Amounts, times: int = 1) -> None:
+def add(amounts: dict[str, int], more: Quantities, times: int = 1) -> None:
     for name, milli in more.items():
         amounts[name] = amounts.get(name, 0) + times * milli
 
 
-def less(one: Amounts, other: Amounts) -> dict[str, int]:
+def subtract(one: Quantities, other: Quantities) -> dict[str, int]:
     """Subtract `other` from `one`, keeping only positive results."""
     left = {name: milli - other.get(name, 0) for name, milli in one.items()}
     return {name: milli for name, milli in left.items() if milli > 0}
 
 
-def covers(amounts: Amounts, wanted: Amounts) -> bool:
+def covers(amounts: Quantities, wanted: Quantities) -> bool:
     return all(amounts.get(name, 0) >= milli for name, milli in wanted.items())
 
 
-def keep_back(free: Resources, kept: Amounts) -> Resources:
+def withhold(free: Resources, kept: Quantities) -> Resources:
     """Subtract scalars from `free`, stopping at zero."""
     if not any(name in free.scalars for name in kept):
         return free
-    return Resources(less(free.scalars, kept), free.ranges, free.sets)
+    return Resources(subtract(free.scalars, kept), free.ranges, free.sets)
 
 
 def common(one: Resources, other: Resources) -> Resources:
@@ -40,13 +40,13 @@ def common(one: Resources, other: Resources) -> Resources:
     return Resources({name: milli for name, milli in scalars.items() if milli})
 
 
-def times(room: Resources, bundle: Resources) -> int:
+def count_fitting(available: Resources, bundle: Resources) -> int:
     """Return how many copies of the bundle fit; at most one if it has ranges or sets."""
-    if not room.contains(bundle):
+    if not available.contains(bundle):
         return 0
     if bundle.ranges or bundle.sets:
         return 1
-    return min(room.scalars[name] // milli for name, milli in bundle.scalars.items())
+    return min(available.scalars[name] // milli for name, milli in bundle.scalars.items())
 
 
 def repeated(bundle: Resources, count: int) -> Resources:
@@ -55,6 +55,6 @@ def repeated(bundle: Resources, count: int) -> Resources:
     return Resources({name: count * milli for name, milli in bundle.scalars.items()})
 
 
-def dominant(amounts: Amounts, total: Amounts) -> float:
+def dominant(amounts: Quantities, total: Quantities) -> float:
     """Return the dominant share: the largest fraction of any one resource in `total`."""
     return max((m / total[name] for name, m in amounts.items() if total.get(name)), default=0.0)

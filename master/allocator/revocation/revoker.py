@@ -14,17 +14,17 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from master.allocator.free_totals import reserved_scalars
-from master.allocator.headroom import Room
+from master.allocator.headroom import Headroom
 from master.allocator.reservations import Reservations
 from master.allocator.revocation.guarantees import Guarantees
-from master.allocator.revocation.needs import Bundle, Demand, Lacking, demands
-from master.allocator.revocation.planner import Claim, Round, Rules, Scene
-from master.allocator.revocation.progress import Pair, Progress, drop
-from master.allocator.revocation.quantities import Amounts, add, covers, less
+from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, demands
+from master.allocator.revocation.planner import Claim, Round, RoundInput, Rules
+from master.allocator.revocation.progress import Pair, Progress, remove_if
+from master.allocator.revocation.quantities import Quantities, add, covers, subtract
 from master.allocator.revocation.spare import Spare
-from master.allocator.revocation.victim_selection import Chooser
+from master.allocator.revocation.victim_selection import VictimSelector
 from master.allocator.roles import Contender, Roster
-from master.allocator.sorter import OnFailure, Order
+from master.allocator.sorter import OnFailure, Sorter
 from mesos_py.allocation import (
     AgentRow,
     AllocatorOptions,
@@ -42,25 +42,25 @@ from mesos_py.victims import OFF, POLICIES, VictimPolicy
 Outranks: TypeAlias = Callable[[Contender, Tenant], bool]
 
 # Size of the rotating window of agents that one round examines.
-_AT_ONCE: Final = 500
+_WINDOW_SIZE: Final = 500
 # Maximum agents and distinct bundles checked for free capacity outside the window.
-_OPEN: Final = 10_000
-_KINDS: Final = 20
+_MAX_OPEN_AGENTS: Final = 10_000
+_MAX_BUNDLE_KINDS: Final = 20
 # Maximum exponential backoff after unsuccessful rounds, in intervals.
-_BACK_OFF: Final = 8.0
+_MAX_BACKOFF: Final = 8.0
 # Lower bound on the interval between rounds.
-_LEAST_S: Final = 0.05
+_MIN_INTERVAL_S: Final = 0.05
 # Maximum delay for a postponed framework.
-_LONGEST_WAIT_S: Final = 600.0
+_MAX_WAIT_S: Final = 600.0
 # Maximum roles remembered per framework, including former ones.
-_FORMER_ROLES: Final = 32
+_MAX_FORMER_ROLES: Final = 32
 # Maximum claims served per round; the rest wait for the next.
-_CLAIMS: Final = 20
-_NOTHING: Amounts = {}
+_MAX_CLAIMS: Final = 20
+_NOTHING: Quantities = {}
 
 
 @dataclass(slots=True)
-class _Lack:
+class _Shortfall:
     """When a contender's needs became unmet, and the backoff for its next round."""
 
     since_s: float
@@ -82,7 +82,7 @@ def policy_of(options: AllocatorOptions) -> VictimPolicy | None:
 class Revoker:
     """The scheduler of revocation rounds for frameworks with unmet needs.
 
-    Call `look` before each allocation cycle and `plan` after it.
+    Call `begin_cycle` before each allocation cycle and `plan` after it.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class Revoker:
         """Create a revoker. `open_agents` is a live view of the agents with free resources."""
         self._options = options
         self._policy = policy_of(options)
-        self._interval_s = max(_LEAST_S, options.revocation_interval_s)
+        self._interval_s = max(_MIN_INTERVAL_S, options.revocation_interval_s)
         self._roster = roster
         self._agents = agents
         self._open = open_agents
@@ -104,46 +104,46 @@ class Revoker:
         self._demands: dict[str, dict[str, Demand]] = {}
         # Includes former roles, under which a framework may still have tasks.
         self._roles: dict[str, dict[str, None]] = {}
-        self._lacks: dict[Pair, _Lack] = {}
+        self._shortfalls: dict[Pair, _Shortfall] = {}
         # (retry time, next delay) for frameworks that did not use resources revoked for them.
         self._waits: dict[Pair, tuple[float, float]] = {}
         # Frameworks whose needs changed since the last cycle.
-        self._restated: set[str] = set()
+        self._needs_changed: set[str] = set()
         # Claims that the last round did not reach.
         self._left_over: set[Pair] = set()
         # Unmet bundle counts at the last cycle, and contenders that have declined since.
-        self._lacked: dict[Pair, int] = {}
+        self._unmet_counts: dict[Pair, int] = {}
         self._refused: set[Pair] = set()
         # Contenders whose shortfall grew and that have not declined since.
-        self._anew: set[Pair] = set()
+        self._ignoring_filters: set[Pair] = set()
         # Current unmet needs, and the contenders whose shortfall just grew.
-        self.wanted: dict[Contender, Lacking] = {}
-        self.bereft: list[Contender] = []
+        self.wanted: dict[Contender, UnmetNeeds] = {}
+        self.newly_unmet: list[Contender] = []
         self._round_s = -math.inf
         self._now_s = -math.inf
         self._cursor = 0
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def follow(self, row: FrameworkRow) -> bool:
+    def update(self, row: FrameworkRow) -> bool:
         """Record the framework's needs and return whether they changed."""
         found = demands(row)
         before = self._demands.get(row.framework_id, {})
         former = self._roles.setdefault(row.framework_id, {})
         former.update(dict.fromkeys(row.roles))
-        while len(former) > max(_FORMER_ROLES, len(row.roles)):
+        while len(former) > max(_MAX_FORMER_ROLES, len(row.roles)):
             del former[next(role for role in former if role not in row.roles)]
         for role in row.roles:
-            lack = self._lacks.get((row.framework_id, role))
-            if lack is not None:
-                lack.next_s, lack.wait_s = -math.inf, self._interval_s
+            shortfall = self._shortfalls.get((row.framework_id, role))
+            if shortfall is not None:
+                shortfall.next_s, shortfall.wait_s = -math.inf, self._interval_s
         if found:
             self._demands[row.framework_id] = found
         else:
             self._demands.pop(row.framework_id, None)
         if found == before:
             return False
-        self._restated.add(row.framework_id)
+        self._needs_changed.add(row.framework_id)
         for role in row.roles:
             self._waits.pop((row.framework_id, role), None)
         return True
@@ -152,11 +152,11 @@ class Revoker:
         """Drop a removed framework and cancel the revocations made for it."""
         self._demands.pop(framework_id, None)
         self._roles.pop(framework_id, None)
-        self._restated.discard(framework_id)
+        self._needs_changed.discard(framework_id)
         self.progress.forget_framework(framework_id)
-        drop(self._lacks, lambda key: key[0] == framework_id)
-        drop(self._lacked, lambda key: key[0] == framework_id)
-        drop(self._waits, lambda key: key[0] == framework_id)
+        remove_if(self._shortfalls, lambda key: key[0] == framework_id)
+        remove_if(self._unmet_counts, lambda key: key[0] == framework_id)
+        remove_if(self._waits, lambda key: key[0] == framework_id)
         self._left_over = {key for key in self._left_over if key[0] != framework_id}
 
     def refused(self, refusal: Refusal) -> None:
@@ -167,45 +167,50 @@ class Revoker:
 
     # --- Start of a cycle ------------------------------------------------------------------------
 
-    def look(self, view: ClusterView, now_s: float, on_failure: OnFailure) -> list[str]:
+    def begin_cycle(self, view: ClusterView, now_s: float, on_failure: OnFailure) -> list[str]:
         """Refresh unmet needs, release stale holds and return the IDs of affected agents."""
         self._now_s = now_s
-        lacking = self._lacking(view, now_s, on_failure)
-        self._follow_lacks(lacking)
+        lacking = self._find_unmet(view, now_s, on_failure)
+        self._track_shortfalls(lacking)
         self.wanted = self._entitled_to(view, lacking, on_failure) if lacking else {}
         progress = self.progress
         if progress:
-            wanted = {(one.framework_id, one.role): what for one, what in lacking.items()}
-            for key in progress.tidy(view, now_s, wanted, self._restated, on_failure):
+            wanted = {(one.framework_id, one.role): unmet for one, unmet in lacking.items()}
+            for key in progress.expire(view, now_s, wanted, self._needs_changed, on_failure):
                 self._postpone(key)
-        self._restated.clear()
+        self._needs_changed.clear()
         released, progress.released = progress.released, {}
         return [agent_id for agent_id in released if agent_id in self._agents]
 
-    def preview(self, view: ClusterView, now_s: float) -> dict[Contender, Lacking]:
+    def preview(self, view: ClusterView, now_s: float) -> dict[Contender, UnmetNeeds]:
         """Return what `wanted` would be in a cycle that started now, without changing state."""
         trial = copy.copy(self)
-        trial._lacks, trial._anew = dict(self._lacks), set(self._anew)
+        trial._shortfalls, trial._ignoring_filters = (
+            dict(self._shortfalls),
+            set(self._ignoring_filters),
+        )
         trial._refused = set(self._refused)
-        lacking = trial._lacking(view, now_s, lambda *_: None)
-        trial._follow_lacks(lacking)
+        lacking = trial._find_unmet(view, now_s, lambda *_: None)
+        trial._track_shortfalls(lacking)
         return trial._entitled_to(view, lacking, lambda *_: None) if lacking else {}
 
-    def _follow_lacks(self, lacking: Mapping[Contender, Mapping[Bundle, int]]) -> None:
+    def _track_shortfalls(self, lacking: Mapping[Contender, Mapping[Bundle, int]]) -> None:
         """Find contenders whose shortfall grew without a decline.
 
         They have lost resources, so their older decline filters no longer reflect their demand.
         """
-        counts = {(one.framework_id, one.role): sum(what.values()) for one, what in lacking.items()}
-        self.bereft = [
+        counts = {
+            (one.framework_id, one.role): sum(unmet.values()) for one, unmet in lacking.items()
+        }
+        self.newly_unmet = [
             one
             for one in lacking
             if (key := (one.framework_id, one.role)) not in self._refused
-            and counts[key] > self._lacked.get(key, 0)
+            and counts[key] > self._unmet_counts.get(key, 0)
         ]
-        self._anew |= {(one.framework_id, one.role) for one in self.bereft}
-        self._anew &= counts.keys() - self._refused
-        self._lacked = counts
+        self._ignoring_filters |= {(one.framework_id, one.role) for one in self.newly_unmet}
+        self._ignoring_filters &= counts.keys() - self._refused
+        self._unmet_counts = counts
         self._refused.clear()
 
     def _entitled_to(
@@ -213,28 +218,28 @@ class Revoker:
         view: ClusterView,
         lacking: Mapping[Contender, Mapping[Bundle, int]],
         on_failure: OnFailure,
-    ) -> dict[Contender, Lacking]:
+    ) -> dict[Contender, UnmetNeeds]:
         """Restrict each contender's unmet needs to its remaining guarantee."""
         guarantees = self.guarantees(view, on_failure)
         found = {}
-        for one, what in lacking.items():
+        for one, unmet in lacking.items():
             try:
                 held = view.held(one.framework_id, one.role)
             except Exception as error:
                 on_failure(one.framework_id, error)
                 continue
-            left = less(guarantees.of(one.framework_id, one.role), held)
-            most: dict[str, int] = {}
-            for bundle, count in what.items():
-                add(most, bundle.resources.scalars, count)
-            most = {name: min(milli, left.get(name, 0)) for name, milli in most.items()}
-            bundles = [bundle for bundle in what if covers(most, bundle.resources.scalars)]
+            left = subtract(guarantees.of(one.framework_id, one.role), held)
+            maximum: dict[str, int] = {}
+            for bundle, count in unmet.items():
+                add(maximum, bundle.resources.scalars, count)
+            maximum = {name: min(milli, left.get(name, 0)) for name, milli in maximum.items()}
+            bundles = [bundle for bundle in unmet if covers(maximum, bundle.resources.scalars)]
             if bundles:
-                anew = (one.framework_id, one.role) in self._anew
-                found[one] = Lacking(bundles, most, anew)
+                ignore_filters = (one.framework_id, one.role) in self._ignoring_filters
+                found[one] = UnmetNeeds(bundles, maximum, ignore_filters)
         return found
 
-    def _lacking(
+    def _find_unmet(
         self, view: ClusterView, now_s: float, on_failure: OnFailure
     ) -> dict[Contender, Mapping[Bundle, int]]:
         """Return the unmet bundles of active contenders, recording when each shortfall began."""
@@ -252,32 +257,34 @@ class Revoker:
                 if lacking:
                     found[contender] = lacking
         keys = {(one.framework_id, one.role): None for one in found}
-        drop(self._lacks, lambda key: key not in keys)
+        remove_if(self._shortfalls, lambda key: key not in keys)
         for key in keys:
-            if key not in self._lacks:
-                self._lacks[key] = _Lack(now_s, -math.inf, self._interval_s)
+            if key not in self._shortfalls:
+                self._shortfalls[key] = _Shortfall(now_s, -math.inf, self._interval_s)
         return found
 
     def _postpone(self, key: Pair) -> None:
         """Delay revocation for a contender with exponential backoff, until its needs change."""
         wait_s = self._waits.get(key, (0.0, self._interval_s))[1]
         wait_s = max(wait_s, self._options.revocation_hold_s)
-        self._waits[key] = self._now_s + wait_s, min(2 * wait_s, _LONGEST_WAIT_S)
+        self._waits[key] = self._now_s + wait_s, min(2 * wait_s, _MAX_WAIT_S)
 
     # --- End of a cycle --------------------------------------------------------------------------
 
     def next_wake_s(self) -> float | None:
         """Return the next time at which a hold changes or a round may be due."""
-        moments = list(self.progress.moments_s())
-        moments += [self._due_s(key, lack) for key, lack in self._lacks.items()]
+        deadlines = list(self.progress.deadlines_s())
+        deadlines += [self._due_s(key, shortfall) for key, shortfall in self._shortfalls.items()]
         # Past deadlines were handled in this cycle; avoid a busy loop.
-        after = [at_s if at_s > self._now_s else self._now_s + self._interval_s for at_s in moments]
+        after = [
+            at_s if at_s > self._now_s else self._now_s + self._interval_s for at_s in deadlines
+        ]
         return min(after, default=None)
 
-    def _due_s(self, key: Pair, lack: _Lack) -> float:
+    def _due_s(self, key: Pair, shortfall: _Shortfall) -> float:
         return max(
-            lack.since_s + self._options.revocation_patience_s,
-            lack.next_s,
+            shortfall.since_s + self._options.revocation_patience_s,
+            shortfall.next_s,
             self._round_s + self._interval_s,
             self._waits.get(key, (-math.inf, 0.0))[0],
         )
@@ -286,8 +293,8 @@ class Revoker:
         self,
         view: ClusterView,
         now_s: float,
-        order: Callable[[], Order],
-        room: Callable[[], Room],
+        order: Callable[[], Sorter],
+        headroom: Callable[[], Headroom],
         outranks: Outranks,
         on_failure: OnFailure,
     ) -> list[Revocation]:
@@ -295,28 +302,28 @@ class Revoker:
         self._now_s = now_s
         if self._policy is None or not self._demands:
             return []
-        lacking = self._lacking(view, now_s, on_failure)
-        ripe = {
+        lacking = self._find_unmet(view, now_s, on_failure)
+        due = {
             one
-            for one, what in lacking.items()
-            if self._is_ripe(one, now_s) and not self._is_coming(one, what)
+            for one, unmet in lacking.items()
+            if self._is_due(one, now_s) and not self._is_covered(one, unmet)
         }
-        if not ripe:
+        if not due:
             return []
-        wanted = dict.fromkeys(bundle for one in ripe for bundle in lacking[one])
-        window = self._window(view, [one.resources for one in islice(wanted, _KINDS)])
-        planned = self._round(window, view, now_s, room(), outranks, on_failure)
+        wanted = dict.fromkeys(bundle for one in due for bundle in lacking[one])
+        window = self._window(view, [one.resources for one in islice(wanted, _MAX_BUNDLE_KINDS)])
+        planned = self._round(window, view, now_s, headroom(), outranks, on_failure)
         # Serve claims left over from the last round first, to avoid starvation.
-        turns = [one for one in order().walk(frozenset(lacking)) if one in ripe]
-        turns.sort(key=lambda one: (one.framework_id, one.role) not in self._left_over)
+        claimants = [one for one in order().walk(frozenset(lacking)) if one in due]
+        claimants.sort(key=lambda one: (one.framework_id, one.role) not in self._left_over)
         served = 0
-        for contender in turns[:_CLAIMS]:
+        for contender in claimants[:_MAX_CLAIMS]:
             if planned.exhausted:
                 break
             served += 1
             self._serve(planned, contender, view, now_s, on_failure)
-        self._left_over = {(one.framework_id, one.role) for one in turns[served:]}
-        found = [one for taking in planned.takings for one in self.progress.begin(taking, now_s)]
+        self._left_over = {(one.framework_id, one.role) for one in claimants[served:]}
+        found = [one for plan in planned.plans for one in self.progress.begin(plan, now_s)]
         if found:
             self._round_s = now_s
         return found
@@ -329,8 +336,8 @@ class Revoker:
         now_s: float,
         on_failure: OnFailure,
     ) -> None:
-        lack = self._lacks[contender.framework_id, contender.role]
-        patient = now_s - lack.since_s < 2 * self._options.revocation_patience_s
+        shortfall = self._shortfalls[contender.framework_id, contender.role]
+        patient = now_s - shortfall.since_s < 2 * self._options.revocation_patience_s
         demand = self._demands[contender.framework_id][contender.role]
         served = False
         try:
@@ -339,10 +346,10 @@ class Revoker:
         except Exception as error:
             on_failure(contender.framework_id, error)
         if served:
-            lack.wait_s = self._interval_s
-        lack.next_s = now_s + lack.wait_s
+            shortfall.wait_s = self._interval_s
+        shortfall.next_s = now_s + shortfall.wait_s
         if not served and not planned.exhausted:
-            lack.wait_s = min(2 * lack.wait_s, _BACK_OFF * self._interval_s)
+            shortfall.wait_s = min(2 * shortfall.wait_s, _MAX_BACKOFF * self._interval_s)
 
     def roles(self, framework_id: str) -> Iterable[str]:
         """Return the current and former roles in which the framework may hold resources."""
@@ -358,7 +365,7 @@ class Revoker:
             self._roster,
             view,
             self._options,
-            self._states_needs,
+            self._declares_needs,
             on_failure,
             reserved,
             self._dedicated(),
@@ -375,21 +382,21 @@ class Revoker:
                 add(found.setdefault(min(owners), {}), agent.total.unreserved.scalars)
         return found
 
-    def total(self, framework_id: str, role: str) -> Amounts:
+    def total(self, framework_id: str, role: str) -> Quantities:
         """Return the framework's total needs in the role."""
         demand = self._demands.get(framework_id, {}).get(role)
         return demand.total if demand is not None else _NOTHING
 
-    def lacks(self, framework_id: str, role: str, view: ClusterView) -> Amounts:
+    def lacks(self, framework_id: str, role: str, view: ClusterView) -> Quantities:
         """Return the framework's unmet needs in the role, as scalars."""
         held = view.held(framework_id, role)
         wanted = self.total(framework_id, role).items()
         return {name: m - held.get(name, 0) for name, m in wanted if m > held.get(name, 0)}
 
-    def _states_needs(self, framework_id: str, role: str) -> bool:
+    def _declares_needs(self, framework_id: str, role: str) -> bool:
         return role in self._demands.get(framework_id, ())
 
-    def _is_coming(self, contender: Contender, lacking: Mapping[Bundle, int]) -> bool:
+    def _is_covered(self, contender: Contender, lacking: Mapping[Bundle, int]) -> bool:
         """Return whether existing holds cover all of the contender's unmet needs."""
         kept: dict[Bundle, int] = {}
         for hold in self.progress.holds:
@@ -398,16 +405,16 @@ class Revoker:
                     kept[bundle] = kept.get(bundle, 0) + 1
         return all(kept.get(bundle, 0) >= count for bundle, count in lacking.items())
 
-    def _is_ripe(self, contender: Contender, now_s: float) -> bool:
+    def _is_due(self, contender: Contender, now_s: float) -> bool:
         key = contender.framework_id, contender.role
-        return self._due_s(key, self._lacks[key]) <= now_s
+        return self._due_s(key, self._shortfalls[key]) <= now_s
 
     def _round(
         self,
         window: Sequence[AgentRow],
         view: ClusterView,
         now_s: float,
-        room: Room,
+        headroom: Headroom,
         outranks: Outranks,
         on_failure: OnFailure,
     ) -> Round:
@@ -424,11 +431,11 @@ class Revoker:
             )
 
         planned = Round(
-            Scene(view, window, guarantees, self.progress.holds),
+            RoundInput(view, window, guarantees, self.progress.holds),
             spare,
-            Chooser(view, spare, self._policy, now_s, on_failure),
+            VictimSelector(view, spare, self._policy, now_s, on_failure),
             Rules(
-                room,
+                headroom,
                 strict,
                 lambda tenant: now_s - tenant.since_s >= patience_s,
                 self._options.revocation_cap,
@@ -447,7 +454,7 @@ class Revoker:
         agents where a wanted bundle is free, and a rotating window of the rest.
         """
         agents = self._agents
-        if len(agents) <= _AT_ONCE:
+        if len(agents) <= _WINDOW_SIZE:
             return list(agents.values())
         named = {
             bundle.agent_id
@@ -457,15 +464,19 @@ class Revoker:
         }
         named.update(hold.agent_id for hold in self.progress.holds)
         start = self._cursor % len(agents)
-        self._cursor = start + _AT_ONCE
-        ring = [*islice(agents, start, start + _AT_ONCE)]
-        ring += islice(agents, _AT_ONCE - len(ring))
-        roomy = islice(self._roomy(view, wanted), _AT_ONCE)
-        return [agents[one] for one in dict.fromkeys((*named, *roomy, *ring)) if one in agents]
+        self._cursor = start + _WINDOW_SIZE
+        ring = [*islice(agents, start, start + _WINDOW_SIZE)]
+        ring += islice(agents, _WINDOW_SIZE - len(ring))
+        with_capacity = islice(self._agents_with_capacity(view, wanted), _WINDOW_SIZE)
+        return [
+            agents[one] for one in dict.fromkeys((*named, *with_capacity, *ring)) if one in agents
+        ]
 
-    def _roomy(self, view: ClusterView, wanted: Sequence[Resources]) -> Iterator[str]:
+    def _agents_with_capacity(
+        self, view: ClusterView, wanted: Sequence[Resources]
+    ) -> Iterator[str]:
         """Yield agents where a wanted bundle is already free, so that no task is revoked for it."""
-        for agent_id in islice(self._open, _OPEN):
+        for agent_id in islice(self._open, _MAX_OPEN_AGENTS):
             try:
                 free = view.free(agent_id)
             except Exception:  # Reported when a cycle reaches this agent.

@@ -6,18 +6,18 @@ from collections.abc import Collection, Iterable
 from typing import Protocol
 
 from master.allocator.revocation.guarantees import Guarantees
-from master.allocator.revocation.quantities import Amounts, add, dominant
+from master.allocator.revocation.quantities import Quantities, add, dominant
 from mesos_py.allocation import ClusterView, Tenant
 
 
-class Stated(Protocol):
+class DeclaredNeeds(Protocol):
     """A source of frameworks' roles and declared needs."""
 
     def roles(self, framework_id: str) -> Iterable[str]:
         """Return the framework's current and former roles; empty if it is unknown."""
         ...
 
-    def total(self, framework_id: str, role: str) -> Amounts:
+    def total(self, framework_id: str, role: str) -> Quantities:
         """Return the framework's total needs in the role."""
         ...
 
@@ -33,35 +33,39 @@ class Spare:
     """
 
     def __init__(
-        self, frameworks: Iterable[str], view: ClusterView, guarantees: Guarantees, stated: Stated
+        self,
+        frameworks: Iterable[str],
+        view: ClusterView,
+        guarantees: Guarantees,
+        declared: DeclaredNeeds,
     ) -> None:
         self._frameworks = frameworks
         self._view = view
         self._guarantees = guarantees
-        self._stated = stated
+        self._declared = declared
         # Remaining holdings of each framework, per role and in total.
         self._held: dict[str, dict[str, dict[str, int]]] = {}
-        self._in_all: dict[str, dict[str, int]] = {}
+        self._held_total: dict[str, dict[str, int]] = {}
         self._floors: dict[tuple[str, str, str, bool], tuple[int, int]] = {}
         # Number of victims by (framework, role, resource name).
-        self._going: dict[tuple[str, str, str], int] = {}
+        self._victim_counts: dict[tuple[str, str, str], int] = {}
         self._total = view.cluster_total()
         # Free cluster-wide once the plan is complete.
         self._free = dict(self._total)
         for framework_id in frameworks:
-            for amounts in self._of(framework_id).values():
+            for amounts in self._holdings(framework_id).values():
                 self.use(amounts)
 
     def take(self, tenant: Tenant, sign: int = 1) -> None:
-        held = self._of(tenant.framework_id)
+        held = self._holdings(tenant.framework_id)
         add(held.setdefault(tenant.role, {}), tenant.resources.scalars, -sign)
-        add(self._in_all[tenant.framework_id], tenant.resources.scalars, -sign)
+        add(self._held_total[tenant.framework_id], tenant.resources.scalars, -sign)
         self.use(tenant.resources.scalars, -sign)
         for name in tenant.resources.scalars:
             key = tenant.framework_id, tenant.role, name
-            self._going[key] = self._going.get(key, 0) + sign
+            self._victim_counts[key] = self._victim_counts.get(key, 0) + sign
 
-    def keeps_promises(self, victims: Collection[Tenant] = ()) -> bool:
+    def preserves_guarantees(self, victims: Collection[Tenant] = ()) -> bool:
         """Return whether free resources would still cover every victim's guarantee.
 
         The check includes both the planned victims and the additional `victims`.
@@ -69,7 +73,7 @@ class Spare:
         for tenant in victims:
             self.take(tenant)
         lacking: dict[str, int] = {}
-        for (framework_id, role, name), count in self._going.items():
+        for (framework_id, role, name), count in self._victim_counts.items():
             if count > 0:
                 below = -self.of(framework_id, role, name, strict=False)
                 lacking[name] = lacking.get(name, 0) + max(0, below)
@@ -78,7 +82,7 @@ class Spare:
             self.take(tenant, -1)
         return kept
 
-    def use(self, amounts: Amounts, sign: int = 1) -> None:
+    def use(self, amounts: Quantities, sign: int = 1) -> None:
         """Deduct scalars from the cluster's free total."""
         add(self._free, amounts, -sign)
 
@@ -91,63 +95,63 @@ class Spare:
         return True
 
     def of(self, framework_id: str, role: str, name: str, strict: bool) -> int:
-        held = self._of(framework_id)
+        held = self._holdings(framework_id)
         own = held[role].get(name, 0) if role in held else 0
         key = framework_id, role, name, strict
         floors = self._floors.get(key)
         if floors is None:
             floors = self._floors[key] = self._find_floors(framework_id, role, name, strict)
-        return min(own - floors[0], self._in_all[framework_id].get(name, 0) - floors[1])
+        return min(own - floors[0], self._held_total[framework_id].get(name, 0) - floors[1])
 
     def _find_floors(
         self, framework_id: str, role: str, name: str, strict: bool
     ) -> tuple[int, int]:
         """Return the framework's protected minimum in the role and across all its roles."""
         own = self._guarantees.of(framework_id, role).get(name, 0)
-        in_all = self._guarantees.of_framework(framework_id).get(name, 0)
+        overall = self._guarantees.of_framework(framework_id).get(name, 0)
         if strict:
-            own = max(own, self._stated.total(framework_id, role).get(name, 0))
-            roles = self._of(framework_id)
-            needed = sum(self._stated.total(framework_id, one).get(name, 0) for one in roles)
-            in_all = max(in_all, needed)
-        return own, in_all
+            own = max(own, self._declared.total(framework_id, role).get(name, 0))
+            roles = self._holdings(framework_id)
+            needed = sum(self._declared.total(framework_id, one).get(name, 0) for one in roles)
+            overall = max(overall, needed)
+        return own, overall
 
-    def is_any_above(self, but: str, names: Iterable[str]) -> bool:
+    def is_any_above(self, excluded: str, names: Iterable[str]) -> bool:
         """Return whether another framework exceeds its guarantee of any named resource."""
         wanted = list(names)
         return any(
             self.of(framework_id, role, name, strict=False) > 0
             for framework_id in self._frameworks
-            if framework_id != but
-            for role in self._of(framework_id)
+            if framework_id != excluded
+            for role in self._holdings(framework_id)
             for name in wanted
         )
 
-    def over(self, framework_id: str) -> float:
+    def excess_share(self, framework_id: str) -> float:
         """Return the framework's excess over its guarantee as a dominant cluster share."""
-        self._of(framework_id)
+        self._holdings(framework_id)
         floor = self._guarantees.of_framework(framework_id)
         above = {
             name: milli - floor.get(name, 0)
-            for name, milli in self._in_all[framework_id].items()
+            for name, milli in self._held_total[framework_id].items()
             if name in floor
         }
         return max(0.0, dominant(above, self._total))
 
-    def _of(self, framework_id: str) -> dict[str, dict[str, int]]:
+    def _holdings(self, framework_id: str) -> dict[str, dict[str, int]]:
         """Return the framework's holdings by role; empty if they are unknown or unreadable."""
         held = self._held.get(framework_id)
         if held is None:
             try:
                 held = {
                     role: dict(self._view.held(framework_id, role))
-                    for role in self._stated.roles(framework_id)
+                    for role in self._declared.roles(framework_id)
                 }
             except Exception:  # Reported when guarantees are computed.
                 held = {}
-            in_all: dict[str, int] = {}
+            overall: dict[str, int] = {}
             for amounts in held.values():
-                add(in_all, amounts)
+                add(overall, amounts)
             self._held[framework_id] = held
-            self._in_all[framework_id] = in_all
+            self._held_total[framework_id] = overall
         return held

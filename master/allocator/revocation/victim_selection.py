@@ -23,7 +23,7 @@ class Choice:
     victims: tuple[Tenant, ...]
 
 
-class Chooser:
+class VictimSelector:
     """A greedy search for the cheapest set of victims on one agent."""
 
     def __init__(
@@ -43,7 +43,7 @@ class Chooser:
     def choose(
         self,
         bundle: Resources,
-        room: Resources,
+        available: Resources,
         tenants: Iterable[Tenant],
         strict_for: Callable[[Tenant], bool],
     ) -> Choice | None:
@@ -52,7 +52,7 @@ class Chooser:
         `strict_for` selects which floor protects a tenant's framework (see `Spare`).
         """
         short = [
-            name for name, milli in bundle.scalars.items() if room.scalars.get(name, 0) < milli
+            name for name, milli in bundle.scalars.items() if available.scalars.get(name, 0) < milli
         ]
         useful = [
             (tenant, strict)
@@ -60,12 +60,12 @@ class Chooser:
             if _helps(tenant, bundle, short)
             and self._spare.allows(tenant, short, strict := strict_for(tenant))
         ]
-        cheap = self._picked(bundle, room, useful, short)
+        cheap = self._pick_greedily(bundle, available, useful, short)
         if cheap is None or len(cheap.victims) == 1:
             return cheap
         # Cheapest-first may pick many small tasks where one large task suffices.
-        large = sorted(useful, key=lambda item: -_part(item[0], bundle, short))
-        few = self._picked(bundle, room, large, short, in_order=True)
+        large = sorted(useful, key=lambda item: -_coverage(item[0], bundle, short))
+        few = self._pick_greedily(bundle, available, large, short, in_order=True)
         if few is None:
             return cheap
         return min(cheap, few, key=lambda choice: (choice.cost, len(choice.victims)))
@@ -78,7 +78,7 @@ class Chooser:
             tenant,
             max(0.0, self.now_s - tenant.since_s),
             self.share(tenant),
-            self._spare.over(tenant.framework_id),
+            self._spare.excess_share(tenant.framework_id),
         )
         try:
             return self._policy(victim)
@@ -89,10 +89,10 @@ class Chooser:
     def share(self, tenant: Tenant) -> float:
         return dominant(tenant.resources.scalars, self._total)
 
-    def _picked(
+    def _pick_greedily(
         self,
         bundle: Resources,
-        room: Resources,
+        available: Resources,
         useful: Sequence[tuple[Tenant, bool]],
         short: Sequence[str],
         in_order: bool = False,
@@ -100,11 +100,11 @@ class Chooser:
         picked: list[tuple[float, Tenant]] = []
         left = {tenant.task_id or id(tenant): (tenant, strict) for tenant, strict in useful}
         costs = {key: self.cost(tenant) for key, (tenant, _) in left.items()}
-        while left and not room.contains(bundle):
+        while left and not available.contains(bundle):
             key = (
                 next(iter(left))
                 if in_order
-                else min(left, key=lambda one: _first(costs, left, one))
+                else min(left, key=lambda one: _victim_key(costs, left, one))
             )
             tenant, strict = left.pop(key)
             cost = costs[key]
@@ -112,25 +112,25 @@ class Chooser:
                 continue
             self._spare.take(tenant)
             picked.append((cost, tenant))
-            room = room + tenant.resources
+            available = available + tenant.resources
             # Costs may depend on how far the framework is above its guarantee.
-            for other, (mate, _) in left.items():
-                if mate.framework_id == tenant.framework_id:
-                    costs[other] = self.cost(mate)
+            for other, (sibling, _) in left.items():
+                if sibling.framework_id == tenant.framework_id:
+                    costs[other] = self.cost(sibling)
         for _, tenant in picked:
             self._spare.take(tenant, -1)
-        if not room.contains(bundle):
+        if not available.contains(bundle):
             return None
-        return _pruned(bundle, room, picked)
+        return _pruned(bundle, available, picked)
 
 
-def _pruned(bundle: Resources, room: Resources, picked: list[tuple[float, Tenant]]) -> Choice:
+def _pruned(bundle: Resources, available: Resources, picked: list[tuple[float, Tenant]]) -> Choice:
     """Drop unnecessary victims, most expensive first."""
     kept = sorted(picked, key=lambda item: (-item[0], item[1].since_s, item[1].task_id))
     for item in list(kept):
-        less = room - item[1].resources
+        less = available - item[1].resources
         if less.contains(bundle):
-            room = less
+            available = less
             kept.remove(item)
     return Choice(sum(cost for cost, _ in kept), tuple(tenant for _, tenant in reversed(kept)))
 
@@ -144,13 +144,13 @@ def _helps(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> bool:
     )
 
 
-def _part(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> float:
+def _coverage(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> float:
     """Score a tenant by the fraction of each contended resource that it would supply."""
     scalars = tenant.resources.scalars
     return sum(min(1.0, scalars.get(name, 0) / bundle.scalars[name]) for name in short)
 
 
-def _first(
+def _victim_key(
     costs: dict[str | int, float | None],
     left: dict[str | int, tuple[Tenant, bool]],
     key: str | int,

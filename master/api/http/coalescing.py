@@ -10,29 +10,29 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable
 
 
-class Batches:
+class Coalescer:
     """A queue of response computations shared by key. Use only from the event loop thread."""
 
     def __init__(self) -> None:
-        self._one = asyncio.Lock()
+        self._lock = asyncio.Lock()
         # Computations that have not started.
         self._waiting: dict[Hashable, asyncio.Task[bytes]] = {}
 
     async def get(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> bytes:
         """Join the queued computation for `key`, or queue `make`, and await the result."""
-        making = self._waiting.get(key)
-        if making is None:
-            making = self._waiting[key] = asyncio.create_task(self._make(key, make))
-            making.add_done_callback(_told)
+        task = self._waiting.get(key)
+        if task is None:
+            task = self._waiting[key] = asyncio.create_task(self._make(key, make))
+            task.add_done_callback(_retrieve_exception)
         # One caller disconnecting must not cancel the computation for the others.
-        return await asyncio.shield(making)
+        return await asyncio.shield(task)
 
     async def _make(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> bytes:
-        async with self._one:
+        async with self._lock:
             del self._waiting[key]
             return await make()
 
 
-def _told(done: asyncio.Task[bytes]) -> None:
+def _retrieve_exception(done: asyncio.Task[bytes]) -> None:
     if not done.cancelled():
         done.exception()  # Mark it as retrieved, in case no waiter is left.

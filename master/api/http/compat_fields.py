@@ -15,30 +15,30 @@ from mesos_py.v1 import types_pb2 as pb
 AGENT_PATH = "/slave(1)"
 
 
-def refined(info: pb.FrameworkInfo) -> bool:
+def supports_refinement(info: pb.FrameworkInfo) -> bool:
     """Return whether the framework has the RESERVATION_REFINEMENT capability."""
     newer = pb.FrameworkInfo.Capability.RESERVATION_REFINEMENT
     return any(capability.type == newer for capability in info.capabilities)
 
 
-def dressed(
+def with_compat_fields(
     event: sched.Event,
     agent_of: Callable[[str], pb.AgentInfo | None],
     *,
-    newer_resources: bool,
-    ours: bool,
+    refined_resources: bool,
+    extensions: bool,
 ) -> sched.Event | None:
     """Return the event with compatibility fields, or None if this client must not receive it."""
     if event.type == sched.Event.OFFERS:
-        made = sched.Event()
-        made.CopyFrom(event)
-        for offer in made.offers.offers:
-            _put_url(offer, agent_of(offer.agent_id.value))
-            if not newer_resources:
-                _put_roles(offer.resources)
-        return made
+        result = sched.Event()
+        result.CopyFrom(event)
+        for offer in result.offers.offers:
+            _set_url(offer, agent_of(offer.agent_id.value))
+            if not refined_resources:
+                _set_default_roles(offer.resources)
+        return result
     if event.type == sched.Event.INVERSE_OFFERS:
-        return _inverse(event, agent_of, newer_resources=newer_resources, ours=ours)
+        return _inverse(event, agent_of, refined_resources=refined_resources, extensions=extensions)
     return event
 
 
@@ -46,23 +46,23 @@ def _inverse(
     event: sched.Event,
     agent_of: Callable[[str], pb.AgentInfo | None],
     *,
-    newer_resources: bool,
-    ours: bool,
+    refined_resources: bool,
+    extensions: bool,
 ) -> sched.Event | None:
-    made = sched.Event(type=sched.Event.INVERSE_OFFERS)
+    result = sched.Event(type=sched.Event.INVERSE_OFFERS)
     for offer in event.inverse_offers.inverse_offers:
         # An inverse offer without unavailability is a revocation, which Mesos clients do not
         # understand. For them, the master chooses the victims.
-        if ours or offer.HasField("unavailability"):
-            kept = made.inverse_offers.inverse_offers.add()
-            kept.CopyFrom(offer)
-            _put_url(kept, agent_of(offer.agent_id.value))
-            if not newer_resources:
-                _put_roles(kept.resources)
-    return made if made.inverse_offers.inverse_offers else None
+        if extensions or offer.HasField("unavailability"):
+            copy = result.inverse_offers.inverse_offers.add()
+            copy.CopyFrom(offer)
+            _set_url(copy, agent_of(offer.agent_id.value))
+            if not refined_resources:
+                _set_default_roles(copy.resources)
+    return result if result.inverse_offers.inverse_offers else None
 
 
-def _put_url(offer: pb.Offer | pb.InverseOffer, agent: pb.AgentInfo | None) -> None:
+def _set_url(offer: pb.Offer | pb.InverseOffer, agent: pb.AgentInfo | None) -> None:
     if agent is None or not agent.http_port:
         return
     url = offer.url
@@ -74,7 +74,7 @@ def _put_url(offer: pb.Offer | pb.InverseOffer, agent: pb.AgentInfo | None) -> N
     url.path = AGENT_PATH
 
 
-def _put_roles(resources: Iterable[pb.Resource]) -> None:
+def _set_default_roles(resources: Iterable[pb.Resource]) -> None:
     for resource in resources:
         if not resource.reservations and not resource.HasField("role"):
             resource.role = "*"

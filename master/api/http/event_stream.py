@@ -9,7 +9,7 @@ from typing import Final
 from aiohttp import web
 
 from master.api.http import responses
-from master.api.http.coalescing import Batches
+from master.api.http.coalescing import Coalescer
 from master.api.operator.events import Subscriber
 from master.api.operator.service import OperatorService
 from mesos_py.http import recordio
@@ -31,7 +31,7 @@ _ENCODERS: Final = {media: _encoder(media) for media in Media}
 
 
 async def subscribe(
-    operator: OperatorService, request: web.Request, media: Media, batches: Batches
+    operator: OperatorService, request: web.Request, media: Media, coalescer: Coalescer
 ) -> web.StreamResponse:
     """Stream events until the client disconnects or falls behind, or leadership ends."""
     encode = _ENCODERS[media]
@@ -41,7 +41,7 @@ async def subscribe(
     # Join before taking the snapshot, so that no later event is missed.
     operator.events.join(subscriber)
     try:
-        first = await batches.get(
+        first = await coalescer.get(
             (operator, "SUBSCRIBED", media), lambda: _subscribed(operator, media, interval_s)
         )
         subscriber.begin(recordio.framed(first), beat)
@@ -49,7 +49,7 @@ async def subscribe(
             request,
             subscriber.queue,
             {"Content-Type": media.value},
-            may_write=operator.certain,
+            may_write=operator.wait_for_lease,
             heartbeat=Heartbeat(beat, interval_s),
         )
     finally:

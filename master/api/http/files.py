@@ -71,9 +71,9 @@ class MasterFiles:
         return Response(type=Response.LIST_FILES, list_files=Response.ListFiles())
 
     def read_file(self, call: Call) -> Response:
-        asked = call.read_file
-        length = asked.length if asked.HasField("length") else None
-        size, data = self._read(asked.path, asked.offset, length)
+        payload = call.read_file
+        length = payload.length if payload.HasField("length") else None
+        size, data = self._read(payload.path, payload.offset, length)
         found = Response.ReadFile(size=size, data=data)
         return Response(type=Response.READ_FILE, read_file=found)
 

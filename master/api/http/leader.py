@@ -5,7 +5,7 @@ from __future__ import annotations
 from aiohttp import web
 
 from master.api.operator.service import OperatorService
-from master.api.server import Leading
+from master.api.server import LeaderState
 from master.api.stream_handler import Streams
 from mesos_py.base.address import Address
 from mesos_py.http.error_responses import HttpRefusal
@@ -19,27 +19,27 @@ def redirect(leader: Address, path: str) -> HttpRefusal:
     )
 
 
-def require_leading(leading: Leading, request: web.Request) -> Streams:
+def require_leading(leader_state: LeaderState, request: web.Request) -> Streams:
     """Return the stream handlers of the current term.
 
     Raises HttpRefusal: 307 if another master leads, 503 if no leader is known or ready.
     """
-    if leading.streams is not None:
-        return leading.streams
-    raise _not_leading(leading, request)
+    if leader_state.streams is not None:
+        return leader_state.streams
+    raise _not_leading(leader_state, request)
 
 
-def require_operator(leading: Leading, request: web.Request) -> OperatorService:
+def require_operator(leader_state: LeaderState, request: web.Request) -> OperatorService:
     """Return the current term's operator service. Raises like `require_leading`."""
-    if leading.operator is not None:
-        return leading.operator
-    raise _not_leading(leading, request)
+    if leader_state.operator is not None:
+        return leader_state.operator
+    raise _not_leading(leader_state, request)
 
 
-def _not_leading(leading: Leading, request: web.Request) -> HttpRefusal:
-    leader = leading.http_of_other()
+def _not_leading(leader_state: LeaderState, request: web.Request) -> HttpRefusal:
+    leader = leader_state.other_leader_http()
     if leader is not None:
         return redirect(leader, str(request.rel_url.raw_path_qs))
-    if leading.detected is None:
+    if leader_state.detected is None:
         return HttpRefusal(503, "No leader elected")
     return HttpRefusal(503, "this master is not ready to lead yet")

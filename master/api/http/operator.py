@@ -8,12 +8,12 @@ from typing import Final, TypeAlias
 from aiohttp import web
 
 from master.api.http import responses
-from master.api.http.coalescing import Batches
+from master.api.http.coalescing import Coalescer
 from master.api.http.event_stream import subscribe
 from master.api.http.files import MasterFiles
 from master.api.http.leader import require_operator
 from master.api.operator.service import OperatorService
-from master.api.server import Leading
+from master.api.server import LeaderState
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media, accepted_media, content_media
@@ -23,16 +23,16 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
 Call: Final = op.Call
-Body: TypeAlias = Callable[[web.Request], Awaitable[bytes]]
+BodyReader: TypeAlias = Callable[[web.Request], Awaitable[bytes]]
 # Supplies the values for GET_METRICS, under their Mesos names.
-Numbers: TypeAlias = Callable[[], dict[str, float]]
+MetricsSource: TypeAlias = Callable[[], dict[str, float]]
 
 # Mesos call types that this master does not implement.
-_NOT_THERE: Final = {
+_UNSUPPORTED: Final = {
     Call.UNKNOWN: "is not a valid call",
 }
 # Calls with potentially large responses that are identical for all clients.
-_LONG: Final = frozenset(
+_LARGE_CALLS: Final = frozenset(
     {
         Call.GET_STATE,
         Call.GET_AGENTS,
@@ -41,7 +41,7 @@ _LONG: Final = frozenset(
         Call.GET_TASKS,
     }
 )
-_OF_FILES: Final = {
+_FILE_HANDLERS: Final = {
     Call.LIST_FILES: MasterFiles.list_files,
     Call.READ_FILE: MasterFiles.read_file,
 }
@@ -76,41 +76,43 @@ _BAD_REQUEST: Final = frozenset(
 class OperatorApi:
     """The handler for POST /api/v1."""
 
-    def __init__(self, leading: Leading, body: Body, numbers: Numbers, files: MasterFiles) -> None:
-        self._leading = leading
+    def __init__(
+        self, leader_state: LeaderState, body: BodyReader, stats: MetricsSource, files: MasterFiles
+    ) -> None:
+        self._leader_state = leader_state
         self._body = body
-        self._numbers = numbers
+        self._read_metrics = stats
         self._files = files
-        self._batches = Batches()
+        self._coalescer = Coalescer()
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
         """Handle an operator call. Raises MesosPyError if it is rejected."""
-        require_operator(self._leading, request)
+        require_operator(self._leader_state, request)
         if request.method != "POST":
             raise not_allowed(request.method, "POST")
         media = content_media(request.headers)
         data = await self._body(request)
         call = read_call(media, data)
-        of_files = read_files_call(media, data, call)
+        file_call = read_files_call(media, data, call)
         accepted = accepted_media(request.headers)
-        if of_files is not None:
-            answering = _OF_FILES[call.type]
-            return _with_body(accepted.dumps(answering(self._files, of_files)), accepted)
+        if file_call is not None:
+            handler = _FILE_HANDLERS[call.type]
+            return _with_body(accepted.dumps(handler(self._files, file_call)), accepted)
         if call.type == Call.GET_METRICS:
-            return await _answer(self._metrics(), accepted)
+            return await _respond(self._metrics(), accepted)
         # Leadership may have ended while the body was being read.
-        operator = require_operator(self._leading, request)
+        operator = require_operator(self._leader_state, request)
         if call.type == Call.SUBSCRIBE:
-            return await subscribe(operator, request, accepted, self._batches)
-        if call.type in _LONG and not call.HasField("get_tasks"):
+            return await subscribe(operator, request, accepted, self._coalescer)
+        if call.type in _LARGE_CALLS and not call.HasField("get_tasks"):
             key = (operator, call.type, accepted)
-            data = await self._batches.get(key, lambda: _written(operator, call, accepted))
+            data = await self._coalescer.get(key, lambda: _render(operator, call, accepted))
             return _with_body(data, accepted)
-        return await carry_out(operator, call, accepted)
+        return await execute(operator, call, accepted)
 
     def _metrics(self) -> op.Response:
-        numbers = sorted(self._numbers().items())
-        metrics = [pb.Metric(name=name, value=value) for name, value in numbers]
+        stats = sorted(self._read_metrics().items())
+        metrics = [pb.Metric(name=name, value=value) for name, value in stats]
         found = op.Response.GetMetrics(metrics=metrics)
         return op.Response(type=op.Response.GET_METRICS, get_metrics=found)
 
@@ -120,9 +122,9 @@ def read_call(media: Media, data: bytes) -> op.Call:
     call = media.loads(op.Call, data)
     if not call.HasField("type"):
         raise InvalidValue("type", "", "is missing")
-    if call.type in _NOT_THERE:
+    if call.type in _UNSUPPORTED:
         name = Call.Type.Name(call.type)
-        raise HttpRefusal(501, f"type: {name}: {_NOT_THERE[call.type]}")
+        raise HttpRefusal(501, f"type: {name}: {_UNSUPPORTED[call.type]}")
     if call.type in Call.Type.values():
         member = Call.Type.Name(call.type).lower()
         given = {field.name for field, _ in call.ListFields()}
@@ -137,7 +139,7 @@ def read_files_call(media: Media, data: bytes, call: op.Call) -> agent_operator_
 
     Raises InvalidValue if the payload is missing.
     """
-    if call.type not in _OF_FILES:
+    if call.type not in _FILE_HANDLERS:
         return None
     found = media.loads(agent_operator_pb2.Call, data)
     member = Call.Type.Name(call.type).lower()
@@ -146,7 +148,7 @@ def read_files_call(media: Media, data: bytes, call: op.Call) -> agent_operator_
     return found
 
 
-async def carry_out(operator: OperatorService, call: op.Call, media: Media) -> web.Response:
+async def execute(operator: OperatorService, call: op.Call, media: Media) -> web.Response:
     """Execute an operator call and build its HTTP response, which is empty for mutations.
 
     Raises MesosPyError with the status code that Mesos uses.
@@ -154,19 +156,19 @@ async def carry_out(operator: OperatorService, call: op.Call, media: Media) -> w
     try:
         response = await operator.answer(call)
     except MesosPyError as error:
-        raise _as_mesos_says(call, error) from None
+        raise _to_mesos_error(call, error) from None
     if call.type in _ACCEPTED:
         return empty(202)
-    return await _answer(response, media)
+    return await _respond(response, media)
 
 
-async def _written(operator: OperatorService, call: op.Call, media: Media) -> bytes:
+async def _render(operator: OperatorService, call: op.Call, media: Media) -> bytes:
     response = await operator.answer(call)
     await responses.as_mesos(response)
-    return await responses.body(response, media)
+    return await responses.encode_body(response, media)
 
 
-def _as_mesos_says(call: op.Call, error: MesosPyError) -> MesosPyError:
+def _to_mesos_error(call: op.Call, error: MesosPyError) -> MesosPyError:
     wrong = isinstance(error, (NotFound, Conflict)) and error.fields.get("registered", True)
     if wrong and call.type in _BAD_REQUEST:
         return HttpRefusal(400, error.message)
@@ -175,11 +177,11 @@ def _as_mesos_says(call: op.Call, error: MesosPyError) -> MesosPyError:
     return error
 
 
-async def _answer(response: op.Response, media: Media) -> web.Response:
+async def _respond(response: op.Response, media: Media) -> web.Response:
     if response.type == op.Response.DONE:
         return empty(200)
     await responses.as_mesos(response)
-    return _with_body(await responses.body(response, media), media)
+    return _with_body(await responses.encode_body(response, media), media)
 
 
 def _with_body(data: bytes, media: Media) -> web.Response:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from master.api.http.files import MasterFiles
-from master.api.http.operator import Body, OperatorApi
-from master.api.http.v0_calls import OlderCalls
-from master.api.http.v0_routes import OlderEndpoints
-from master.api.server import Leading
+from master.api.http.operator import BodyReader, OperatorApi
+from master.api.http.v0_calls import V0Calls
+from master.api.http.v0_routes import V0Endpoints
+from master.api.server import LeaderState
 from mesos_py.http import help, log_toggle
 from mesos_py.http.help import Help
 from mesos_py.http.log_file import OwnLog
@@ -16,10 +16,10 @@ from mesos_py.http.log_toggle import LoggingToggle
 from mesos_py.http.server import Routes
 
 
-def add_operators(
+def add_operator_routes(
     routes: Routes,
-    leading: Leading,
-    body: Body,
+    leader_state: LeaderState,
+    body: BodyReader,
     flags: Mapping[str, str],
     render: Callable[[], bytes] | None = None,
     log: OwnLog | None = None,
@@ -29,11 +29,11 @@ def add_operators(
     `body` reads a request body, `render` produces the Prometheus page at /metrics, and `log` is the
     master's log file (stderr by default).
     """
-    older = OlderEndpoints(leading, flags, render)
-    older.add_to(routes)
-    OlderCalls(leading, body).add_to(routes)
+    v0 = V0Endpoints(leader_state, flags, render)
+    v0.add_to(routes)
+    V0Calls(leader_state, body).add_to(routes)
     files = MasterFiles(log)
     files.add_to(routes)
-    routes.add("/api/v1", OperatorApi(leading, body, older.numbers, files).answer)
+    routes.add("/api/v1", OperatorApi(leader_state, body, v0.metric_values, files).answer)
     routes.add(log_toggle.PATH, LoggingToggle().answer)
     routes.add(help.PATH, Help(routes).answer)

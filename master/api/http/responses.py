@@ -21,7 +21,7 @@ from mesos_py.version import MESOS_VERSION
 Response: Final = op.Response
 
 # Responses that contain potentially long lists.
-_LONG: Final = frozenset(
+_LARGE_RESPONSES: Final = frozenset(
     {
         Response.GET_STATE,
         Response.GET_AGENTS,
@@ -31,9 +31,14 @@ _LONG: Final = frozenset(
     }
 )
 # Agent states that Mesos omits from its agent list.
-_NOT_THERE: Final = frozenset({"unreachable", "gone", "expected"})
+_UNLISTED_STATES: Final = frozenset({"unreachable", "gone", "expected"})
 # Framework fields that appear in listings but not in events.
-_NOT_TOLD: Final = ("offers", "inverse_offers", "allocated_resources", "offered_resources")
+_OMITTED_FROM_EVENTS: Final = (
+    "offers",
+    "inverse_offers",
+    "allocated_resources",
+    "offered_resources",
+)
 
 
 async def as_mesos(response: op.Response, slice_s: float = SLICE_S) -> None:
@@ -65,9 +70,9 @@ def event_as_mesos(event: op.Event) -> None:
         case op.Event.AGENT_ADDED:
             _agent_as_mesos(event.agent_added.agent)
         case op.Event.FRAMEWORK_ADDED:
-            _framework_told(event.framework_added.framework)
+            _framework_event_as_mesos(event.framework_added.framework)
         case op.Event.FRAMEWORK_UPDATED:
-            _framework_told(event.framework_updated.framework)
+            _framework_event_as_mesos(event.framework_updated.framework)
 
 
 async def _tasks_as_mesos(found: op.Response.GetTasks, slice_s: float) -> None:
@@ -91,15 +96,15 @@ def _framework_as_mesos(framework: op.Response.GetFrameworks.Framework) -> None:
     """Add the fields that Mesos includes in framework listings."""
     if not framework.HasField("reregistered_time"):
         framework.reregistered_time.CopyFrom(framework.registered_time)
-    _with_role(framework.allocated_resources)
-    _with_role(framework.offered_resources)
+    _add_legacy_roles(framework.allocated_resources)
+    _add_legacy_roles(framework.offered_resources)
 
 
-def _framework_told(framework: op.Response.GetFrameworks.Framework) -> None:
+def _framework_event_as_mesos(framework: op.Response.GetFrameworks.Framework) -> None:
     """Convert a framework for an event: all timestamps, but no offers or resources."""
     _framework_as_mesos(framework)
     framework.unregistered_time.SetInParent()
-    for name in _NOT_TOLD:
+    for name in _OMITTED_FROM_EVENTS:
         framework.ClearField(name)
 
 
@@ -107,7 +112,7 @@ async def _agents_as_mesos(found: op.Response.GetAgents, slice_s: float) -> None
     """Drop unreachable and gone agents, and move expected ones to `recovered_agents`."""
     agents = found.agents
     await sliced(_agent_as_mesos, agents, slice_s)
-    away = [at for at, agent in enumerate(agents) if agent.state in _NOT_THERE]
+    away = [at for at, agent in enumerate(agents) if agent.state in _UNLISTED_STATES]
     expected = [agents[at].agent_info for at in away if agents[at].state == "expected"]
     found.recovered_agents.extend(expected)
     for at in reversed(away):
@@ -119,22 +124,22 @@ def _agent_as_mesos(agent: op.Response.GetAgents.Agent) -> None:
     info = agent.agent_info
     info.port = http_port(info)
     agent.pid = agent_pid(info)
-    _with_role(agent.total_resources)
-    _with_role(agent.allocated_resources)
-    _with_role(agent.offered_resources)
+    _add_legacy_roles(agent.total_resources)
+    _add_legacy_roles(agent.allocated_resources)
+    _add_legacy_roles(agent.offered_resources)
 
 
-def _with_role(resources: Iterable[pb.Resource]) -> None:
+def _add_legacy_roles(resources: Iterable[pb.Resource]) -> None:
     """Fill in both the legacy and the refined reservation format."""
     for resource in resources:
         put_both_forms(resource)
 
 
-async def body(response: op.Response, media: Media, slice_s: float = SLICE_S) -> bytes:
+async def encode_body(response: op.Response, media: Media, slice_s: float = SLICE_S) -> bytes:
     """Encode a response. The caller must not modify it until this returns."""
-    ours = response.type >= OURS
-    if response.type not in _LONG:
-        return media.dumps(response, ours=ours)
+    extensions = response.type >= OURS
+    if response.type not in _LARGE_RESPONSES:
+        return media.dumps(response, ours=extensions)
     if media is not Media.JSON:
         return await asyncio.to_thread(media.dumps, response)
     members = [f'"type":"{Response.Type.Name(response.type)}"']

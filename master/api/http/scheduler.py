@@ -16,11 +16,11 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
-from master.api.http.compat_fields import refined
+from master.api.http.compat_fields import supports_refinement
 from master.api.http.leader import require_leading
 from master.api.http.scheduler_calls import check_call
-from master.api.http.scheduler_link import Form, SchedulerLink
-from master.api.server import Leading
+from master.api.http.scheduler_link import EventFormat, SchedulerLink
+from master.api.server import LeaderState
 from master.api.stream_handler import Streams
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http import stream
@@ -38,7 +38,7 @@ Call = sched.Call
 REALM: Final = "mesos-master-scheduler"
 STREAM_ID: Final = "Mesos-Stream-Id"
 # Calls whose Accept header is validated.
-_WITH_FORM: Final = frozenset({Call.SUBSCRIBE, Call.RECONCILE_OPERATIONS})
+_CHECK_ACCEPT_HEADER: Final = frozenset({Call.SUBSCRIBE, Call.RECONCILE_OPERATIONS})
 T = TypeVar("T")
 
 
@@ -48,50 +48,50 @@ class SchedulerApi:
     def __init__(
         self,
         server: HttpServer,
-        leading: Leading,
+        leader_state: LeaderState,
         credentials: Credentials | None,
         *,
-        echoed: bool,
+        heartbeat_after_event: bool,
     ) -> None:
         """Create the handler. Without `credentials`, authentication is disabled."""
         self._server = server
-        self._leading = leading
+        self._leader_state = leader_state
         self._credentials = credentials
-        self._echoed = echoed
+        self._heartbeat_after_event = heartbeat_after_event
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
         """Handle a scheduler call. Raises MesosPyError if the request is rejected."""
         principal = self._principal(request)
-        require_leading(self._leading, request)
+        require_leading(self._leader_state, request)
         if request.method != "POST":
             raise not_allowed(request.method, "POST")
         media = content_media(request.headers)
         call = media.loads(sched.Call, await self._server.body(request))
         check_call(call)
-        accepted = accepted_media(request.headers) if call.type in _WITH_FORM else media
+        accepted = accepted_media(request.headers) if call.type in _CHECK_ACCEPT_HEADER else media
         # The term may have changed while the body was being read.
-        streams = require_leading(self._leading, request)
+        streams = require_leading(self._leader_state, request)
         if call.type == Call.SUBSCRIBE:
-            _put_principal(call, principal)
+            _set_principal(call, principal)
             if STREAM_ID in request.headers:
                 given = request.headers[STREAM_ID]
                 raise InvalidValue(STREAM_ID, given, "must not be sent with SUBSCRIBE")
-            form = Form(
+            event_format = EventFormat(
                 accepted,
-                ours=call.subscribe.HasField("protocol_version"),
-                newer_resources=refined(call.subscribe.framework_info),
-                echoed=self._echoed,
+                extensions=call.subscribe.HasField("protocol_version"),
+                refined_resources=supports_refinement(call.subscribe.framework_info),
+                heartbeat_after_event=self._heartbeat_after_event,
             )
-            return await self._subscribe(request, streams, call, form)
+            return await self._subscribe(request, streams, call, event_format)
         stream_id = request.headers.get(STREAM_ID)
-        take = partial(_take, streams, call, principal, stream_id)
+        take = partial(_handle_call, streams, call, principal, stream_id)
         shell = streams.schedulers.shell
-        if shell.certainty.certain() and shell.turns.free():
-            return empty(_certainly(streams, take))
-        taking = asyncio.create_task(_in_turn(streams, take))
-        taking.add_done_callback(_noted)
+        if shell.lease.is_valid() and shell.fair_queue.can_run_now():
+            return empty(_run_as_leader(streams, take))
+        task = asyncio.create_task(_run_queued(streams, take))
+        task.add_done_callback(_retrieve_exception)
         # Execute the call even if the client disconnects right after sending it.
-        return empty(await asyncio.shield(taking))
+        return empty(await asyncio.shield(task))
 
     def _principal(self, request: web.Request) -> str | None:
         if self._credentials is None:
@@ -99,7 +99,7 @@ class SchedulerApi:
         return self._credentials.require(request.headers.get("Authorization"), REALM)
 
     async def _subscribe(
-        self, request: web.Request, streams: Streams, call: Call, form: Form
+        self, request: web.Request, streams: Streams, call: Call, event_format: EventFormat
     ) -> web.StreamResponse:
         shell, links = streams.schedulers.shell, streams.schedulers.links
         stream_id = str(uuid.uuid4())
@@ -109,28 +109,28 @@ class SchedulerApi:
             agent = agents.get(agent_id)
             return agent.info if agent is not None else None
 
-        make = partial(SchedulerLink, form=form, stream_id=stream_id, agent_of=agent_of)
-        shell.turns.hurry()
+        make = partial(
+            SchedulerLink, event_format=event_format, stream_id=stream_id, agent_of=agent_of
+        )
+        shell.fair_queue.shorten_iterations()
         link = links.open_as(make, f"http:{request.remote}", stream.cutter(request))
-        headers = {"Content-Type": form.media.value, STREAM_ID: stream_id}
+        headers = {"Content-Type": event_format.media.value, STREAM_ID: stream_id}
         try:
-            done = await _in_turn(streams, partial(_hand_in, streams, link.number, call))
+            done = await _run_queued(streams, partial(_dispatch, streams, link.number, call))
             if not done:
                 link.queue.close("the call failed; see the master's log")
-            return await stream.respond(
-                request, link.queue, headers, may_write=shell.certainty.wait
-            )
+            return await stream.respond(request, link.queue, headers, may_write=shell.lease.wait)
         finally:
             streams.schedulers.disconnect(link, shell.rearm)
 
 
-def _noted(taking: asyncio.Task[int]) -> None:
+def _retrieve_exception(task: asyncio.Task[int]) -> None:
     """Mark the task's exception as retrieved, in case the client has disconnected."""
-    if not taking.cancelled():
-        taking.exception()
+    if not task.cancelled():
+        task.exception()
 
 
-def _put_principal(call: Call, principal: str | None) -> None:
+def _set_principal(call: Call, principal: str | None) -> None:
     """Default the framework's principal to the authenticated one; reject a mismatch."""
     info = call.subscribe.framework_info
     if principal is None:
@@ -145,32 +145,32 @@ def _put_principal(call: Call, principal: str | None) -> None:
 # --- Calls into the core -------------------------------------------------------------------------
 
 
-async def _in_turn(streams: Streams, step: Callable[[], T]) -> T:
+async def _run_queued(streams: Streams, step: Callable[[], T]) -> T:
     """Run `step` through the fair queue while the leader lease is valid, and return its result.
 
     Raises Unavailable if leadership has ended.
     """
     shell = streams.schedulers.shell
-    if not await shell.certainty.wait():
+    if not await shell.lease.wait():
         raise Unavailable("the leadership has ended; nothing was done")
-    if shell.turns.free():
-        return _certainly(streams, step)
+    if shell.fair_queue.can_run_now():
+        return _run_as_leader(streams, step)
     outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
     def taken() -> bool:
         try:
-            outcome.set_result(_certainly(streams, step))
+            outcome.set_result(_run_as_leader(streams, step))
         except Exception as error:
             outcome.set_exception(error)
         return True
 
-    await shell.turns.take(taken)
+    await shell.fair_queue.take(taken)
     return outcome.result()
 
 
-def _certainly(streams: Streams, step: Callable[[], T]) -> T:
+def _run_as_leader(streams: Streams, step: Callable[[], T]) -> T:
     shell = streams.schedulers.shell
-    if not shell.certainty.certain():
+    if not shell.lease.is_valid():
         # The lease expired while the call was queued.
         raise Unavailable("this master cannot confirm its leadership; nothing was done")
     try:
@@ -179,24 +179,24 @@ def _certainly(streams: Streams, step: Callable[[], T]) -> T:
         shell.rearm()
 
 
-def _hand_in(streams: Streams, link: int, call: Call) -> bool:
-    return streams.schedulers.hand_in_one(link, call)
+def _dispatch(streams: Streams, link: int, call: Call) -> bool:
+    return streams.schedulers.handle_call(link, call)
 
 
-def _take(streams: Streams, call: Call, principal: str | None, stream_id: str | None) -> int:
+def _handle_call(streams: Streams, call: Call, principal: str | None, stream_id: str | None) -> int:
     """Validate a call's stream, pass the call to the core and return the HTTP status."""
-    link = _link(streams, call, principal, stream_id)
+    link = _require_link(streams, call, principal, stream_id)
     # mesos-py clients receive rejections on the stream, as for all other calls.
-    if call.type == Call.UPDATE_FRAMEWORK and not link.form.ours:
+    if call.type == Call.UPDATE_FRAMEWORK and not link.event_format.extensions:
         shell = streams.schedulers.shell
         shell.core.change_framework(call.framework_id.value, call.update_framework, shell.now())
         return 200
-    if not _hand_in(streams, link.number, call):
+    if not _dispatch(streams, link.number, call):
         raise Unavailable("the call failed; see the master's log")
     return 202
 
 
-def _link(
+def _require_link(
     streams: Streams, call: Call, principal: str | None, stream_id: str | None
 ) -> SchedulerLink:
     """Return the calling framework's link, after checking the principal and stream ID."""

@@ -15,7 +15,7 @@ from mesos_py.v1 import scheduler_pb2 as sched
 Call = sched.Call
 
 # Call type -> required payload field.
-_WITH: Final[dict[int, str]] = {
+_PAYLOAD_FIELDS: Final[dict[int, str]] = {
     Call.SUBSCRIBE: "subscribe",
     Call.ACCEPT: "accept",
     Call.DECLINE: "decline",
@@ -40,35 +40,35 @@ def check_call(call: Call) -> None:
         raise InvalidValue("type", call.type, "is missing or unknown")
     given = call.framework_id.value
     if call.type == Call.SUBSCRIBE:
-        _require(call)
-        _same_id(given, "subscribe", call.subscribe.framework_info.id.value)
+        _require_payload(call)
+        _require_same_id(given, "subscribe", call.subscribe.framework_info.id.value)
         return
     if not given:
         raise InvalidValue("framework_id", given, "is missing")
     if call.type == Call.UNKNOWN:
         raise HttpRefusal(501, "type: UNKNOWN: is not a valid call")
-    _require(call)
+    _require_payload(call)
     if call.type == Call.UPDATE_FRAMEWORK:
-        _same_id(given, "update_framework", call.update_framework.framework_info.id.value)
+        _require_same_id(given, "update_framework", call.update_framework.framework_info.id.value)
     elif call.type == Call.ACKNOWLEDGE:
-        _uuid("acknowledge.uuid", call.acknowledge.uuid)
+        _check_uuid("acknowledge.uuid", call.acknowledge.uuid)
     elif call.type == Call.ACKNOWLEDGE_OPERATION_STATUS:
-        _uuid("acknowledge_operation_status.uuid", call.acknowledge_operation_status.uuid)
+        _check_uuid("acknowledge_operation_status.uuid", call.acknowledge_operation_status.uuid)
         if not call.acknowledge_operation_status.HasField("agent_id"):
             raise InvalidValue("acknowledge_operation_status.agent_id", "", "is missing")
 
 
-def _require(call: Call) -> None:
-    needed = _WITH.get(call.type)
+def _require_payload(call: Call) -> None:
+    needed = _PAYLOAD_FIELDS.get(call.type)
     if needed is not None and not call.HasField(needed):  # type: ignore[arg-type]
         raise InvalidValue(needed, "", "is missing")
 
 
-def _same_id(given: str, part: str, inner: str) -> None:
+def _require_same_id(given: str, part: str, inner: str) -> None:
     if given != inner:
         raise InvalidValue("framework_id", given, f"differs from {part}.framework_info.id")
 
 
-def _uuid(field: str, uuid: bytes) -> None:
+def _check_uuid(field: str, uuid: bytes) -> None:
     if len(uuid) != UUID_BYTES:
         raise InvalidValue(field, uuid.hex(), f"must be {UUID_BYTES} bytes")

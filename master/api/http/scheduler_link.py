@@ -8,7 +8,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from master.api.http.compat_fields import dressed
+from master.api.http.compat_fields import with_compat_fields
 from master.api.runtime.links import Link
 from mesos_py.http.fields import OURS
 from mesos_py.http.media import Media
@@ -21,16 +21,16 @@ _HEARTBEAT: Final = sched.Event(type=sched.Event.HEARTBEAT)
 
 
 @dataclass(frozen=True, slots=True)
-class Form:
+class EventFormat:
     """The event encoding options of one HTTP scheduler."""
 
     media: Media
     # Whether the client supports mesos-py extensions.
-    ours: bool
+    extensions: bool
     # Whether resources use the refined reservation format.
-    newer_resources: bool
+    refined_resources: bool
     # A heartbeat follows each event, for clients that read one record behind.
-    echoed: bool
+    heartbeat_after_event: bool
 
 
 class SchedulerLink(Link):
@@ -41,28 +41,33 @@ class SchedulerLink(Link):
         number: int,
         peer: str,
         queue: Outbox[bytes],
-        form: Form,
+        event_format: EventFormat,
         stream_id: str,
         agent_of: Callable[[str], pb.AgentInfo | None],
     ) -> None:
         super().__init__(number, peer, queue)
-        self.form = form
+        self.event_format = event_format
         self.stream_id = stream_id
         self._agent_of = agent_of
-        self._heartbeat = framed(form.media.dumps(_HEARTBEAT))
+        self._heartbeat = framed(event_format.media.dumps(_HEARTBEAT))
 
     def put(self, event: Message) -> None:
         assert isinstance(event, sched.Event)
-        form = self.form
-        if event.type >= OURS and not form.ours:
+        event_format = self.event_format
+        if event.type >= OURS and not event_format.extensions:
             return
         if event.type == sched.Event.HEARTBEAT:
             self.queue.put(self._heartbeat, len(self._heartbeat))
             return
-        told = dressed(event, self._agent_of, newer_resources=form.newer_resources, ours=form.ours)
-        if told is None:
+        adapted = with_compat_fields(
+            event,
+            self._agent_of,
+            refined_resources=event_format.refined_resources,
+            extensions=event_format.extensions,
+        )
+        if adapted is None:
             return
-        record = framed(form.media.dumps(told, ours=form.ours))
+        record = framed(event_format.media.dumps(adapted, ours=event_format.extensions))
         self.queue.put(record, len(record))
-        if form.echoed:
+        if event_format.heartbeat_after_event:
             self.queue.put(self._heartbeat, len(self._heartbeat))

@@ -7,43 +7,45 @@ from collections.abc import Callable, Mapping
 from aiohttp import web
 
 from master.api.http.leader import redirect
-from master.api.http.operator_routes import add_operators
+from master.api.http.operator_routes import add_operator_routes
 from master.api.http.scheduler import SchedulerApi
-from master.api.server import Leading
+from master.api.server import LeaderState
 from mesos_py.http.auth import Credentials
 from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.server import HttpServer, Limits, Routes, as_json, empty
 from mesos_py.version import MESOS_VERSION, VERSION
 
 
-class HttpFront:
+class MasterHttpServer:
     """The server for all of the master's HTTP endpoints."""
 
     def __init__(
         self,
-        leading: Leading,
+        leader_state: LeaderState,
         limits: Limits,
         credentials: Credentials | None = None,
         *,
-        echoed: bool = False,
+        heartbeat_after_event: bool = False,
     ) -> None:
         """Register the scheduler, health, version and redirect routes."""
         self.routes = Routes("master")
         self.server = HttpServer(self.routes, limits)
-        self._leading = leading
-        scheduler = SchedulerApi(self.server, leading, credentials, echoed=echoed)
+        self._leader_state = leader_state
+        scheduler = SchedulerApi(
+            self.server, leader_state, credentials, heartbeat_after_event=heartbeat_after_event
+        )
         self.routes.add("/api/v1/scheduler", scheduler.answer)
         self.routes.add("/health", _health)
         self.routes.add("/version", _version)
         self.routes.add("/redirect", self._redirect, exact=True)
 
-    def add_operators(self, flags: Mapping[str, str], render: Callable[[], bytes]) -> None:
+    def add_operator_routes(self, flags: Mapping[str, str], render: Callable[[], bytes]) -> None:
         """Register the operator routes; `render` produces the Prometheus page."""
-        add_operators(self.routes, self._leading, self.server.body, flags, render)
+        add_operator_routes(self.routes, self._leader_state, self.server.body, flags, render)
 
     async def _redirect(self, _: web.Request) -> web.StreamResponse:
         """Redirect to the leading master, even if that is this one."""
-        leader = self._leading.http_leader()
+        leader = self._leader_state.http_leader()
         if leader is None:
             raise HttpRefusal(503, "No leader elected")
         raise redirect(leader, "")

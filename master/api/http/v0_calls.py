@@ -14,9 +14,9 @@ from aiohttp import web
 from google.protobuf.message import Message
 
 from master.api.http.leader import require_operator
-from master.api.http.operator import Body, carry_out
+from master.api.http.operator import BodyReader, execute
 from master.api.operator.service import OperatorService
-from master.api.server import Leading
+from master.api.server import LeaderState
 from mesos_py.errors import InvalidValue
 from mesos_py.http.error_responses import not_allowed
 from mesos_py.http.jsonpb import as_object, from_object
@@ -32,11 +32,11 @@ Call: Final = op.Call
 Handler: TypeAlias = Callable[[web.Request, OperatorService], Awaitable[web.Response]]
 
 
-class OlderCalls:
+class V0Calls:
     """Handlers that translate v0 requests into v1 operator calls."""
 
-    def __init__(self, leading: Leading, body: Body) -> None:
-        self._leading = leading
+    def __init__(self, leader_state: LeaderState, body: BodyReader) -> None:
+        self._leader_state = leader_state
         self._body = body
 
     def add_to(self, routes: Routes) -> None:
@@ -64,7 +64,7 @@ class OlderCalls:
     def _by_method(self, handlers: dict[str, Handler]) -> Callable[..., Awaitable[web.Response]]:
         async def answer(request: web.Request) -> web.Response:
             handler = handlers.get("GET" if request.method == "HEAD" else request.method)
-            operator = require_operator(self._leading, request)
+            operator = require_operator(self._leader_state, request)
             if handler is None:
                 raise not_allowed(request.method, *handlers)
             return await handler(request, operator)
@@ -75,62 +75,72 @@ class OlderCalls:
 
     async def get_weights(self, request: web.Request, operator: OperatorService) -> web.Response:
         found = await operator.answer(Call(type=Call.GET_WEIGHTS))
-        return _page(request, found.get_weights.weight_infos)
+        return _json_response(request, found.get_weights.weight_infos)
 
     async def put_weights(self, request: web.Request, operator: OperatorService) -> web.Response:
-        given = _array(await self._body(request))
-        asked = from_object(Call.UpdateWeights, {"weight_infos": given})
-        return await _done(operator, Call(type=Call.UPDATE_WEIGHTS, update_weights=asked))
+        given = _parse_array(await self._body(request))
+        payload = from_object(Call.UpdateWeights, {"weight_infos": given})
+        return await _execute(operator, Call(type=Call.UPDATE_WEIGHTS, update_weights=payload))
 
     async def get_quota(self, request: web.Request, operator: OperatorService) -> web.Response:
         found = await operator.answer(Call(type=Call.GET_QUOTA))
-        return _page(request, found.get_quota.status)
+        return _json_response(request, found.get_quota.status)
 
     async def set_quota(self, request: web.Request, operator: OperatorService) -> web.Response:
-        asked = Media.JSON.loads(qt.QuotaRequest, await self._body(request))
-        call = Call.SetQuota(quota_request=asked)
-        return await _done(operator, Call(type=Call.SET_QUOTA, set_quota=call))
+        payload = Media.JSON.loads(qt.QuotaRequest, await self._body(request))
+        call = Call.SetQuota(quota_request=payload)
+        return await _execute(operator, Call(type=Call.SET_QUOTA, set_quota=call))
 
     async def remove_quota(self, request: web.Request, operator: OperatorService) -> web.Response:
         role = request.rel_url.path.partition("/quota")[2].strip("/")
         call = Call.RemoveQuota(role=role)
-        return await _done(operator, Call(type=Call.REMOVE_QUOTA, remove_quota=call))
+        return await _execute(operator, Call(type=Call.REMOVE_QUOTA, remove_quota=call))
 
     # --- Frameworks and machines -----------------------------------------------------------------
 
     async def teardown(self, request: web.Request, operator: OperatorService) -> web.Response:
-        (given,) = _form(await self._body(request), "frameworkId")
-        asked = Call.Teardown(framework_id=pb.FrameworkID(value=given))
-        return await _done(operator, Call(type=Call.TEARDOWN, teardown=asked))
+        (given,) = _parse_form(await self._body(request), "frameworkId")
+        payload = Call.Teardown(framework_id=pb.FrameworkID(value=given))
+        return await _execute(operator, Call(type=Call.TEARDOWN, teardown=payload))
 
     # --- Reservations and volumes ----------------------------------------------------------------
 
     async def reserve(self, request: web.Request, operator: OperatorService) -> web.Response:
-        asked = from_object(Call.ReserveResources, await self._about(request))
-        return await _done(operator, Call(type=Call.RESERVE_RESOURCES, reserve_resources=asked))
+        payload = from_object(Call.ReserveResources, await self._parse_resources_form(request))
+        return await _execute(
+            operator, Call(type=Call.RESERVE_RESOURCES, reserve_resources=payload)
+        )
 
     async def unreserve(self, request: web.Request, operator: OperatorService) -> web.Response:
-        asked = from_object(Call.UnreserveResources, await self._about(request))
-        return await _done(operator, Call(type=Call.UNRESERVE_RESOURCES, unreserve_resources=asked))
+        payload = from_object(Call.UnreserveResources, await self._parse_resources_form(request))
+        return await _execute(
+            operator, Call(type=Call.UNRESERVE_RESOURCES, unreserve_resources=payload)
+        )
 
     async def create_volumes(self, request: web.Request, operator: OperatorService) -> web.Response:
-        asked = from_object(Call.CreateVolumes, await self._about(request, "volumes"))
-        return await _done(operator, Call(type=Call.CREATE_VOLUMES, create_volumes=asked))
+        payload = from_object(
+            Call.CreateVolumes, await self._parse_resources_form(request, "volumes")
+        )
+        return await _execute(operator, Call(type=Call.CREATE_VOLUMES, create_volumes=payload))
 
     async def destroy_volumes(
         self, request: web.Request, operator: OperatorService
     ) -> web.Response:
-        asked = from_object(Call.DestroyVolumes, await self._about(request, "volumes"))
-        return await _done(operator, Call(type=Call.DESTROY_VOLUMES, destroy_volumes=asked))
+        payload = from_object(
+            Call.DestroyVolumes, await self._parse_resources_form(request, "volumes")
+        )
+        return await _execute(operator, Call(type=Call.DESTROY_VOLUMES, destroy_volumes=payload))
 
-    async def _about(self, request: web.Request, field: str = "resources") -> dict[str, Any]:
+    async def _parse_resources_form(
+        self, request: web.Request, field: str = "resources"
+    ) -> dict[str, Any]:
         """Parse the agent ID and the resource list from a form body."""
-        agent_id, text = _form(await self._body(request), "slaveId", field)
-        return {"agent_id": {"value": agent_id}, field: _array(text.encode(), field)}
+        agent_id, text = _parse_form(await self._body(request), "slaveId", field)
+        return {"agent_id": {"value": agent_id}, field: _parse_array(text.encode(), field)}
 
     async def get_schedule(self, request: web.Request, operator: OperatorService) -> web.Response:
         found = await operator.answer(Call(type=Call.GET_MAINTENANCE_SCHEDULE))
-        return _page(request, found.get_maintenance_schedule.schedule)
+        return _json_response(request, found.get_maintenance_schedule.schedule)
 
     async def update_schedule(
         self, request: web.Request, operator: OperatorService
@@ -138,24 +148,26 @@ class OlderCalls:
         call = Call(type=Call.UPDATE_MAINTENANCE_SCHEDULE)
         schedule = call.update_maintenance_schedule.schedule
         schedule.CopyFrom(Media.JSON.loads(type(schedule), await self._body(request)))
-        return await _done(operator, call)
+        return await _execute(operator, call)
 
     async def get_status(self, request: web.Request, operator: OperatorService) -> web.Response:
         found = await operator.answer(Call(type=Call.GET_MAINTENANCE_STATUS))
-        return _page(request, found.get_maintenance_status.status)
+        return _json_response(request, found.get_maintenance_status.status)
 
     async def machine_down(self, request: web.Request, operator: OperatorService) -> web.Response:
-        machines = _array(await self._body(request))
-        asked = from_object(Call.StartMaintenance, {"machines": machines})
-        return await _done(operator, Call(type=Call.START_MAINTENANCE, start_maintenance=asked))
+        machines = _parse_array(await self._body(request))
+        payload = from_object(Call.StartMaintenance, {"machines": machines})
+        return await _execute(
+            operator, Call(type=Call.START_MAINTENANCE, start_maintenance=payload)
+        )
 
     async def machine_up(self, request: web.Request, operator: OperatorService) -> web.Response:
-        machines = _array(await self._body(request))
-        asked = from_object(Call.StopMaintenance, {"machines": machines})
-        return await _done(operator, Call(type=Call.STOP_MAINTENANCE, stop_maintenance=asked))
+        machines = _parse_array(await self._body(request))
+        payload = from_object(Call.StopMaintenance, {"machines": machines})
+        return await _execute(operator, Call(type=Call.STOP_MAINTENANCE, stop_maintenance=payload))
 
 
-def _form(data: bytes, *names: str) -> list[str]:
+def _parse_form(data: bytes, *names: str) -> list[str]:
     """Return the named fields of a form body. Raises InvalidValue if one is missing."""
     form = urllib.parse.parse_qs(data.decode("utf-8", "replace"))
     for name in names:
@@ -164,7 +176,7 @@ def _form(data: bytes, *names: str) -> list[str]:
     return [form[name][-1] for name in names]
 
 
-def _array(data: bytes, field: str = "body") -> list[Any]:
+def _parse_array(data: bytes, field: str = "body") -> list[Any]:
     """Parse a JSON array. Raises InvalidValue naming `field`."""
     try:
         content = json.loads(data)
@@ -175,11 +187,11 @@ def _array(data: bytes, field: str = "body") -> list[Any]:
     return content
 
 
-async def _done(operator: OperatorService, call: op.Call) -> web.Response:
+async def _execute(operator: OperatorService, call: op.Call) -> web.Response:
     """Execute a mutating call and return its empty HTTP response."""
-    return await carry_out(operator, call, Media.JSON)
+    return await execute(operator, call, Media.JSON)
 
 
-def _page(request: web.Request, found: Message | Iterable[Message]) -> web.Response:
+def _json_response(request: web.Request, found: Message | Iterable[Message]) -> web.Response:
     shape: Any = as_object(found) if isinstance(found, Message) else list(map(as_object, found))
     return json_answer(request, shape)

@@ -11,9 +11,9 @@ from aiohttp import web
 
 from master.api.http.leader import require_operator
 from master.api.operator.service import OperatorService
-from master.api.server import Leading
+from master.api.server import LeaderState
 from master.api.v0.metrics import snapshot
-from master.api.v0.pages import DEFAULT_LIMIT, About, Pages, Wanted
+from master.api.v0.pages import DEFAULT_LIMIT, MasterSummary, Pages, TaskQuery
 from mesos_py.errors import InvalidValue
 from mesos_py.http.cache import PageCache
 from mesos_py.http.json_models import text
@@ -25,26 +25,26 @@ from mesos_py.telemetry.metrics import CONTENT_TYPE
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION
 
-Make: TypeAlias = Callable[[], Awaitable[bytes]]
+Render: TypeAlias = Callable[[], Awaitable[bytes]]
 
 _NUMBER: Final = re.compile(r"[0-9]{1,18}", re.ASCII)
 _HEX: Final = re.compile(r"0[xX][0-9a-fA-F]{1,15}", re.ASCII)
 _DURATION: Final = re.compile(r"[0-9]+(\.[0-9]+)?(ns|us|ms|secs|mins|hrs|days|weeks)", re.ASCII)
 
 
-class OlderEndpoints:
+class V0Endpoints:
     """Handlers for the read-only v0 endpoints. As in Mesos, any HTTP method is accepted."""
 
     def __init__(
         self,
-        leading: Leading,
+        leader_state: LeaderState,
         flags: Mapping[str, str],
         render: Callable[[], bytes] | None = None,
         now_s: Callable[[], float] = time.monotonic,
         wall_s: Callable[[], float] = time.time,
     ) -> None:
         """Create the handlers. /metrics is served only if `render` is given."""
-        self._leading = leading
+        self._leader_state = leader_state
         self._render = render
         self._flags = dict(flags)
         self._now_s, self._wall_s = now_s, wall_s
@@ -68,9 +68,9 @@ class OlderEndpoints:
         if self._render is not None:
             routes.add("/metrics", self.prometheus, exact=True)
 
-    def numbers(self) -> dict[str, float]:
+    def metric_values(self) -> dict[str, float]:
         """Return the current values for /metrics/snapshot."""
-        operator = self._leading.operator
+        operator = self._leader_state.operator
         cluster = operator.cluster if operator is not None else None
         uptime_s = self._wall_s() - self._started_wall_s
         return snapshot(cluster, uptime_s=uptime_s, leading=operator is not None)
@@ -78,24 +78,26 @@ class OlderEndpoints:
     # --- Leader only -----------------------------------------------------------------------------
 
     async def state(self, request: web.Request) -> web.Response:
-        return await self._page(request, "state", self._led(request).state)
+        return await self._page(request, "state", self._current_pages(request).state)
 
     async def state_summary(self, request: web.Request) -> web.Response:
-        return await self._page(request, "state-summary", self._led(request).state_summary)
+        return await self._page(
+            request, "state-summary", self._current_pages(request).state_summary
+        )
 
     async def slaves(self, request: web.Request) -> web.Response:
-        pages, agent_id = self._led(request), request.query.get("slave_id", "")
+        pages, agent_id = self._current_pages(request), request.query.get("slave_id", "")
         return await self._page(request, ("slaves", agent_id), lambda: pages.slaves(agent_id))
 
     async def frameworks(self, request: web.Request) -> web.Response:
-        pages, wanted = self._led(request), request.query.get("framework_id", "")
+        pages, wanted = self._current_pages(request), request.query.get("framework_id", "")
         return await self._page(request, ("frameworks", wanted), lambda: pages.frameworks(wanted))
 
     async def tasks(self, request: web.Request) -> web.Response:
-        pages, query = self._led(request), request.query
-        wanted = Wanted(
-            limit=_number(query.get("limit"), DEFAULT_LIMIT),
-            offset=_number(query.get("offset"), 0),
+        pages, query = self._current_pages(request), request.query
+        wanted = TaskQuery(
+            limit=_parse_int(query.get("limit"), DEFAULT_LIMIT),
+            offset=_parse_int(query.get("offset"), 0),
             newest=query.get("order") != "asc",
             framework_id=query.get("framework_id", ""),
             task_id=query.get("task_id", ""),
@@ -103,16 +105,18 @@ class OlderEndpoints:
         return await self._page(request, ("tasks", wanted), lambda: pages.tasks(wanted))
 
     async def roles(self, request: web.Request) -> web.Response:
-        return await self._page(request, "roles", self._led(request).roles)
+        return await self._page(request, "roles", self._current_pages(request).roles)
 
-    def _led(self, request: web.Request) -> Pages:
+    def _current_pages(self, request: web.Request) -> Pages:
         """Return the current term's page renderer. Raises HttpRefusal if not the leader."""
-        operator = require_operator(self._leading, request)
+        operator = require_operator(self._leader_state, request)
         if operator is not self._operator or self._pages is None:
             # Replace the cache, so that requests from the previous term can still finish.
             self._operator, self._cache = operator, PageCache(self._now_s)
             self._pages = Pages(
-                lambda: operator.cluster, lambda: about(operator, self._started_wall_s), as_object
+                lambda: operator.cluster,
+                lambda: master_summary(operator, self._started_wall_s),
+                as_object,
             )
         return self._pages
 
@@ -130,9 +134,9 @@ class OlderEndpoints:
             raise InvalidValue("timeout", timeout, "is not a valid duration, such as 5secs")
 
         async def make() -> bytes:
-            return text(dict(sorted(self.numbers().items()))).encode()
+            return text(dict(sorted(self.metric_values().items()))).encode()
 
-        return await self._page(request, ("metrics", self._leading.operator is None), make)
+        return await self._page(request, ("metrics", self._leader_state.operator is None), make)
 
     async def system(self, request: web.Request) -> web.Response:
         """Serve the host's system statistics."""
@@ -143,23 +147,23 @@ class OlderEndpoints:
         assert self._render is not None, "/metrics is not registered"
         return web.Response(body=self._render(), headers={"Content-Type": CONTENT_TYPE})
 
-    async def _page(self, request: web.Request, key: Hashable, make: Make) -> web.Response:
+    async def _page(self, request: web.Request, key: Hashable, make: Render) -> web.Response:
         # Reject an invalid JSONP callback before rendering the page.
         callback_of(request.query)
         return await answer(request, await self._cache.get(key, make))
 
 
-def about(operator: OperatorService, started_wall_s: float) -> About:
+def master_summary(operator: OperatorService, started_wall_s: float) -> MasterSummary:
     """Collect the master's own fields for /state."""
     info = operator.cluster.info
-    return About(
+    return MasterSummary(
         version=MESOS_VERSION,
         id=info.id,
         hostname=info.hostname,
         ip=info.address.ip,
         port=info.port,
         started_wall_s=started_wall_s,
-        elected_wall_s=operator.tenure.elected_wall_s,
+        elected_wall_s=operator.term_info.elected_wall_s,
         capabilities=[pb.MasterInfo.Capability.Type.Name(each.type) for each in info.capabilities],
         flags=dict(operator.flags),
     )
@@ -168,7 +172,7 @@ def about(operator: OperatorService, started_wall_s: float) -> About:
 # --- Query parameters ----------------------------------------------------------------------------
 
 
-def _number(given: str | None, absent: int) -> int:
+def _parse_int(given: str | None, absent: int) -> int:
     """Parse an integer parameter. As in Mesos, invalid or negative values count as absent."""
     if given is not None and _NUMBER.fullmatch(given):
         return int(given)

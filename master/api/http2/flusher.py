@@ -11,7 +11,7 @@ from mesos_py.telemetry import logs
 log = logs.get("master.front")
 
 
-class Written(Protocol):
+class BufferedConnection(Protocol):
     """A connection with buffered output."""
 
     def flush(self) -> None:
@@ -23,7 +23,7 @@ class Written(Protocol):
         ...
 
 
-class Flushed(Protocol):
+class BufferedStream(Protocol):
     def flush(self) -> None:
         """Send queued messages as far as flow control allows."""
         ...
@@ -38,15 +38,15 @@ class Flusher:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._talks: list[Flushed] = []
-        self._connections: list[Written] = []
+        self._streams: list[BufferedStream] = []
+        self._connections: list[BufferedConnection] = []
         self._scheduled = False
 
-    def add(self, talk: Flushed) -> None:
-        self._talks.append(talk)
+    def add(self, adapter: BufferedStream) -> None:
+        self._streams.append(adapter)
         self._schedule()
 
-    def add_connection(self, connection: Written) -> None:
+    def add_connection(self, connection: BufferedConnection) -> None:
         self._connections.append(connection)
         self._schedule()
 
@@ -56,18 +56,18 @@ class Flusher:
             self._loop.call_soon(self._flush)
 
     def _flush(self) -> None:
-        talks, self._talks = self._talks, []
-        for talk in talks:
-            _try(talk.flush, talk.cut)
+        adapters, self._streams = self._streams, []
+        for adapter in adapters:
+            _flush_or_close(adapter.flush, adapter.cut)
         connections, self._connections = self._connections, []
         for connection in connections:
-            _try(connection.flush, connection.abort)
+            _flush_or_close(connection.flush, connection.abort)
         self._scheduled = False
-        if self._talks or self._connections:
+        if self._streams or self._connections:
             self._schedule()
 
 
-def _try(step: Callable[[], None], end: Callable[[], None]) -> None:
+def _flush_or_close(step: Callable[[], None], end: Callable[[], None]) -> None:
     """Run one peer's flush and drop that peer if it raises.
 
     An escaping exception would stop all future flushes.

@@ -17,9 +17,9 @@ HEAD_BYTES: Final = 9
 PREFIX_BYTES: Final = 5
 # The default maximum frame size, which every peer supports.
 FRAME_BYTES: Final = 16_384
-FIRST_WINDOW: Final = 65_535
-MOST: Final = 2**31 - 1
-STREAM_MASK: Final = MOST
+DEFAULT_WINDOW: Final = 65_535
+MAX_WINDOW: Final = 2**31 - 1
+STREAM_MASK: Final = MAX_WINDOW
 
 DATA: Final = 0
 HEADERS: Final = 1
@@ -58,7 +58,7 @@ class Code(IntEnum):
     ENHANCE_YOUR_CALM = 11
 
 
-class Broken(Exception):
+class ProtocolError(Exception):
     """An HTTP/2 protocol violation that terminates the connection."""
 
     def __init__(self, code: Code, reason: str) -> None:
@@ -74,7 +74,7 @@ def unpadded(flags: int, payload: bytes) -> bytes:
     """Strip the padding from the payload of a DATA or HEADERS frame."""
     if flags & PADDED:
         if not payload or payload[0] >= len(payload):
-            raise Broken(Code.PROTOCOL_ERROR, "padding exceeds the frame length")
+            raise ProtocolError(Code.PROTOCOL_ERROR, "padding exceeds the frame length")
         payload = payload[1 : len(payload) - payload[0]]
     return payload
 
@@ -99,7 +99,7 @@ def header(name: bytes, value: bytes) -> bytes:
 
 
 # Entry 8 of the static table is ":status: 200".
-ANSWER: Final = b"\x88" + header(b"content-type", b"application/grpc")
+RESPONSE_HEADERS: Final = b"\x88" + header(b"content-type", b"application/grpc")
 # ":status: 415", for non-gRPC clients.
 UNSUPPORTED: Final = b"\x08\x03415"
 
@@ -110,7 +110,7 @@ def trailer(
     """Encode a gRPC status as a header block."""
     block = header(b"grpc-status", b"%d" % code)
     if details:
-        block += header(b"grpc-message", _percent(details))
+        block += header(b"grpc-message", _percent_encode(details))
     for name, value in metadata:
         raw = value if isinstance(value, bytes) else value.encode()
         if name.endswith("-bin"):
@@ -119,7 +119,7 @@ def trailer(
     return block
 
 
-def _percent(text: str) -> bytes:
+def _percent_encode(text: str) -> bytes:
     return b"".join(
         b"%c" % byte if 0x20 <= byte <= 0x7E and byte != 0x25 else b"%%%02X" % byte
         for byte in text.encode()

@@ -28,41 +28,43 @@ def trailer_of(error: BaseException) -> bytes:
     return frames.trailer(number, details, metadata)
 
 
-class Talk:
+class StreamAdapter:
     """An adapter between one HTTP/2 stream and a `StreamHandler`.
 
     While leadership is unconfirmed, incoming messages wait in `_backlog` and flow control throttles
     the peer. Use only from the event loop thread.
     """
 
-    __slots__ = ("_at", "_backlog", "_dirty", "_flusher", "_half", "_over", "_stream")
+    __slots__ = ("_backlog", "_binding", "_closed", "_dirty", "_eof_pending", "_flusher", "_stream")
 
     def __init__(self, stream: Stream, flusher: Flusher) -> None:
         self._stream = stream
         self._flusher = flusher
         # Set by `begin`.
-        self._at: tuple[StreamHandler, Link] | None = None
+        self._binding: tuple[StreamHandler, Link] | None = None
         self._backlog: list[bytes] | None = None
-        # `_half`: the peer half-closed the stream while messages were still in the backlog.
-        self._dirty = self._over = self._half = False
+        # `_eof_pending`: the peer half-closed the stream while messages were still in the backlog.
+        self._dirty = self._closed = self._eof_pending = False
 
     # --- Setup -----------------------------------------------------------------------------------
 
     def begin(self, handler: StreamHandler) -> None:
         """Attach the stream to the current term's handler."""
         link = handler.links.open(self._stream.connection.peer, self.cut)
-        link.queue.on_some = self._some
-        self._at = handler, link
+        link.queue.on_some = self._schedule_flush
+        self._binding = handler, link
 
-    async def begin_soon(self, soon: Callable[[], Awaitable[Streams]], agent: bool) -> None:
+    async def begin_when_leading(
+        self, wait_for_streams: Callable[[], Awaitable[Streams]], agent: bool
+    ) -> None:
         """Wait for an imminent term, or finish the stream with NotLeader."""
         self._backlog = []
         try:
-            streams = await soon()
+            streams = await wait_for_streams()
         except NotLeader as error:
             self._finish(trailer_of(error))
             return
-        if not self._over:
+        if not self._closed:
             handler = streams.agents if agent else streams.schedulers
             self.begin(handler)
             await self._catch_up(handler)
@@ -73,33 +75,33 @@ class Talk:
         if self._backlog is not None:
             self._backlog.append(message)
             return False
-        if self._at is None:
+        if self._binding is None:
             return True  # The stream was rejected.
-        handler, link = self._at
-        if not handler.shell.certainty.certain():
+        handler, link = self._binding
+        if not handler.shell.lease.is_valid():
             self._backlog = [message]
-            _keep(asyncio.create_task(self._catch_up(handler)))
+            _retain(asyncio.create_task(self._catch_up(handler)))
             return False
-        self._take(handler, link, message)
+        self._dispatch(handler, link, message)
         return True
 
     async def _catch_up(self, handler: StreamHandler) -> None:
         """Process the backlog once the leader lease is valid."""
-        certainty, turns = handler.shell.certainty, handler.shell.turns
-        while self._backlog and self._at is not None and not self._over:
-            if not certainty.certain() and not await certainty.wait():
-                self._some()
+        lease, fair_queue = handler.shell.lease, handler.shell.fair_queue
+        while self._backlog and self._binding is not None and not self._closed:
+            if not lease.is_valid() and not await lease.wait():
+                self._schedule_flush()
                 return
             message = self._backlog.pop(0)
-            await turns.take(partial(self._take, *self._at, message))
+            await fair_queue.take(partial(self._dispatch, *self._binding, message))
             self._stream.grant(len(message) + PREFIX_BYTES)
         self._backlog = None
-        if self._half:
-            self._end_by_peer()
+        if self._eof_pending:
+            self._handle_eof()
 
-    def _take(self, handler: StreamHandler, link: Link, message: bytes) -> bool:
+    def _dispatch(self, handler: StreamHandler, link: Link, message: bytes) -> bool:
         """Decode a batch and pass it to the handler."""
-        if self._over:
+        if self._closed:
             return True
         try:
             batch = handler.parse(message)
@@ -112,13 +114,13 @@ class Talk:
     def half_closed(self) -> None:
         if self._backlog is not None:
             # Process the backlog first; it may contain a TEARDOWN.
-            self._half = True
+            self._eof_pending = True
         else:
-            self._end_by_peer()
+            self._handle_eof()
 
-    def _end_by_peer(self) -> None:
-        if self._at is not None:
-            handler, link = self._at
+    def _handle_eof(self) -> None:
+        if self._binding is not None:
+            handler, link = self._binding
             handler.handle_eof(link)
         else:
             self._finish(frames.trailer(0))
@@ -128,25 +130,25 @@ class Talk:
 
     # --- Sending ---------------------------------------------------------------------------------
 
-    def _some(self) -> None:
+    def _schedule_flush(self) -> None:
         if not self._dirty:
             self._dirty = True
             self._flusher.add(self)
 
     def writable(self) -> None:
-        self._some()
+        self._schedule_flush()
 
     def flush(self) -> None:
         self._dirty = False
-        if self._over or self._at is None:
+        if self._closed or self._binding is None:
             return
-        handler, link = self._at
+        handler, link = self._binding
         queue, stream, shell = link.queue, self._stream, handler.shell
-        if shell.certainty.over.is_set():
+        if shell.lease.ended.is_set():
             self._finish(self._status(handler.closing_error(), None))
             return
-        if not shell.certainty.certain():
-            _keep(asyncio.create_task(self._flush_later(shell)))
+        if not shell.lease.is_valid():
+            _retain(asyncio.create_task(self._flush_later(shell)))
             return
         while len(queue):
             if not stream.ready:
@@ -157,8 +159,8 @@ class Talk:
             self._finish(self._status(handler.closing_error(), queue.overflow))
 
     async def _flush_later(self, shell: Shell) -> None:
-        await shell.certainty.wait()
-        self._some()
+        await shell.lease.wait()
+        self._schedule_flush()
 
     def _status(self, ended: MesosPyError | None, overflow: str | None) -> bytes:
         if overflow is not None:
@@ -177,12 +179,12 @@ class Talk:
         self._end()
 
     def _end(self) -> None:
-        if self._over:
+        if self._closed:
             return
-        self._over = True
-        if self._at is None:
+        self._closed = True
+        if self._binding is None:
             return
-        handler, link = self._at
+        handler, link = self._binding
         handler.disconnect(link, handler.shell.rearm_soon)
 
 
@@ -190,6 +192,6 @@ class Talk:
 _tasks: set[asyncio.Task[None]] = set()
 
 
-def _keep(task: asyncio.Task[None]) -> None:
+def _retain(task: asyncio.Task[None]) -> None:
     _tasks.add(task)
     task.add_done_callback(_tasks.discard)

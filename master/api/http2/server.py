@@ -14,9 +14,9 @@ import grpc
 from master.api.http2 import frames
 from master.api.http2.connection import Connection
 from master.api.http2.flusher import Flusher
-from master.api.http2.handlers import Talk
+from master.api.http2.handlers import StreamAdapter
 from master.api.http2.stream import Receiver, Stream
-from master.api.runtime.fair_queue import Turns
+from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
@@ -25,7 +25,7 @@ from mesos_py.v1 import agent_pb2, scheduler_pb2
 log = logs.get("master.front")
 
 BACKLOG: Final = 4096
-_LOOK_EVERY_S: Final = rpc.KEEPALIVE_S
+_KEEPALIVE_INTERVAL_S: Final = rpc.KEEPALIVE_S
 # Keepalive checks are staggered over this number of connection groups.
 _GROUPS: Final = 10
 _UNIMPLEMENTED: Final = 12
@@ -35,25 +35,25 @@ _DEADLINE_EXCEEDED: Final = 4
 _INTERNAL: Final = 13
 
 
-class LeanServer:
+class Http2Server:
     """A minimal replacement for `grpc.aio.Server`, bound to one event loop.
 
     Register services with the generated `add_*_to_server` functions, and the scheduler and agent
     streams with `add_streams`.
     """
 
-    def __init__(self, turns: Turns) -> None:
+    def __init__(self, fair_queue: FairQueue) -> None:
         self._methods: dict[str, Any] = {}
-        self._kinds: dict[str, bool] = {}
-        self._soon: Callable[[], Awaitable[Streams]] | None = None
-        self._now: Callable[[], Streams | None] = lambda: None
+        self._is_agent_path: dict[str, bool] = {}
+        self._wait_for_streams: Callable[[], Awaitable[Streams]] | None = None
+        self._current_streams: Callable[[], Streams | None] = lambda: None
         self._flusher = Flusher()
-        self._turns = turns
+        self._fair_queue = fair_queue
         self._sockets: list[socket.socket] = []
         self._listening: list[asyncio.Server] = []
         self._groups: list[dict[Connection, None]] = [{} for _ in range(_GROUPS)]
         self._numbers = itertools.count()
-        self._looking: asyncio.TimerHandle | None = None
+        self._keepalive_timer: asyncio.TimerHandle | None = None
         self._calls: set[asyncio.Task[None]] = set()
         # Set whenever a stream or a connection has ended.
         self._changed = asyncio.Event()
@@ -82,19 +82,20 @@ class LeanServer:
             self._methods[f"/{service}/{name}"] = handler
 
     def add_streams(
-        self, now: Callable[[], Streams | None], soon: Callable[[], Awaitable[Streams]]
+        self, now: Callable[[], Streams | None], wait_for_streams: Callable[[], Awaitable[Streams]]
     ) -> None:
         """Register SchedulerService and AgentService.
 
-        `now` returns the current term's handlers, if any; `soon` waits for an imminent term.
+        `now` returns the current term's handlers, if any.
+        `wait_for_streams` waits for an imminent term.
         """
-        self._now, self._soon = now, soon
+        self._current_streams, self._wait_for_streams = now, wait_for_streams
         for module, service, method, agent in (
             (scheduler_pb2, "SchedulerService", "Subscribe", False),
             (agent_pb2, "AgentService", "Connect", True),
         ):
             name = module.DESCRIPTOR.services_by_name[service].full_name
-            self._kinds[f"/{name}/{method}"] = agent
+            self._is_agent_path[f"/{name}/{method}"] = agent
 
     async def start(self) -> None:
         loop = asyncio.get_running_loop()
@@ -102,18 +103,20 @@ class LeanServer:
             self._listening.append(
                 await loop.create_server(self._connection, sock=bound, backlog=BACKLOG)
             )
-        self._looking = loop.call_later(_LOOK_EVERY_S / _GROUPS, self._look, 0)
+        self._keepalive_timer = loop.call_later(
+            _KEEPALIVE_INTERVAL_S / _GROUPS, self._check_keepalives, 0
+        )
 
     async def stop(self, grace_s: float) -> None:
         """Stop accepting calls, allow `grace_s` for active ones, then close all connections."""
-        if self._looking is not None:
-            self._looking.cancel()
+        if self._keepalive_timer is not None:
+            self._keepalive_timer.cancel()
         for listening in self._listening:
             listening.close()
         for bound in self._sockets:
             bound.close()
         for connection in self._connections():
-            connection.leave()
+            connection.go_away()
         await self._until(lambda: not any(c.streams for c in self._connections()), grace_s)
         for connection in self._connections():
             connection.close()
@@ -138,15 +141,17 @@ class LeanServer:
         return [connection for group in self._groups for connection in group]
 
     def _connection(self) -> Connection:
-        connection = Connection(self, self._flusher, self._turns)
+        connection = Connection(self, self._flusher, self._fair_queue)
         self._groups[next(self._numbers) % _GROUPS][connection] = None
         return connection
 
-    def _look(self, group: int) -> None:
+    def _check_keepalives(self, group: int) -> None:
         loop = asyncio.get_running_loop()
-        self._looking = loop.call_later(_LOOK_EVERY_S / _GROUPS, self._look, (group + 1) % _GROUPS)
+        self._keepalive_timer = loop.call_later(
+            _KEEPALIVE_INTERVAL_S / _GROUPS, self._check_keepalives, (group + 1) % _GROUPS
+        )
         for connection in list(self._groups[group]):
-            connection.look()
+            connection.check_keepalive()
 
     # --- Connection callbacks --------------------------------------------------------------------
 
@@ -159,22 +164,24 @@ class LeanServer:
             group.pop(connection, None)
 
     def opened(self, stream: Stream, path: str, headers: Mapping[str, str]) -> Receiver | None:
-        agent = self._kinds.get(path)
-        if agent is not None and self._soon is not None:
-            talk = Talk(stream, self._flusher)
-            streams = self._now()
+        agent = self._is_agent_path.get(path)
+        if agent is not None and self._wait_for_streams is not None:
+            adapter = StreamAdapter(stream, self._flusher)
+            streams = self._current_streams()
             if streams is not None:
-                talk.begin(streams.agents if agent else streams.schedulers)
+                adapter.begin(streams.agents if agent else streams.schedulers)
             else:
-                self._keep(talk.begin_soon(self._soon, agent))
-            return talk
+                self._spawn(adapter.begin_when_leading(self._wait_for_streams, agent))
+            return adapter
         handler = self._methods.get(path)
         if handler is None or handler.request_streaming:
             stream.finish(frames.trailer(_UNIMPLEMENTED, f"no such method: {path[:200]}"))
             return None
-        return PlainCall(stream, handler, frames.timeout_s(headers.get("grpc-timeout")), self._keep)
+        return UnaryCall(
+            stream, handler, frames.timeout_s(headers.get("grpc-timeout")), self._spawn
+        )
 
-    def _keep(self, work: Any) -> asyncio.Task[None]:
+    def _spawn(self, work: Any) -> asyncio.Task[None]:
         task: asyncio.Task[None] = asyncio.create_task(work)
         self._calls.add(task)
         task.add_done_callback(self._calls.discard)
@@ -206,7 +213,7 @@ class Context:
         raise _Aborted(frames.trailer(number, details, trailing_metadata))
 
 
-class PlainCall:
+class UnaryCall:
     """An RPC with a single request and a unary or streaming response."""
 
     def __init__(
@@ -215,7 +222,7 @@ class PlainCall:
         self._stream = stream
         self._handler = handler
         self._timeout_s = timeout_s
-        self._keep = keep
+        self._spawn = keep
         self._request: bytes | None = None
         self._task: asyncio.Task[None] | None = None
         self._writable = asyncio.Event()
@@ -232,7 +239,7 @@ class PlainCall:
         if self._request is None:
             self._stream.finish(frames.trailer(_INTERNAL, "no request"))
         elif self._task is None:
-            self._task = self._keep(self._run(self._request))
+            self._task = self._spawn(self._run(self._request))
 
     def gone(self) -> None:
         if self._task is not None:
@@ -244,7 +251,7 @@ class PlainCall:
     async def _run(self, request: bytes) -> None:
         try:
             async with asyncio.timeout(self._timeout_s):
-                await self._answer(request)
+                await self._respond(request)
             trailer = frames.trailer(0)
         except _Aborted as aborted:
             trailer = aborted.trailer
@@ -255,7 +262,7 @@ class PlainCall:
             trailer = frames.trailer(_UNKNOWN, f"Unexpected {type(error).__name__}")
         self._stream.finish(trailer)
 
-    async def _answer(self, raw: bytes) -> None:
+    async def _respond(self, raw: bytes) -> None:
         handler, context = self._handler, Context(self._stream.connection.peer)
         try:
             request = handler.request_deserializer(raw)

@@ -37,7 +37,7 @@ class Receiver(Protocol):
         ...
 
 
-class Wire(Protocol):
+class StreamTransport(Protocol):
     """The connection interface that a stream uses.
 
     `window` is the connection's send window; `paused` is true while its write buffer is full.
@@ -64,11 +64,11 @@ class Stream:
     """An HTTP/2 stream that carries one gRPC call."""
 
     __slots__ = (
-        "_answered",
-        "_early",
-        "_ending",
-        "_given",
-        "_part",
+        "_advanced_credit",
+        "_credit",
+        "_headers_sent",
+        "_partial",
+        "_pending_trailer",
         "_unsent",
         "connection",
         "done",
@@ -78,7 +78,7 @@ class Stream:
         "window",
     )
 
-    def __init__(self, connection: Wire, number: int, window: int) -> None:
+    def __init__(self, connection: StreamTransport, number: int, window: int) -> None:
         self.connection = connection
         self.number = number
         # Send window, in bytes.
@@ -86,13 +86,13 @@ class Stream:
         self.receiver: Receiver | None = None
         # Whether the peer and the server, respectively, have closed the stream.
         self.remote_done = self.done = False
-        self._part: bytearray | None = None
+        self._partial: bytearray | None = None
         # Credit since the last WINDOW_UPDATE, and credit advanced for a partial message. The
         # advance is deducted when the message completes, to avoid counting it twice.
-        self._given = self._early = 0
-        self._answered = False
+        self._credit = self._advanced_credit = 0
+        self._headers_sent = False
         self._unsent = b""
-        self._ending: bytes | None = None
+        self._pending_trailer: bytes | None = None
 
     @property
     def ready(self) -> bool:
@@ -104,8 +104,8 @@ class Stream:
     def send(self, message: bytes) -> None:
         """Send a message, buffering what exceeds the windows. Call only while `ready`."""
         connection, size = self.connection, len(message) + PREFIX_BYTES
-        if not self._answered:
-            self._answer()
+        if not self._headers_sent:
+            self._respond()
         if size <= frames.FRAME_BYTES and size <= self.window and size <= connection.window:
             self.window -= size
             connection.window -= size
@@ -113,16 +113,16 @@ class Stream:
             connection.put(head + message)
             return
         self._unsent = b"\x00" + len(message).to_bytes(4, "big") + message
-        self.go_on()
+        self.send_buffered()
 
-    def go_on(self) -> None:
+    def send_buffered(self) -> None:
         """Send buffered data as far as the flow-control windows allow."""
         connection, unsent, at = self.connection, self._unsent, 0
         while at < len(unsent) and not connection.paused:
-            room = min(self.window, connection.window, frames.FRAME_BYTES)
-            if room <= 0:
+            capacity = min(self.window, connection.window, frames.FRAME_BYTES)
+            if capacity <= 0:
                 break
-            part = unsent[at : at + room]
+            part = unsent[at : at + capacity]
             at += len(part)
             self.window -= len(part)
             connection.window -= len(part)
@@ -130,15 +130,15 @@ class Stream:
         self._unsent = unsent[at:]
         if self._unsent:
             connection.wait(self)
-        elif self._ending is not None:
-            self._end(self._ending)
+        elif self._pending_trailer is not None:
+            self._end(self._pending_trailer)
 
     def opened(self) -> None:
         """Resume sending after a window update or once the socket has drained."""
         if self.done:
             return
         if self._unsent:
-            self.go_on()
+            self.send_buffered()
         if not self.ready:
             self.connection.wait(self)
         elif self.receiver is not None:
@@ -146,11 +146,11 @@ class Stream:
 
     def finish(self, trailer: bytes) -> None:
         """Finish the call with a status once buffered data has been sent."""
-        if self.done or self._ending is not None:
+        if self.done or self._pending_trailer is not None:
             return
         self.receiver = None
         if self._unsent:
-            self._ending = trailer
+            self._pending_trailer = trailer
         else:
             self._end(trailer)
 
@@ -163,13 +163,15 @@ class Stream:
             )
             self.connection.forget(self)
 
-    def _answer(self) -> None:
-        self._answered = True
-        self.connection.put(frame(frames.HEADERS, frames.END_HEADERS, self.number, frames.ANSWER))
+    def _respond(self) -> None:
+        self._headers_sent = True
+        self.connection.put(
+            frame(frames.HEADERS, frames.END_HEADERS, self.number, frames.RESPONSE_HEADERS)
+        )
 
     def _end(self, trailer: bytes) -> None:
         self.done = True
-        block = trailer if self._answered else frames.ANSWER + trailer
+        block = trailer if self._headers_sent else frames.RESPONSE_HEADERS + trailer
         flags = frames.END_HEADERS | frames.END_STREAM
         self.connection.put(frame(frames.HEADERS, flags, self.number, block))
         if not self.remote_done:
@@ -182,27 +184,27 @@ class Stream:
 
     def grant(self, size: int) -> None:
         """Return `size` bytes of flow-control credit to the peer."""
-        self._given += size
-        if self._given >= STREAM_WINDOW // 2 and not (self.done or self.remote_done):
-            opened = self._given.to_bytes(4, "big")
-            self._given = 0
+        self._credit += size
+        if self._credit >= STREAM_WINDOW // 2 and not (self.done or self.remote_done):
+            opened = self._credit.to_bytes(4, "big")
+            self._credit = 0
             self.connection.put(frame(frames.WINDOW_UPDATE, 0, self.number, opened))
 
     def take(self, payload: bytes) -> None:
         """Consume a DATA payload and deliver the messages that it completes."""
         if self.receiver is None:
             # The call is finishing; discard further input.
-            self._part = None
+            self._partial = None
             self.grant(len(payload))
             return
-        part = self._part
+        part = self._partial
         if part is None:
             size = len(payload)
             # Fast path: the payload is exactly one uncompressed message.
             if int.from_bytes(payload[:PREFIX_BYTES], "big") == size - PREFIX_BYTES:
-                self._hand_on(payload[PREFIX_BYTES:])
+                self._deliver(payload[PREFIX_BYTES:])
                 return
-            part = self._part = bytearray()
+            part = self._partial = bytearray()
         part += payload
         while len(part) >= PREFIX_BYTES:
             size = int.from_bytes(part[1:PREFIX_BYTES], "big")
@@ -216,18 +218,18 @@ class Stream:
             end = PREFIX_BYTES + size
             if len(part) < end:
                 # Advance credit, or a message larger than the window could never complete.
-                self.grant(len(part) - self._early)
-                self._early = len(part)
+                self.grant(len(part) - self._advanced_credit)
+                self._advanced_credit = len(part)
                 return
             message = bytes(part[PREFIX_BYTES:end])
             del part[:end]
-            self._given -= self._early
-            self._early = 0
-            self._hand_on(message)
+            self._credit -= self._advanced_credit
+            self._advanced_credit = 0
+            self._deliver(message)
         if not part:
-            self._part = None
+            self._partial = None
 
-    def _hand_on(self, message: bytes) -> None:
+    def _deliver(self, message: bytes) -> None:
         receiver = self.receiver
         if receiver is None or receiver.received(message):
             self.grant(len(message) + PREFIX_BYTES)

@@ -11,12 +11,12 @@ from master.api.metrics.role_metrics import share_families
 from master.api.runtime.shell import Shell
 from master.core.state.cluster import Cluster
 from master.core.state.machines import MODE
-from master.registry.registrar import Figures, Registrar
+from master.registry.registrar import Registrar, RegistrarStats
 from mesos_py.model.task_states import is_terminal
 from mesos_py.v1 import types_pb2 as pb
 
 PREFIX: Final = "mesos_py_master_"
-_NOT_IN_NAMES: Final = re.compile(r"[^a-z0-9_]+")
+_INVALID_NAME_CHARS: Final = re.compile(r"[^a-z0-9_]+")
 # Counters named GROUP/MEMBER form one family; this maps GROUP to the label for MEMBER.
 _GROUPS: Final = {"task_states": "state", "dropped": "reason", "revocations": "stage"}
 _HELP: Final = {
@@ -44,7 +44,7 @@ def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
         "frameworks_connected": sum(f.connected for f in c.frameworks.values()),
         "standbys": len(c.standby_of_link),
         "offers_outstanding": len(c.offers),
-        "revocations_outstanding": len(c.revoking.by_name),
+        "revocations_outstanding": len(c.revocations.by_name),
         "frameworks_not_admitted": len(c.needs.waiting),
         "frameworks_silent": sum(f.silent for f in c.frameworks.values()),
         "tasks": len(tasks),
@@ -64,7 +64,7 @@ def families(c: Cluster, step_failures: int) -> list[Metric]:
     groups: dict[str, CounterMetricFamily] = {}
     for name, value in sorted(c.counters.items()):
         group, slash, member = name.partition("/")
-        family = _NOT_IN_NAMES.sub("_", group.lower())
+        family = _INVALID_NAME_CHARS.sub("_", group.lower())
         if not slash:
             found.append(
                 CounterMetricFamily(PREFIX + family, "Total in this leader term", value=value)
@@ -79,14 +79,14 @@ def families(c: Cluster, step_failures: int) -> list[Metric]:
     return [*found, *groups.values(), *share_families(c, PREFIX)]
 
 
-def registry_families(figures: Figures, waiting: int) -> list[Metric]:
+def registry_families(stats: RegistrarStats, waiting: int) -> list[Metric]:
     """Collect the registry metrics of this term; `waiting` counts queued writes."""
-    gauges = {"waiting": float(waiting), "last_write_seconds": figures.last_seconds}
+    gauges = {"waiting": float(waiting), "last_write_seconds": stats.last_seconds}
     counters = {
-        "writes": float(figures.batches),
-        "operations": float(figures.operations),
-        "bytes": float(figures.bytes),
-        "write_seconds": figures.seconds,
+        "writes": float(stats.batches),
+        "operations": float(stats.operations),
+        "bytes": float(stats.bytes),
+        "write_seconds": stats.seconds,
     }
     return [
         *(
@@ -102,7 +102,7 @@ def registry_families(figures: Figures, waiting: int) -> list[Metric]:
     ]
 
 
-class Led(Protocol):
+class ElectionState(Protocol):
     """The election state that the metrics read."""
 
     elections: int
@@ -117,11 +117,11 @@ class Led(Protocol):
     def epoch(self) -> int: ...
 
 
-class Numbers:
+class MasterMetrics:
     """The metrics of a master process, whether or not it is the leader."""
 
-    def __init__(self, led: Led) -> None:
-        self._led = led
+    def __init__(self, election: ElectionState) -> None:
+        self._election = election
 
     def local(self) -> list[pb.Metric]:
         """Return the election metrics, which a standby reports for GET_METRICS."""
@@ -138,21 +138,21 @@ class Numbers:
             CounterMetricFamily(PREFIX + name, _HELP[name], value=value)
             for name, value in self._counters().items()
         )
-        shell = self._led.shell
+        shell = self._election.shell
         if shell is not None:
             found.extend(families(shell.core.cluster, shell.failures))
             held, help = (
-                shell.certainty.held,
+                shell.lease.held,
                 "Actions delayed by an unconfirmed lease in this term",
             )
             found.append(CounterMetricFamily(f"{PREFIX}held", help, value=held))
-        registrar = self._led.registrar
+        registrar = self._election.registrar
         if registrar is not None:
-            found.extend(registry_families(registrar.figures, registrar.waiting))
+            found.extend(registry_families(registrar.stats, registrar.waiting))
         return found
 
     def _gauges(self) -> dict[str, float]:
-        return {"leading": self._led.shell is not None, "epoch": self._led.epoch}
+        return {"leading": self._election.shell is not None, "epoch": self._election.epoch}
 
     def _counters(self) -> dict[str, float]:
-        return {"elections": self._led.elections, "doubts": self._led.doubts}
+        return {"elections": self._election.elections, "doubts": self._election.doubts}

@@ -8,7 +8,7 @@ from typing import Final
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from master.core.state.cluster import Cluster
-from master.core.state.records import OfferNumbers
+from master.core.state.records import OfferStats
 from mesos_py.allocation import Standing
 from mesos_py.resources.vector import MILLI
 
@@ -24,26 +24,26 @@ def share_families(c: Cluster, prefix: str) -> list[Metric]:
     of_roles = [each for each in standings if not each.framework_id]
     of_frameworks = [each for each in standings if each.framework_id in shown]
     return [
-        *_standing(f"{prefix}role", ("role",), [((each.role,), each) for each in of_roles]),
-        *_offers(f"{prefix}role", ("role",), [((r,), n) for r, n in c.offer_numbers.items()]),
-        *_standing(
+        *_share_metrics(f"{prefix}role", ("role",), [((each.role,), each) for each in of_roles]),
+        *_offer_metrics(f"{prefix}role", ("role",), [((r,), n) for r, n in c.offer_stats.items()]),
+        *_share_metrics(
             f"{prefix}framework",
             ("framework", "role"),
             [((each.framework_id, each.role), each) for each in of_frameworks],
         ),
-        *_offers(
+        *_offer_metrics(
             f"{prefix}framework",
             ("framework", "role"),
             [
-                ((framework_id, role), numbers)
+                ((framework_id, role), stats)
                 for framework_id in shown
-                for role, numbers in c.frameworks[framework_id].numbers.items()
+                for role, stats in c.frameworks[framework_id].offer_stats.items()
             ],
         ),
     ]
 
 
-def _standing(
+def _share_metrics(
     prefix: str, labels: tuple[str, ...], found: list[tuple[tuple[str, ...], Standing]]
 ) -> Iterator[Metric]:
     share = GaugeMetricFamily(f"{prefix}_share", "Dominant share, offers included", labels=labels)
@@ -67,15 +67,15 @@ def _standing(
     yield from (share, weighted, *amounts.values())
 
 
-def _offers(
-    prefix: str, labels: tuple[str, ...], found: list[tuple[tuple[str, ...], OfferNumbers]]
+def _offer_metrics(
+    prefix: str, labels: tuple[str, ...], found: list[tuple[tuple[str, ...], OfferStats]]
 ) -> Iterator[Metric]:
     offers = CounterMetricFamily(f"{prefix}_offers", "Offers by outcome", labels=(*labels, "what"))
     seconds = CounterMetricFamily(
         f"{prefix}_answer_seconds", "Total time taken to respond to offers", labels=labels
     )
-    for values, numbers in sorted(found, key=lambda item: item[0]):
+    for values, stats in sorted(found, key=lambda item: item[0]):
         for what in _COUNTS:
-            offers.add_metric((*values, what), getattr(numbers, what))
-        seconds.add_metric(values, numbers.answer_s)
+            offers.add_metric((*values, what), getattr(stats, what))
+        seconds.add_metric(values, stats.answer_s)
     yield from (offers, seconds)

@@ -33,7 +33,7 @@ class AgentChannels:
     def __init__(self) -> None:
         self._channels: dict[Address, grpc.aio.Channel] = {}
 
-    def to(self, agent: Agent) -> grpc.aio.Channel:
+    def channel_for(self, agent: Agent) -> grpc.aio.Channel:
         address = address_of(agent)
         channel = self._channels.get(address)
         if channel is None:
@@ -69,39 +69,39 @@ class UsageRelay:
         framework_id = call.framework_id.value
         if framework_id and framework_id not in c.frameworks:
             raise NotFound("framework", framework_id)
-        agents = _wanted(c, call.agent_id.value, framework_id)
+        agents = _select_agents(c, call.agent_id.value, framework_id)
         await self._channels.prune(c.agents.values())
-        places = asyncio.Semaphore(MAX_PARALLEL)
-        answer = Usage()
-        room = MAX_CONTAINERS
+        semaphore = asyncio.Semaphore(MAX_PARALLEL)
+        response = Usage()
+        capacity = MAX_CONTAINERS
 
         async def ask(agent: Agent) -> Containers | MesosPyError:
-            async with places:
-                return await self._ask(agent, timeout_s)
+            async with semaphore:
+                return await self._query(agent, timeout_s)
 
         for agent, found in zip(agents, await asyncio.gather(*map(ask, agents)), strict=True):
             agent_id, hostname = agent.info.id, agent.info.hostname
             if isinstance(found, MesosPyError):
-                answer.missing.add(agent_id=agent_id, hostname=hostname, reason=found.message)
+                response.missing.add(agent_id=agent_id, hostname=hostname, reason=found.message)
                 continue
-            entry = answer.agents.add(agent_id=agent_id, hostname=hostname)
+            entry = response.agents.add(agent_id=agent_id, hostname=hostname)
             entry.total_resources.extend(agent.total.to_proto())
             for each in found.containers:
                 if framework_id and each.framework_id.value != framework_id:
                     continue
-                if room:
-                    room -= 1
+                if capacity:
+                    capacity -= 1
                     entry.containers.append(each)
                 else:
-                    answer.left_out += 1
-        return answer
+                    response.left_out += 1
+        return response
 
-    async def _ask(self, agent: Agent, timeout_s: float) -> Containers | MesosPyError:
+    async def _query(self, agent: Agent, timeout_s: float) -> Containers | MesosPyError:
         name = f"agent {agent.info.hostname} ({agent.agent_id})"
         if not agent.connected:
             return Unavailable(f"{name} is not connected")
         stub: agent_operator_pb2_grpc.AgentOperatorServiceAsyncStub = (
-            agent_operator_pb2_grpc.AgentOperatorServiceStub(self._channels.to(agent))
+            agent_operator_pb2_grpc.AgentOperatorServiceStub(self._channels.channel_for(agent))
         )
         call = agent_operator_pb2.Call(type=agent_operator_pb2.Call.GET_CONTAINERS)
         try:
@@ -123,7 +123,7 @@ def _timeout_s(call: op.Call.GetUsage) -> float:
     return given
 
 
-def _wanted(c: Cluster, agent_id: str, framework_id: str) -> list[Agent]:
+def _select_agents(c: Cluster, agent_id: str, framework_id: str) -> list[Agent]:
     if agent_id:
         agent = c.agents.get(agent_id)
         if agent is None:
@@ -131,7 +131,7 @@ def _wanted(c: Cluster, agent_id: str, framework_id: str) -> list[Agent]:
         return [agent]
     if framework_id:
         framework = c.frameworks[framework_id]
-        there = {task.agent_id for task in framework.tasks.values()}
-        there.update(executor.agent_id for executor in framework.executors.values())
-        return [c.agents[each] for each in sorted(there) if each in c.agents]
+        present = {task.agent_id for task in framework.tasks.values()}
+        present.update(executor.agent_id for executor in framework.executors.values())
+        return [c.agents[each] for each in sorted(present) if each in c.agents]
     return list(c.agents.values())

@@ -63,14 +63,15 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         version=agent.version,
         total_resources=agent.total.to_proto(),
         allocated_resources=_by_role(
-            [(who.role, each) for who, each in c.ledger.allocations(agent.agent_id).items()], total
+            [(owner.role, each) for owner, each in c.ledger.allocations(agent.agent_id).items()],
+            total,
         ),
         offered_resources=_by_role(
             [(each.role, each.resources) for each in c.ledger.offers(agent.agent_id)], total
         ),
         capabilities=[pb.AgentInfo.Capability(type=kind) for kind in agent.capabilities],
         state=state,
-        running_tasks=sum(_lives(c, *key) for key in agent.tasks),
+        running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
     )
     if agent.registered is not None:
         message.registered_time.CopyFrom(time_info(agent.registered))
@@ -98,7 +99,7 @@ def absent_agent_message(
     )
 
 
-def _lives(c: Cluster, framework_id: str, task_id: str) -> bool:
+def _is_active_task(c: Cluster, framework_id: str, task_id: str) -> bool:
     framework = c.frameworks.get(framework_id)
     task = framework.tasks.get(task_id) if framework is not None else None
     return task is not None and not is_terminal(task.state)
@@ -115,8 +116,12 @@ def framework_message(c: Cluster, framework: Framework) -> op.Response.GetFramew
         recovered=framework.recovered,
         registered_time=time_info(framework.registered),
         offers=[offer_lifecycle.offer_message(c, framework, each) for each in offered],
-        allocated_resources=_by_role([(each.role, each.resources) for each in holders], _amounts),
-        offered_resources=_by_role([(each.role, each.resources) for each in offered], _amounts),
+        allocated_resources=_by_role(
+            [(each.role, each.resources) for each in holders], _scalar_total
+        ),
+        offered_resources=_by_role(
+            [(each.role, each.resources) for each in offered], _scalar_total
+        ),
         suppressed_roles=sorted(framework.suppressed),
         running_tasks=len(running),
         standbys=[each.name for each in c.standbys.get(framework.framework_id, ())],
@@ -136,25 +141,25 @@ def framework_message(c: Cluster, framework: Framework) -> op.Response.GetFramew
 
 
 def _by_role(
-    holdings: Iterable[tuple[str, Resources]], together: Callable[[list[Resources]], Resources]
+    holdings: Iterable[tuple[str, Resources]], combine: Callable[[list[Resources]], Resources]
 ) -> Iterator[pb.Resource]:
     """Combine holdings per role and yield them as resources tagged with that role."""
     bundles: dict[str, list[Resources]] = {}
     for role, each in holdings:
         bundles.setdefault(role, []).append(each)
     for role in sorted(bundles):
-        for resource in together(bundles[role]).to_proto():
+        for resource in combine(bundles[role]).to_proto():
             made = pb.Resource()
             made.CopyFrom(resource)
             made.allocation_info.role = role
             yield made
 
 
-def _amounts(bundles: list[Resources]) -> Resources:
-    return Resources(sum_up(bundles))
+def _scalar_total(bundles: list[Resources]) -> Resources:
+    return Resources(sum_scalars(bundles))
 
 
-def sum_up(bundles: Iterable[Resources]) -> dict[str, int]:
+def sum_scalars(bundles: Iterable[Resources]) -> dict[str, int]:
     """Sum the scalars of the bundles, in thousandths, ignoring ranges and sets."""
     amounts: dict[str, int] = {}
     for bundle in bundles:
@@ -175,16 +180,16 @@ def role_messages(c: Cluster, shares: Mapping[str, float]) -> list[pb.Role]:
     for framework in c.frameworks.values():
         for role in framework.roles:
             members.setdefault(role, []).append(framework.framework_id)
-    for role in [*members, *shares, *_reserved_for(c)]:
+    for role in [*members, *shares, *_reservation_roles(c)]:
         for above in ancestors(role):
             members.setdefault(above, [])
     return [_role_message(c, role, members[role], shares.get(role)) for role in sorted(members)]
 
 
-def _reserved_for(c: Cluster) -> set[str]:
+def _reservation_roles(c: Cluster) -> set[str]:
     """Return the roles that have reservations on reachable agents."""
-    there = [each.total for each in c.agents.values() if each.unreachable is None]
-    keys = {key for each in there if each.has_reserved for key in each.names()}
+    present = [each.total for each in c.agents.values() if each.unreachable is None]
+    keys = {key for each in present if each.has_reserved for key in each.names()}
     return {role_of(key) for key in keys} - {"*"}
 
 

@@ -10,7 +10,7 @@ from mesos_py.errors import Unavailable
 from mesos_py.v1 import operator_pb2 as op
 
 
-class Changes:
+class DurableChanges:
     """A helper that confirms a change only once it would survive a master failover."""
 
     def __init__(self, shell: Shell) -> None:

@@ -25,12 +25,12 @@ log = logs.get("master.events")
 # Beyond this, the oldest subscriber is disconnected.
 MAX_SUBSCRIBERS: Final = 1000
 # Maximum events buffered while a subscriber's snapshot is being built.
-MAX_EARLY: Final = 100_000
+MAX_BUFFERED: Final = 100_000
 
 # Serializes an event for one media type.
 Encode: TypeAlias = Callable[[op.Event], bytes]
 # (FrameworkInfo, connected, recovered); a change triggers FRAMEWORK_UPDATED.
-_Known: TypeAlias = tuple[bytes, bool, bool]
+_Fingerprint: TypeAlias = tuple[bytes, bool, bool]
 
 
 class Subscriber:
@@ -40,20 +40,20 @@ class Subscriber:
         self.encode = encode
         self.queue: Outbox[bytes] = Outbox(on_overflow=lambda _: cut())
         # Events buffered until the snapshot is queued; None afterwards.
-        self._early: list[bytes] | None = []
+        self._buffered: list[bytes] | None = []
 
     def put(self, record: bytes) -> None:
         """Queue an event behind the snapshot."""
-        if self._early is None:
+        if self._buffered is None:
             self.queue.put(record, len(record))
-        elif len(self._early) < MAX_EARLY:
-            self._early.append(record)
+        elif len(self._buffered) < MAX_BUFFERED:
+            self._buffered.append(record)
         else:
             self.queue.close("too many events occurred while the snapshot was built")
 
     def begin(self, *first: bytes) -> None:
         """Queue the initial records, followed by the events buffered so far."""
-        early, self._early = self._early, None
+        early, self._buffered = self._buffered, None
         # Count these as one byte: a large snapshot does not indicate a slow reader.
         for record in first:
             self.queue.put(record, 1)
@@ -61,7 +61,7 @@ class Subscriber:
             self.queue.put(record, len(record))
 
 
-class Events:
+class EventPublisher:
     """An `Observer` of the core that publishes operator events. Use from a single event loop."""
 
     def __init__(self, cluster: Callable[[], Cluster]) -> None:
@@ -71,7 +71,7 @@ class Events:
         # Event factories, evaluated in order after the current core step.
         self._pending: list[Callable[[], op.Event | None]] = []
         self._agents: set[str] = set()
-        self._frameworks: dict[str, _Known] = {}
+        self._frameworks: dict[str, _Fingerprint] = {}
         self.sent = 0
 
     def __len__(self) -> int:
@@ -95,7 +95,7 @@ class Events:
         """Remove a subscriber. Idempotent."""
         self._subscribers.pop(subscriber, None)
         if not self._subscribers:
-            self._cluster().news = None
+            self._cluster().observer = None
             self._agents.clear()
             self._frameworks.clear()
             self._pending.clear()
@@ -110,15 +110,15 @@ class Events:
     def _begin(self) -> None:
         c = self._cluster()
         self._agents = {each.agent_id for each in c.agents.values() if each.unreachable is None}
-        self._frameworks = {each.framework_id: _known(each) for each in c.frameworks.values()}
-        c.news = self
+        self._frameworks = {each.framework_id: _fingerprint(each) for each in c.frameworks.values()}
+        c.observer = self
 
     # --- Observer callbacks ----------------------------------------------------------------------
 
     def task_added(self, task: Task) -> None:
         event = op.Event(type=op.Event.TASK_ADDED)
         event.task_added.task.CopyFrom(convert.task_message(task))
-        self._later(lambda: event)
+        self._defer(lambda: event)
 
     def task_updated(self, task: Task, status: pb.TaskStatus) -> None:
         event = op.Event(type=op.Event.TASK_UPDATED)
@@ -128,21 +128,21 @@ class Events:
         # `data` is private to the framework and may be large.
         update.status.ClearField("data")
         update.state = status.state
-        self._later(lambda: event)
+        self._defer(lambda: event)
 
     def agent_changed(self, agent: Agent) -> None:
-        self._later(lambda: self._agent(agent))
+        self._defer(lambda: self._agent_added_event(agent))
 
     def agent_removed(self, agent_id: str) -> None:
-        self._later(lambda: self._no_agent(agent_id))
+        self._defer(lambda: self._agent_removed_event(agent_id))
 
     def framework_changed(self, framework: Framework) -> None:
-        self._later(lambda: self._framework(framework))
+        self._defer(lambda: self._framework_event(framework))
 
     def framework_removed(self, framework: Framework) -> None:
-        self._later(lambda: self._no_framework(framework))
+        self._defer(lambda: self._framework_removed_event(framework))
 
-    def _agent(self, agent: Agent) -> op.Event | None:
+    def _agent_added_event(self, agent: Agent) -> op.Event | None:
         c, agent_id = self._cluster(), agent.agent_id
         here = c.agents.get(agent_id) is agent and agent.unreachable is None
         if not here or agent_id in self._agents:
@@ -152,7 +152,7 @@ class Events:
         event.agent_added.agent.CopyFrom(convert.agent_message(c, agent))
         return event
 
-    def _no_agent(self, agent_id: str) -> op.Event | None:
+    def _agent_removed_event(self, agent_id: str) -> op.Event | None:
         if agent_id not in self._agents:
             return None
         self._agents.discard(agent_id)
@@ -160,11 +160,11 @@ class Events:
         event.agent_removed.agent_id.value = agent_id
         return event
 
-    def _framework(self, framework: Framework) -> op.Event | None:
+    def _framework_event(self, framework: Framework) -> op.Event | None:
         c, framework_id = self._cluster(), framework.framework_id
         if c.frameworks.get(framework_id) is not framework:
             return None
-        before, known = self._frameworks.get(framework_id), _known(framework)
+        before, known = self._frameworks.get(framework_id), _fingerprint(framework)
         if before == known:
             return None
         self._frameworks[framework_id] = known
@@ -177,7 +177,7 @@ class Events:
             event.framework_updated.framework.CopyFrom(message)
         return event
 
-    def _no_framework(self, framework: Framework) -> op.Event | None:
+    def _framework_removed_event(self, framework: Framework) -> op.Event | None:
         if self._frameworks.pop(framework.framework_id, None) is None:
             return None
         event = op.Event(type=op.Event.FRAMEWORK_REMOVED)
@@ -186,7 +186,7 @@ class Events:
 
     # --- Sending ---------------------------------------------------------------------------------
 
-    def _later(self, make: Callable[[], op.Event | None]) -> None:
+    def _defer(self, make: Callable[[], op.Event | None]) -> None:
         if not self._pending:
             asyncio.get_running_loop().call_soon(self.flush)
         self._pending.append(make)
@@ -213,5 +213,5 @@ class Events:
             subscriber.put(record)
 
 
-def _known(framework: Framework) -> _Known:
+def _fingerprint(framework: Framework) -> _Fingerprint:
     return framework.info.SerializeToString(), framework.connected, framework.recovered

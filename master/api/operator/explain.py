@@ -14,7 +14,7 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
 
-def framework_answer(c: Cluster, framework: Framework, now: Now) -> op.Response.Explain.Framework:
+def explain_framework(c: Cluster, framework: Framework, now: Now) -> op.Response.Explain.Framework:
     live = framework.framework_id in c.frameworks
     entry = op.Response.Explain.Framework(
         framework_id=pb.FrameworkID(value=framework.framework_id),
@@ -22,7 +22,7 @@ def framework_answer(c: Cluster, framework: Framework, now: Now) -> op.Response.
         findings=explain.findings(c, framework, now) if live else ["the framework has ended"],
         offers_sent=framework.offers_sent,
         requests=framework.requests,
-        standings=_messages(explain.of_framework(c, framework)) if live else (),
+        standings=_messages(explain.framework_standings(c, framework)) if live else (),
     )
     if framework.last_offer_wall_s is not None:
         entry.last_offer_time = framework.last_offer_wall_s
@@ -35,11 +35,11 @@ def framework_answer(c: Cluster, framework: Framework, now: Now) -> op.Response.
             agent_id=tally.agent_id,
         )
     if live:
-        _count_passed(entry, c, framework, now)
+        _add_skip_counts(entry, c, framework, now)
     return entry
 
 
-def _count_passed(
+def _add_skip_counts(
     entry: op.Response.Explain.Framework, c: Cluster, framework: Framework, now: Now
 ) -> None:
     """Append the allocator's skip counts to the entry's refusals."""
@@ -55,12 +55,12 @@ def _count_passed(
         )
 
 
-def role_answer(c: Cluster, role: str, now: Now) -> op.Response.Explain.Role:
+def explain_role(c: Cluster, role: str, now: Now) -> op.Response.Explain.Role:
     """Explain a role. Raises NotFound if it has no frameworks and no policy."""
     return op.Response.Explain.Role(
         name=role,
         findings=explain.role_findings(c, role, now),
-        standings=_messages(explain.of_role(c, role)),
+        standings=_messages(explain.role_standings(c, role)),
     )
 
 
@@ -77,15 +77,15 @@ def _message(each: Standing) -> op.Response.Explain.Standing:
         position=each.position,
         contenders=each.contenders,
         priority=each.priority,
-        held=_amounts(each.held),
-        guarantee=_amounts(each.guarantee),
-        limit=_amounts(each.limit),
-        lacking=_amounts(each.lacking),
+        held=_to_resources(each.held),
+        guarantee=_to_resources(each.guarantee),
+        limit=_to_resources(each.limit),
+        lacking=_to_resources(each.lacking),
     )
     if each.framework_id:
         message.framework_id.value = each.framework_id
     return message
 
 
-def _amounts(amounts: Mapping[str, int]) -> tuple[pb.Resource, ...]:
+def _to_resources(amounts: Mapping[str, int]) -> tuple[pb.Resource, ...]:
     return Resources({name: milli for name, milli in amounts.items() if milli}).to_proto()

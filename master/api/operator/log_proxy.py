@@ -46,7 +46,7 @@ class LogRelay:
         relayed.framework_id.CopyFrom(pb.FrameworkID(value=task.framework_id))
         address = address_of(agent)
         stub: agent_pb2_grpc.AgentFilesAsyncStub = agent_pb2_grpc.AgentFilesStub(
-            self._channels.to(agent)
+            self._channels.channel_for(agent)
         )
         try:
             with _unavailable_if_closed():
@@ -77,7 +77,7 @@ class LogRelay:
         if not agent.connected:
             raise Unavailable(f"{name} is not connected")
         stub: agent_pb2_grpc.AgentFilesAsyncStub = agent_pb2_grpc.AgentFilesStub(
-            self._channels.to(agent)
+            self._channels.channel_for(agent)
         )
         try:
             with _unavailable_if_closed():

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from master.api.operator.durable_changes import Changes
+from master.api.operator.durable_changes import DurableChanges
 from master.api.runtime.shell import Shell
 from master.core.agents import decommission, draining, maintenance
-from master.core.state.machines import text_of
+from master.core.state.machines import format_machine
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
@@ -25,41 +25,41 @@ _TOO_LONG_NS: Final = 2**63
 class MaintenanceCalls:
     """The operator calls that take agents and machines out of service and return them to it."""
 
-    def __init__(self, shell: Shell, changes: Changes) -> None:
+    def __init__(self, shell: Shell, changes: DurableChanges) -> None:
         self._shell = shell
         self._changes = changes
 
     async def drain(self, call: op.Call) -> op.Response:
-        asked, config = call.drain_agent, pb.DrainConfig()
-        config.mark_gone = asked.mark_gone
-        if asked.HasField("max_grace_period"):
-            grace = asked.max_grace_period
+        request, config = call.drain_agent, pb.DrainConfig()
+        config.mark_gone = request.mark_gone
+        if request.HasField("max_grace_period"):
+            grace = request.max_grace_period
             grace_ns = grace.seconds * _NS + grace.nanos
             if abs(grace_ns) >= _TOO_LONG_NS:
                 raise InvalidValue("max_grace_period", f"{grace.seconds} s", "is too long")
             config.max_grace_period.nanoseconds = grace_ns
-        agent_id = _id(asked.agent_id)
+        agent_id = _require_id(request.agent_id)
         c = self._shell.core.cluster
         return await self._once_stored(
             "drain", agent_id, lambda then, now: draining.drain(c, agent_id, config, then, now)
         )
 
     async def deactivate(self, call: op.Call) -> op.Response:
-        agent_id = _id(call.deactivate_agent.agent_id)
+        agent_id = _require_id(call.deactivate_agent.agent_id)
         c = self._shell.core.cluster
         return await self._once_stored(
             "deactivate", agent_id, lambda then, now: draining.deactivate(c, agent_id, then, now)
         )
 
     async def reactivate(self, call: op.Call) -> op.Response:
-        agent_id = _id(call.reactivate_agent.agent_id)
+        agent_id = _require_id(call.reactivate_agent.agent_id)
         c = self._shell.core.cluster
         return await self._once_stored(
             "reactivate", agent_id, lambda then, now: draining.reactivate(c, agent_id, then, now)
         )
 
     async def mark_gone(self, call: op.Call) -> op.Response:
-        agent_id = _id(call.mark_agent_gone.agent_id)
+        agent_id = _require_id(call.mark_agent_gone.agent_id)
         c = self._shell.core.cluster
         return await self._once_stored(
             "mark gone", agent_id, lambda then, now: decommission.mark_gone(c, agent_id, then, now)
@@ -93,7 +93,7 @@ class MaintenanceCalls:
         c, named = self._shell.core.cluster, call.start_maintenance.machines
         return await self._once_stored(
             "start maintenance",
-            _texts(named),
+            _format_machines(named),
             lambda then, now: maintenance.start(c, named, then, now),
         )
 
@@ -101,24 +101,24 @@ class MaintenanceCalls:
         c, named = self._shell.core.cluster, call.stop_maintenance.machines
         return await self._once_stored(
             "stop maintenance",
-            _texts(named),
+            _format_machines(named),
             lambda then, now: maintenance.stop(c, named, then, now),
         )
 
     async def _once_stored(
-        self, what: str, whom: str, say: Callable[[Callable[[Now], None], Now], None]
+        self, what: str, target: str, apply: Callable[[Callable[[Now], None], Now], None]
     ) -> op.Response:
         now = self._shell.now()
-        answer = await self._changes.done(lambda done: say(lambda _: done(), now))
-        log.info("operator request applied", what=what, whom=whom)
-        return answer
+        response = await self._changes.done(lambda done: apply(lambda _: done(), now))
+        log.info("operator request applied", what=what, whom=target)
+        return response
 
 
-def _id(agent_id: pb.AgentID) -> str:
+def _require_id(agent_id: pb.AgentID) -> str:
     if not agent_id.value:
         raise InvalidValue("agent_id", "", "must not be empty")
     return agent_id.value
 
 
-def _texts(machines: Iterable[pb.MachineID]) -> str:
-    return ", ".join(text_of(each) for each in machines)
+def _format_machines(machines: Iterable[pb.MachineID]) -> str:
+    return ", ".join(format_machine(each) for each in machines)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from master.api.operator import convert
-from master.api.operator.durable_changes import Changes
+from master.api.operator.durable_changes import DurableChanges
 from master.api.runtime.shell import Shell
 from master.core.roles import policies, quotas
 from mesos_py.policy import RolePolicy
@@ -17,7 +17,7 @@ log = logs.get("master.operator")
 class RoleCalls:
     """The handlers of OperatorService for role calls."""
 
-    def __init__(self, shell: Shell, changes: Changes) -> None:
+    def __init__(self, shell: Shell, changes: DurableChanges) -> None:
         self._shell = shell
         self._changes = changes
 
@@ -29,43 +29,43 @@ class RoleCalls:
     def get_weights(self, _: op.Call) -> op.Response:
         weights = self._shell.core.cluster.weights
         infos = [pb.WeightInfo(role=role, weight=weights[role]) for role in sorted(weights)]
-        answer = op.Response.GetWeights(weight_infos=infos)
-        return op.Response(type=op.Response.GET_WEIGHTS, get_weights=answer)
+        response = op.Response.GetWeights(weight_infos=infos)
+        return op.Response(type=op.Response.GET_WEIGHTS, get_weights=response)
 
     async def update_weights(self, call: op.Call) -> op.Response:
         weights = {info.role: info.weight for info in call.update_weights.weight_infos}
         return await self._update(policies.weight_changes(weights), force=False)
 
     async def update_roles(self, call: op.Call) -> op.Response:
-        asked = call.update_roles
+        request = call.update_roles
         changes = [
             policies.Change(change.role, change.policy, tuple(change.fields))
-            for change in asked.changes
+            for change in request.changes
         ]
-        return await self._update(changes, force=asked.force)
+        return await self._update(changes, force=request.force)
 
     def get_quota(self, _: op.Call) -> op.Response:
-        answer = op.Response.GetQuota(status=quotas.status(self._shell.core.cluster))
-        return op.Response(type=op.Response.GET_QUOTA, get_quota=answer)
+        response = op.Response.GetQuota(status=quotas.status(self._shell.core.cluster))
+        return op.Response(type=op.Response.GET_QUOTA, get_quota=response)
 
     async def update_quota(self, call: op.Call) -> op.Response:
-        asked = call.update_quota
+        request = call.update_quota
         cluster = self._shell.core.cluster
-        changes = quotas.changes(cluster, asked.quota_configs, force=asked.force)
-        return await self._update(changes, force=asked.force)
+        changes = quotas.changes(cluster, request.quota_configs, force=request.force)
+        return await self._update(changes, force=request.force)
 
     async def set_quota(self, call: op.Call) -> op.Response:
-        asked = call.set_quota.quota_request
-        changes = quotas.first(self._shell.core.cluster, asked)
-        return await self._update(changes, force=asked.force)
+        request = call.set_quota.quota_request
+        changes = quotas.set_quota(self._shell.core.cluster, request)
+        return await self._update(changes, force=request.force)
 
     async def remove_quota(self, call: op.Call) -> op.Response:
-        changes = quotas.none(self._shell.core.cluster, call.remove_quota.role)
+        changes = quotas.remove_quota(self._shell.core.cluster, call.remove_quota.role)
         return await self._update(changes, force=True)
 
     async def _update(self, changes: list[policies.Change], *, force: bool) -> op.Response:
         core, now = self._shell.core, self._shell.now()
-        answer = await self._changes.done(
+        response = await self._changes.done(
             lambda done: core.update_roles(changes, now, done, force=force)
         )
         named = {change.role: core.cluster.policy(change.role).agents for change in changes}
@@ -75,4 +75,4 @@ class RoleCalls:
             unknown = sorted(named[change.role] & missing)
             names = {"agents_not_known": ",".join(unknown)} if unknown else {}
             log.info("role changed", role=change.role, forced=force, **names)
-        return answer
+        return response

@@ -11,13 +11,13 @@ import grpc.aio
 
 from master.api.metrics.exporter import gauges
 from master.api.operator.agent_client import UsageRelay
-from master.api.operator.durable_changes import Changes
-from master.api.operator.events import Events
-from master.api.operator.explain import framework_answer, role_answer
+from master.api.operator.durable_changes import DurableChanges
+from master.api.operator.events import EventPublisher
+from master.api.operator.explain import explain_framework, explain_role
 from master.api.operator.log_proxy import LogRelay
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.roles import RoleCalls
-from master.api.operator.snapshots import Answer, Snapshots
+from master.api.operator.snapshots import PendingResponse, Snapshots
 from master.api.runtime.shell import Shell
 from master.core import explain
 from master.core.state.cluster import Cluster
@@ -39,7 +39,7 @@ log = logs.get("master.operator")
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 
 
-class Tenure(NamedTuple):
+class TermInfo(NamedTuple):
     """The process start time, election time and epoch of the current leader term."""
 
     started_wall_s: float
@@ -60,18 +60,18 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         relay: LogRelay,
         usage: UsageRelay,
         flags: Mapping[str, str],
-        tenure: Tenure,
+        term_info: TermInfo,
     ) -> None:
         self._shell = shell
         self._relay = relay
         self._usage = usage
         self.flags = flags
-        self.tenure = tenure
-        self._changes = Changes(shell)
+        self.term_info = term_info
+        self._changes = DurableChanges(shell)
         self.maintenance = MaintenanceCalls(shell, self._changes)
         self.roles = RoleCalls(shell, self._changes)
         self.verbosity = Verbosity()
-        self.events = Events(lambda: self.cluster)
+        self.events = EventPublisher(lambda: self.cluster)
         self.snapshots = Snapshots(lambda: self.cluster)
 
     @property
@@ -79,9 +79,9 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         """The cluster state of this term."""
         return self._shell.core.cluster
 
-    async def certain(self) -> bool:
+    async def wait_for_lease(self) -> bool:
         """Wait until the leader lease is valid. Return False if leadership has ended."""
-        return await self._shell.certainty.wait()
+        return await self._shell.lease.wait()
 
     async def answer(self, call: op.Call) -> op.Response:
         """Execute a call from any transport and return its response.
@@ -92,10 +92,10 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         try:
             if handler is None:
                 raise InvalidValue("type", call.type, "is not supported by this master")
-            if call.type in CHANGES and not await self._shell.certainty.wait():
+            if call.type in MUTATING_CALLS and not await self._shell.lease.wait():
                 raise Unavailable("the leadership has ended; nothing was done")
-            answer = handler(self, call)
-            return answer if isinstance(answer, op.Response) else await answer
+            response = handler(self, call)
+            return response if isinstance(response, op.Response) else await response
         finally:
             self._shell.rearm()
 
@@ -138,33 +138,33 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         return version_response()
 
     def get_metrics(self, _: op.Call) -> op.Response:
-        numbers = gauges(self.cluster, self._shell.failures)
-        numbers.update(self.cluster.counters)
-        metrics = [pb.Metric(name=f"master/{n}", value=v) for n, v in sorted(numbers.items())]
+        stats = gauges(self.cluster, self._shell.failures)
+        stats.update(self.cluster.counters)
+        metrics = [pb.Metric(name=f"master/{n}", value=v) for n, v in sorted(stats.items())]
         return op.Response(
             type=op.Response.GET_METRICS, get_metrics=op.Response.GetMetrics(metrics=metrics)
         )
 
     def get_master(self, _: op.Call) -> op.Response:
-        answer = op.Response.GetMaster(
+        response = op.Response.GetMaster(
             master_info=self.cluster.info,
-            start_time=self.tenure.started_wall_s,
-            elected_time=self.tenure.elected_wall_s,
-            epoch=self.tenure.epoch,
+            start_time=self.term_info.started_wall_s,
+            elected_time=self.term_info.elected_wall_s,
+            epoch=self.term_info.epoch,
             leading=True,
         )
-        return op.Response(type=op.Response.GET_MASTER, get_master=answer)
+        return op.Response(type=op.Response.GET_MASTER, get_master=response)
 
     def get_logging_level(self, _: op.Call) -> op.Response:
         found = op.Response.GetLoggingLevel(level=self.verbosity.level)
         return op.Response(type=op.Response.GET_LOGGING_LEVEL, get_logging_level=found)
 
     def set_logging_level(self, call: op.Call) -> op.Response:
-        asked = call.set_logging_level
-        self.verbosity.set(asked.level, asked.duration.nanoseconds / 1e9)
+        request = call.set_logging_level
+        self.verbosity.set(request.level, request.duration.nanoseconds / 1e9)
         return op.Response(type=op.Response.DONE)
 
-    def get_tasks(self, call: op.Call) -> Answer:
+    def get_tasks(self, call: op.Call) -> PendingResponse:
         wanted = call.get_tasks
         return self.snapshots.tasks(wanted.framework_id.value, wanted.task_id.value)
 
@@ -178,30 +178,30 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         return op.Response(type=op.Response.GET_OPERATIONS, get_operations=found)
 
     async def get_usage(self, call: op.Call) -> op.Response:
-        answer = await self._usage.usage(self.cluster, call.get_usage)
-        return op.Response(type=op.Response.GET_USAGE, get_usage=answer)
+        response = await self._usage.usage(self.cluster, call.get_usage)
+        return op.Response(type=op.Response.GET_USAGE, get_usage=response)
 
     async def explain(self, call: op.Call) -> op.Response:
         c, now = self.cluster, self._shell.now()
-        answer = op.Response.Explain()
+        response = op.Response.Explain()
         framework_id, task_id = call.explain.framework_id.value, call.explain.task_id.value
         if task_id:
             framework, task = self._find_waiting(framework_id, task_id)
-            entry = framework_answer(c, framework, now)
+            entry = explain_framework(c, framework, now)
             if task is not None:
                 entry.findings[:] = explain.task_findings(c, framework, task)
-            answer.frameworks.append(entry)
+            response.frameworks.append(entry)
         elif call.explain.role:
-            answer.roles.append(role_answer(c, call.explain.role, now))
+            response.roles.append(explain_role(c, call.explain.role, now))
         elif framework_id:
             found = self._framework(framework_id)
-            answer.frameworks.append(framework_answer(c, found, now))
+            response.frameworks.append(explain_framework(c, found, now))
         else:
             # Each answer simulates an allocation cycle, so let other work run in between.
-            one = partial(framework_answer, c, now=now)
-            answer.frameworks.extend(await sliced(one, list(c.frameworks.values()), SLICE_S))
-        log.debug("explained", frameworks=len(answer.frameworks), at=now.wall_s)
-        return op.Response(type=op.Response.EXPLAIN, explain=answer)
+            one = partial(explain_framework, c, now=now)
+            response.frameworks.extend(await sliced(one, list(c.frameworks.values()), SLICE_S))
+        log.debug("explained", frameworks=len(response.frameworks), at=now.wall_s)
+        return op.Response(type=op.Response.EXPLAIN, explain=response)
 
     # --- Lookups ---------------------------------------------------------------------------------
 
@@ -273,43 +273,43 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         return op.Response(type=op.Response.DONE)
 
     def reserve_resources(self, call: op.Call) -> op.Response:
-        asked = call.reserve_resources
+        request = call.reserve_resources
         operation = pb.Offer.Operation(type=pb.Offer.Operation.RESERVE)
-        operation.reserve.resources.extend(asked.resources)
-        operation.reserve.source.extend(asked.source)
-        return self._operate(asked.agent_id.value, operation)
+        operation.reserve.resources.extend(request.resources)
+        operation.reserve.source.extend(request.source)
+        return self._operate(request.agent_id.value, operation)
 
     def unreserve_resources(self, call: op.Call) -> op.Response:
-        asked = call.unreserve_resources
+        request = call.unreserve_resources
         operation = pb.Offer.Operation(type=pb.Offer.Operation.UNRESERVE)
-        operation.unreserve.resources.extend(asked.resources)
-        return self._operate(asked.agent_id.value, operation)
+        operation.unreserve.resources.extend(request.resources)
+        return self._operate(request.agent_id.value, operation)
 
     def create_volumes(self, call: op.Call) -> op.Response:
-        asked = call.create_volumes
+        request = call.create_volumes
         operation = pb.Offer.Operation(type=pb.Offer.Operation.CREATE)
-        operation.create.volumes.extend(asked.volumes)
-        return self._operate(asked.agent_id.value, operation)
+        operation.create.volumes.extend(request.volumes)
+        return self._operate(request.agent_id.value, operation)
 
     def destroy_volumes(self, call: op.Call) -> op.Response:
-        asked = call.destroy_volumes
+        request = call.destroy_volumes
         operation = pb.Offer.Operation(type=pb.Offer.Operation.DESTROY)
-        operation.destroy.volumes.extend(asked.volumes)
-        return self._operate(asked.agent_id.value, operation)
+        operation.destroy.volumes.extend(request.volumes)
+        return self._operate(request.agent_id.value, operation)
 
     def grow_volume(self, call: op.Call) -> op.Response:
-        asked = call.grow_volume
+        request = call.grow_volume
         operation = pb.Offer.Operation(type=pb.Offer.Operation.GROW_VOLUME)
-        operation.grow_volume.volume.CopyFrom(asked.volume)
-        operation.grow_volume.addition.CopyFrom(asked.addition)
-        return self._operate(asked.agent_id.value, operation)
+        operation.grow_volume.volume.CopyFrom(request.volume)
+        operation.grow_volume.addition.CopyFrom(request.addition)
+        return self._operate(request.agent_id.value, operation)
 
     def shrink_volume(self, call: op.Call) -> op.Response:
-        asked = call.shrink_volume
+        request = call.shrink_volume
         operation = pb.Offer.Operation(type=pb.Offer.Operation.SHRINK_VOLUME)
-        operation.shrink_volume.volume.CopyFrom(asked.volume)
-        operation.shrink_volume.subtract.CopyFrom(asked.subtract)
-        return self._operate(asked.agent_id.value, operation)
+        operation.shrink_volume.volume.CopyFrom(request.volume)
+        operation.shrink_volume.subtract.CopyFrom(request.subtract)
+        return self._operate(request.agent_id.value, operation)
 
     def _operate(self, agent_id: str, operation: pb.Offer.Operation) -> op.Response:
         self._shell.core.operate(agent_id, operation, self._shell.now())
@@ -396,7 +396,7 @@ HANDLERS: Final[dict[int, Handler]] = {
 }
 
 # Calls that change state and therefore require a valid leader lease.
-CHANGES: Final = frozenset(
+MUTATING_CALLS: Final = frozenset(
     {
         op.Call.UPDATE_WEIGHTS,
         op.Call.UPDATE_ROLES,

@@ -19,7 +19,7 @@ from mesos_py.v1 import operator_pb2 as op
 
 T = TypeVar("T")
 M = TypeVar("M")
-Answer = Coroutine[Any, Any, op.Response]
+PendingResponse = Coroutine[Any, Any, op.Response]
 
 
 class Snapshots:
@@ -29,9 +29,9 @@ class Snapshots:
         self._cluster = cluster
         self._slice_s = slice_s
 
-    def agents(self) -> Answer:
+    def agents(self) -> PendingResponse:
         c = self._cluster()
-        there = list(c.agents.values())
+        present = list(c.agents.values())
         absent = [(agent_id, "expected") for agent_id in c.expected]
         absent += [(agent_id, "gone") for agent_id in c.gone]
 
@@ -40,48 +40,48 @@ class Snapshots:
                 return None
             return convert.agent_message(c, agent)
 
-        async def answer() -> op.Response:
-            found = await self._sliced(one, there)
+        async def response() -> op.Response:
+            found = await self._sliced(one, present)
             found += await self._sliced(lambda each: convert.absent_agent_message(c, *each), absent)
             return op.Response(
                 type=op.Response.GET_AGENTS, get_agents=op.Response.GetAgents(agents=found)
             )
 
-        return answer()
+        return response()
 
-    def frameworks(self) -> Answer:
+    def frameworks(self) -> PendingResponse:
         c = self._cluster()
         present, completed = list(c.frameworks.values()), list(c.completed_frameworks.values())
 
         def one(framework: Framework) -> op.Response.GetFrameworks.Framework:
             return convert.framework_message(c, framework)
 
-        async def answer() -> op.Response:
+        async def response() -> op.Response:
             found = op.Response.GetFrameworks(
                 frameworks=await self._sliced(one, present),
                 completed_frameworks=await self._sliced(one, completed),
             )
             return op.Response(type=op.Response.GET_FRAMEWORKS, get_frameworks=found)
 
-        return answer()
+        return response()
 
-    def executors(self) -> Answer:
-        there = [
+    def executors(self) -> PendingResponse:
+        present = [
             executor
             for framework in self._cluster().frameworks.values()
             for executor in framework.executors.values()
         ]
 
-        async def answer() -> op.Response:
-            found = await self._sliced(convert.executor_message, there)
+        async def response() -> op.Response:
+            found = await self._sliced(convert.executor_message, present)
             return op.Response(
                 type=op.Response.GET_EXECUTORS,
                 get_executors=op.Response.GetExecutors(executors=found),
             )
 
-        return answer()
+        return response()
 
-    def tasks(self, framework_id: str = "", task_id: str = "") -> Answer:
+    def tasks(self, framework_id: str = "", task_id: str = "") -> PendingResponse:
         """List tasks, optionally filtered. Raises NotFound for an unknown framework."""
         c = self._cluster()
         owners = [*c.frameworks.values(), *c.completed_frameworks.values()]
@@ -97,7 +97,7 @@ class Snapshots:
         away = [task for each in owners for task in wanted(each.unreachable_tasks.values())]
         ended = [task for each in owners for task in wanted(each.completed_tasks)]
 
-        async def answer() -> op.Response:
+        async def response() -> op.Response:
             found = op.Response.GetTasks()
             # Append directly, because an intermediate list would double the memory use.
             await self._sliced(lambda each: found.tasks.append(convert.task_message(each)), live)
@@ -109,12 +109,12 @@ class Snapshots:
             )
             return op.Response(type=op.Response.GET_TASKS, get_tasks=found)
 
-        return answer()
+        return response()
 
-    def state(self) -> Answer:
+    def state(self) -> PendingResponse:
         parts = (self.tasks(), self.executors(), self.frameworks(), self.agents())
 
-        async def answer() -> op.Response:
+        async def response() -> op.Response:
             try:
                 tasks, executors, frameworks, agents = [await part for part in parts]
             finally:
@@ -129,7 +129,7 @@ class Snapshots:
             )
             return op.Response(type=op.Response.GET_STATE, get_state=found)
 
-        return answer()
+        return response()
 
     async def _sliced(self, convert: Callable[[T], M | None], items: Iterable[T]) -> list[M]:
         return await sliced(convert, items, self._slice_s)

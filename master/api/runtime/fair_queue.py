@@ -24,7 +24,7 @@ LATE_S: Final = 0.06
 _Waiting = tuple[Callable[[], object], float, asyncio.Future[Any] | None]
 
 
-class Turns:
+class FairQueue:
     """A work queue with a time budget per iteration of one event loop."""
 
     def __init__(self, budget_s: float = BUDGET_S, short_s: float = SHORT_S) -> None:
@@ -39,9 +39,9 @@ class Turns:
         # Other steps: (step, enqueue time, optional future for the result).
         self._waiting: deque[_Waiting] = deque()
 
-    def free(self) -> bool:
+    def can_run_now(self) -> bool:
         """Return whether a step may run now without being queued."""
-        if self.behind:
+        if self.has_backlog:
             return False
         if self._until_s is None:
             self._begin()
@@ -49,16 +49,16 @@ class Turns:
         return self._loop.time() < self._until_s
 
     @property
-    def behind(self) -> bool:
+    def has_backlog(self) -> bool:
         """Whether any step is queued."""
         return bool(self._waiting or self._short)
 
     @property
-    def late(self) -> bool:
+    def overloaded(self) -> bool:
         """Whether the master is overloaded: a step has been queued for longer than LATE_S."""
         return bool(self._waiting) and self._loop.time() - self._waiting[0][1] > LATE_S
 
-    def spent(self) -> bool:
+    def budget_spent(self) -> bool:
         """Return whether this iteration's budget is spent, so that a long step can yield."""
         return self._until_s is not None and self._loop.time() >= self._until_s
 
@@ -71,7 +71,7 @@ class Turns:
         else:
             self._waiting.append((step, self._loop.time(), None))
 
-    def hurry(self) -> None:
+    def shorten_iterations(self) -> None:
         """Shorten iterations for a while so that new streams are accepted quickly."""
         self._hurry_until_s = self._loop.time() + HURRY_S
 
@@ -92,7 +92,7 @@ class Turns:
         return self._until_s
 
     def _round(self) -> None:
-        if not self.behind:
+        if not self.has_backlog:
             self._until_s = None
             return
         until_s = self._begin()

@@ -9,13 +9,13 @@ from collections.abc import Callable
 from typing import Final
 
 # Polling interval while the lease is unconfirmed, which is rare and brief.
-LOOK_S: Final = 0.05
+POLL_INTERVAL_S: Final = 0.05
 
 
-class Certainty:
+class LeaderLease:
     """A guard that is checked before each core step and each outgoing message.
 
-    Election notifications (`doubt`, `trust`) can reach a paused process too late. The lease
+    Election notifications (`suspend`, `resume`) can reach a paused process too late. The lease
     therefore also expires at `until_s` on the monotonic clock, which runs during a pause.
 
     Use only from the event loop thread.
@@ -28,46 +28,46 @@ class Certainty:
     ) -> None:
         self._until_s = until_s
         self._monotonic_s = monotonic_s
-        self._doubtful = False
+        self._suspended = False
         # Set when the term ends; the lease never becomes valid again.
-        self.over = asyncio.Event()
+        self.ended = asyncio.Event()
         # Number of times that a caller found the lease invalid in `wait`.
         self.held = 0
 
     @property
-    def doubtful(self) -> bool:
+    def suspended(self) -> bool:
         """Whether the election currently reports leadership as unconfirmed."""
-        return self._doubtful
+        return self._suspended
 
-    def certain(self) -> bool:
+    def is_valid(self) -> bool:
         """Return whether this master may act as the leader now."""
-        if self._doubtful or self.over.is_set():
+        if self._suspended or self.ended.is_set():
             return False
         return self._monotonic_s() < self._until_s()
 
     async def wait(self) -> bool:
         """Wait until the lease is valid and return True, or return False if the term ends."""
-        if self.certain():
+        if self.is_valid():
             return True
         self.held += 1
-        while not self.over.is_set():
+        while not self.ended.is_set():
             # Poll, because `until_s` advances without notification.
             try:
-                async with asyncio.timeout(LOOK_S):
-                    await self.over.wait()
+                async with asyncio.timeout(POLL_INTERVAL_S):
+                    await self.ended.wait()
             except TimeoutError:
-                if self.certain():
+                if self.is_valid():
                     return True
         return False
 
-    def doubt(self) -> None:
-        """Suspend the lease until `trust`, because leadership may have been lost."""
-        self._doubtful = True
+    def suspend(self) -> None:
+        """Suspend the lease until `resume`, because leadership may have been lost."""
+        self._suspended = True
 
-    def trust(self) -> None:
+    def resume(self) -> None:
         """Resume the lease after the election has confirmed leadership."""
-        self._doubtful = False
+        self._suspended = False
 
     def end(self) -> None:
         """End the lease permanently. Idempotent."""
-        self.over.set()
+        self.ended.set()

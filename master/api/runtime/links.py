@@ -47,8 +47,8 @@ class Links:
         self._links: dict[int, Link] = {}
         self._numbers = itertools.count(1)
         self.overflows = 0
-        self._none = asyncio.Event()
-        self._none.set()
+        self._empty = asyncio.Event()
+        self._empty.set()
         # The error with which `end` closed all streams.
         self.ended: MesosPyError | None = None
         # Registry writes waiting for the registrar, and the callback that wakes it.
@@ -76,7 +76,7 @@ class Links:
 
         queue: Outbox[bytes] = Outbox(self._max_items, self._max_bytes, overflowed)
         link = self._links[number] = make(number, peer, queue)
-        self._none.clear()
+        self._empty.clear()
         return link
 
     def get(self, number: int) -> Link | None:
@@ -86,11 +86,11 @@ class Links:
     def forget(self, link: Link) -> None:
         self._links.pop(link.number, None)
         if not self._links:
-            self._none.set()
+            self._empty.set()
 
-    async def gone(self) -> None:
+    async def wait_closed(self) -> None:
         """Wait until all links have closed."""
-        await self._none.wait()
+        await self._empty.wait()
 
     def end(self, error: MesosPyError, *, drain: bool) -> None:
         """Close all streams with `error`, sending queued events first if `drain` is set.

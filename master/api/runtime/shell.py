@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable
 from typing import Final, ParamSpec
 
-from master.api.runtime.fair_queue import Turns
-from master.api.runtime.leader_lease import LOOK_S, Certainty
+from master.api.runtime.fair_queue import FairQueue
+from master.api.runtime.leader_lease import POLL_INTERVAL_S, LeaderLease
 from master.core.master import Master
 from mesos_py.base.clock import Clock, Now
 from mesos_py.telemetry import logs
@@ -26,18 +26,18 @@ class Shell:
         self,
         core: Master,
         clock: Clock,
-        certainty: Certainty | None = None,
-        turns: Turns | None = None,
+        lease: LeaderLease | None = None,
+        fair_queue: FairQueue | None = None,
     ) -> None:
-        """Create a shell. The default lease never expires; `turns` is shared by the whole loop."""
+        """Create a shell. The default lease never expires; `fair_queue` is shared per loop."""
         self.core = core
-        self.certainty = certainty if certainty is not None else Certainty()
+        self.lease = lease if lease is not None else LeaderLease()
         self._clock = clock
         self._timer: asyncio.TimerHandle | None = None
         self._armed_s = float("inf")
         self._rearming = self._stopped = False
         self.failures = 0
-        self.turns = turns if turns is not None else Turns()
+        self.fair_queue = fair_queue if fair_queue is not None else FairQueue()
 
     def now(self) -> Now:
         return self._clock.now()
@@ -91,12 +91,14 @@ class Shell:
 
     def _wake(self) -> None:
         self._timer = None
-        if not self.certainty.certain():
+        if not self.lease.is_valid():
             # Due timers stay due. The core compensates for the delay on its next tick.
-            if not self.certainty.over.is_set():
+            if not self.lease.ended.is_set():
                 loop = asyncio.get_running_loop()
-                self._armed_s = loop.time() + LOOK_S
+                self._armed_s = loop.time() + POLL_INTERVAL_S
                 self._timer = loop.call_at(self._armed_s, self._wake)
             return
-        self.guarded("tick", self.core.tick, self.now(), time.thread_time, self.turns.late)
+        self.guarded(
+            "tick", self.core.tick, self.now(), time.thread_time, self.fair_queue.overloaded
+        )
         self.rearm()

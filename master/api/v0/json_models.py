@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final
 
-from master.api.v0.roles import Standing
+from master.api.v0.roles import RoleUsage
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Executor, Framework, Offer, Task
 from mesos_py.base.clock import Now
@@ -31,112 +31,112 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
 # Counted by /state-summary for each agent and each framework.
-COUNTED: Final = tuple(
+SUMMARY_STATES: Final = tuple(
     f"TASK_{name}"
     for name in (
         *("STAGING", "STARTING", "RUNNING", "KILLING", "FINISHED"),
         *("KILLED", "FAILED", "LOST", "ERROR", "UNREACHABLE"),
     )
 )
-_SHOWN_OF_TASKS: Final = ("discovery", "container", "health_check")
+_OPTIONAL_TASK_FIELDS: Final = ("discovery", "container", "health_check")
 
 
-def seconds(moment: Now | None) -> float:
+def seconds(timestamp: Now | None) -> float:
     """Return a timestamp in Unix seconds, or 0 for None."""
-    return 0.0 if moment is None else moment.wall_s
+    return 0.0 if timestamp is None else timestamp.wall_s
 
 
 # --- Tasks and executors -------------------------------------------------------------------------
 
 
-def task(given: Task, as_json: AsJson) -> Shape:
-    shape: Shape = {
-        "id": given.task_id,
-        "name": given.name,
-        "framework_id": given.framework_id,
-        "executor_id": given.executor_id or "",
-        "slave_id": given.agent_id,
-        "state": pb.TaskState.Name(given.state),
-        "resources": amounts(given.resources),
+def task(record: Task, as_json: AsJson) -> Shape:
+    model: Shape = {
+        "id": record.task_id,
+        "name": record.name,
+        "framework_id": record.framework_id,
+        "executor_id": record.executor_id or "",
+        "slave_id": record.agent_id,
+        "state": pb.TaskState.Name(record.state),
+        "resources": amounts(record.resources),
     }
-    extras = given.extras
+    extras = record.extras
     if extras is not None and extras.limits:
-        shape["limits"] = {name: limit.value for name, limit in extras.limits.items()}
-    shape["role"] = given.role
-    shape["statuses"] = [status(each, as_json) for each in given.statuses]
+        model["limits"] = {name: limit.value for name, limit in extras.limits.items()}
+    model["role"] = record.role
+    model["statuses"] = [status(each, as_json) for each in record.statuses]
     if extras is None:
-        return shape
+        return model
     if extras.HasField("user"):
-        shape["user"] = extras.user
+        model["user"] = extras.user
     if extras.HasField("labels"):
-        shape["labels"] = labels(extras.labels)
-    for name in _SHOWN_OF_TASKS:
+        model["labels"] = labels(extras.labels)
+    for name in _OPTIONAL_TASK_FIELDS:
         if extras.HasField(name):
-            shape[name] = as_json(getattr(extras, name))
-    return shape
+            model[name] = as_json(getattr(extras, name))
+    return model
 
 
-def executor(given: Executor, as_json: AsJson) -> Shape:
-    info = given.info
-    shape: Shape = {
-        "executor_id": given.executor_id,
+def executor(record: Executor, as_json: AsJson) -> Shape:
+    info = record.info
+    model: Shape = {
+        "executor_id": record.executor_id,
         "name": info.name,
-        "framework_id": given.framework_id,
+        "framework_id": record.framework_id,
         "command": as_json(info.command),
-        "resources": amounts(given.resources),
-        "role": given.role,
-        "slave_id": given.agent_id,
+        "resources": amounts(record.resources),
+        "role": record.role,
+        "slave_id": record.agent_id,
     }
     if info.HasField("source"):
-        shape["source"] = info.source
+        model["source"] = info.source
     if info.HasField("labels"):
-        shape["labels"] = labels(info.labels)
+        model["labels"] = labels(info.labels)
     if info.HasField("container"):
-        shape["container"] = as_json(info.container)
-    return shape
+        model["container"] = as_json(info.container)
+    return model
 
 
 # --- Agents --------------------------------------------------------------------------------------
 
 
-def agent(c: Cluster, given: Agent) -> Shape:
-    info, total = given.info, given.total
-    shape: Shape = {
-        "id": given.agent_id,
+def agent(c: Cluster, record: Agent) -> Shape:
+    info, total = record.info, record.total
+    model: Shape = {
+        "id": record.agent_id,
         "hostname": info.hostname,
         "port": http_port(info),
         "attributes": attributes(info.attributes),
         "pid": agent_pid(info),
-        "registered_time": seconds(given.registered),
+        "registered_time": seconds(record.registered),
     }
-    if given.reregistered is not None:
-        shape["reregistered_time"] = seconds(given.reregistered)
-    shape |= {
+    if record.reregistered is not None:
+        model["reregistered_time"] = seconds(record.reregistered)
+    model |= {
         "resources": amounts(total),
-        "used_resources": amounts(c.ledger.allocated(given.agent_id)),
-        "offered_resources": amounts(c.ledger.offered(given.agent_id)),
+        "used_resources": amounts(c.ledger.allocated(record.agent_id)),
+        "offered_resources": amounts(c.ledger.offered(record.agent_id)),
         "reserved_resources": reserved_amounts(total),
         "unreserved_resources": amounts(total.unreserved),
-        "active": given.connected,
-        "deactivated": given.deactivated,
-        "version": given.version,
-        "capabilities": [pb.AgentInfo.Capability.Type.Name(each) for each in given.capabilities],
+        "active": record.connected,
+        "deactivated": record.deactivated,
+        "version": record.version,
+        "capabilities": [pb.AgentInfo.Capability.Type.Name(each) for each in record.capabilities],
     }
-    return shape
+    return model
 
 
-def agent_in_full(c: Cluster, given: Agent, as_json: AsJson) -> Shape:
+def agent_in_full(c: Cluster, record: Agent, as_json: AsJson) -> Shape:
     """Describe an agent for /slaves, which adds the `*_full` resource lists."""
-    ledger, agent_id = c.ledger, given.agent_id
+    ledger, agent_id = c.ledger, record.agent_id
 
     def full(bundle: Resources) -> list[Any]:
         return in_full(bundle, as_json)
 
-    return agent(c, given) | {
+    return agent(c, record) | {
         "reserved_resources_full": {
-            role: full(bundle) for role, bundle in reserved_by_role(given.total).items()
+            role: full(bundle) for role, bundle in reserved_by_role(record.total).items()
         },
-        "unreserved_resources_full": full(given.total.unreserved),
+        "unreserved_resources_full": full(record.total.unreserved),
         "used_resources_full": full(ledger.allocated(agent_id)),
         "offered_resources_full": full(ledger.offered(agent_id)),
     }
@@ -145,14 +145,14 @@ def agent_in_full(c: Cluster, given: Agent, as_json: AsJson) -> Shape:
 # --- Frameworks ----------------------------------------------------------------------------------
 
 
-def framework_summary(c: Cluster, given: Framework) -> Shape:
-    return _summary(given, _used(given), _offered(c, given))
+def framework_summary(c: Cluster, record: Framework) -> Shape:
+    return _summary(record, _used(record), _offered(c, record))
 
 
-def _summary(given: Framework, used: list[Resources], offered: list[Resources]) -> Shape:
-    info = given.info
+def _summary(record: Framework, used: list[Resources], offered: list[Resources]) -> Shape:
+    info = record.info
     return {
-        "id": given.framework_id,
+        "id": record.framework_id,
         "name": info.name,
         "used_resources": amounts(*used),
         "offered_resources": amounts(*offered),
@@ -161,86 +161,86 @@ def _summary(given: Framework, used: list[Resources], offered: list[Resources]) 
         ],
         "hostname": info.hostname,
         "webui_url": info.webui_url,
-        "active": given.connected,
-        "connected": given.connected,
-        "recovered": given.recovered,
+        "active": record.connected,
+        "connected": record.connected,
+        "recovered": record.recovered,
     }
 
 
-def framework(c: Cluster, given: Framework, as_json: AsJson) -> Shape:
+def framework(c: Cluster, record: Framework, as_json: AsJson) -> Shape:
     """Describe a framework without its long lists, such as `tasks` and `executors`."""
-    info, used, offered = given.info, _used(given), _offered(c, given)
-    summary = _summary(given, used, offered)
-    shape = summary | {
+    info, used, offered = record.info, _used(record), _offered(c, record)
+    summary = _summary(record, used, offered)
+    model = summary | {
         "user": info.user,
         "failover_timeout": info.failover_timeout,
         "checkpoint": info.checkpoint,
-        "registered_time": seconds(given.registered),
-        "unregistered_time": seconds(given.unregistered),
+        "registered_time": seconds(record.registered),
+        "unregistered_time": seconds(record.unregistered),
         "resources": amounts(*used, *offered) if offered else summary["used_resources"],
     }
     if info.HasField("principal"):
-        shape["principal"] = info.principal
-    if given.reregistered is not None:
-        shape["reregistered_time"] = seconds(given.reregistered)
-    if given.multi_role:
-        shape["roles"] = list(given.roles)
+        model["principal"] = info.principal
+    if record.reregistered is not None:
+        model["reregistered_time"] = seconds(record.reregistered)
+    if record.multi_role:
+        model["roles"] = list(record.roles)
     else:
-        shape["role"] = given.roles[0] if given.roles else "*"
+        model["role"] = record.roles[0] if record.roles else "*"
     if info.HasField("labels"):
-        shape["labels"] = labels(info.labels)
-    constraints = given.constraints_proto
-    shape["offer_constraints"] = {} if constraints is None else as_json(constraints)
-    return shape
+        model["labels"] = labels(info.labels)
+    constraints = record.constraints_proto
+    model["offer_constraints"] = {} if constraints is None else as_json(constraints)
+    return model
 
 
-def offer(c: Cluster, given: Offer) -> Shape:
+def offer(c: Cluster, record: Offer) -> Shape:
     return {
-        "id": given.offer_id,
-        "framework_id": given.framework_id,
-        "allocation_info": {"role": given.role},
-        "slave_id": given.agent_id,
-        "resources": amounts(given.resources),
+        "id": record.offer_id,
+        "framework_id": record.framework_id,
+        "allocation_info": {"role": record.role},
+        "slave_id": record.agent_id,
+        "resources": amounts(record.resources),
     }
 
 
-def _used(given: Framework) -> list[Resources]:
-    running = [each.resources for each in given.tasks.values() if not is_terminal(each.state)]
-    return [*running, *(each.resources for each in given.executors.values())]
+def _used(record: Framework) -> list[Resources]:
+    running = [each.resources for each in record.tasks.values() if not is_terminal(each.state)]
+    return [*running, *(each.resources for each in record.executors.values())]
 
 
-def _offered(c: Cluster, given: Framework) -> list[Resources]:
-    return [c.offers[offer_id].resources for offer_id in given.offers]
+def _offered(c: Cluster, record: Framework) -> list[Resources]:
+    return [c.offers[offer_id].resources for offer_id in record.offers]
 
 
 # --- Roles and counts ----------------------------------------------------------------------------
 
 
-def role(given: pb.Role, standing: Standing) -> Shape:
-    policy = given.policy
-    used = standing.held - standing.offered
+def role(record: pb.Role, usage: RoleUsage) -> Shape:
+    policy = record.policy
+    used = usage.held - usage.offered
 
     def shown(milli: Mapping[str, int]) -> Shape:
         return {name: amount / 1000 for name, amount in sorted(milli.items()) if amount}
 
     return {
-        "name": given.name,
-        "weight": given.weight,
+        "name": record.name,
+        "weight": record.weight,
         "quota": {
-            "role": given.name,
+            "role": record.name,
             "guarantee": {name: each.value for name, each in sorted(policy.guarantees.items())},
             "limit": {name: each.value for name, each in sorted(policy.limits.items())},
-            "consumed": shown(used + standing.unused),
+            "consumed": shown(used + usage.unused),
         },
-        "resources": shown(standing.held),
+        "resources": shown(usage.held),
         "allocated": shown(used),
-        "offered": shown(standing.offered),
-        "reserved": shown(standing.reserved),
-        "frameworks": [each.value for each in given.frameworks],
+        "offered": shown(usage.offered),
+        "reserved": shown(usage.reserved),
+        "frameworks": [each.value for each in record.frameworks],
     }
 
 
-class Tallies:
+class TaskCounts:
     """Task counts by state, and framework-to-agent placement, for /state-summary."""
 
     def __init__(self) -> None:
@@ -248,22 +248,22 @@ class Tallies:
         self._agents_of: dict[str, set[str]] = {}
         self._frameworks_on: dict[str, set[str]] = {}
 
-    def add(self, given: Task) -> None:
+    def add(self, record: Task) -> None:
         """Count one active or completed task."""
-        name = pb.TaskState.Name(given.state)
-        for owner in (given.framework_id, given.agent_id):
+        name = pb.TaskState.Name(record.state)
+        for owner in (record.framework_id, record.agent_id):
             self._states.setdefault(owner, Counter())[name] += 1
-        self._agents_of.setdefault(given.framework_id, set()).add(given.agent_id)
-        self._frameworks_on.setdefault(given.agent_id, set()).add(given.framework_id)
+        self._agents_of.setdefault(record.framework_id, set()).add(record.agent_id)
+        self._frameworks_on.setdefault(record.agent_id, set()).add(record.framework_id)
 
     def of_framework(self, framework_id: str) -> Shape:
-        there = sorted(self._agents_of.get(framework_id, ()))
-        return self._counts(framework_id) | {"slave_ids": there}
+        present = sorted(self._agents_of.get(framework_id, ()))
+        return self._counts(framework_id) | {"slave_ids": present}
 
     def of_agent(self, agent_id: str) -> Shape:
-        there = sorted(self._frameworks_on.get(agent_id, ()))
-        return self._counts(agent_id) | {"framework_ids": there}
+        present = sorted(self._frameworks_on.get(agent_id, ()))
+        return self._counts(agent_id) | {"framework_ids": present}
 
     def _counts(self, owner: str) -> Shape:
         counted = self._states.get(owner, Counter())
-        return {name: counted[name] for name in COUNTED}
+        return {name: counted[name] for name in SUMMARY_STATES}

@@ -19,13 +19,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 _KINDS: Final = ("cpus", "mem", "disk", "gpus")
 # Active states are reported as gauges, terminal states as counters.
-_NOW: Final = ("STAGING", "STARTING", "RUNNING", "KILLING", "UNREACHABLE")
-_SO_FAR: Final = (
+_GAUGE_STATES: Final = ("STAGING", "STARTING", "RUNNING", "KILLING", "UNREACHABLE")
+_COUNTER_STATES: Final = (
     *("FINISHED", "FAILED", "KILLED", "LOST", "ERROR"),
     *("DROPPED", "GONE", "GONE_BY_OPERATOR"),
 )
 # Mesos metric name -> equivalent core counter.
-_COUNTED: Final = {
+_COUNTER_NAMES: Final = {
     "slave_registrations": "agents_registered",
     "slave_reregistrations": "agents_reregistered",
     "slave_removals": "agents_removed",
@@ -37,7 +37,7 @@ _COUNTED: Final = {
 def snapshot(c: Cluster | None, *, uptime_s: float, leading: bool) -> dict[str, float]:
     """Return all metrics by name. Cluster metrics are 0 on a standby master."""
     found: dict[str, float] = {"elected": float(leading), "uptime_secs": uptime_s}
-    found |= _amounts(c)
+    found |= _resources(c)
     found |= _agents(c)
     frameworks = list(c.frameworks.values()) if c is not None else []
     counters = c.counters if c is not None else Counter[str]()
@@ -50,7 +50,7 @@ def snapshot(c: Cluster | None, *, uptime_s: float, leading: bool) -> dict[str, 
         "outstanding_offers": len(c.offers) if c is not None else 0,
     }
     found |= _tasks(frameworks, counters)
-    found |= {name: counters[ours] for name, ours in _COUNTED.items()}
+    found |= {name: counters[native] for name, native in _COUNTER_NAMES.items()}
     found["dropped_messages"] = sum(
         count for name, count in counters.items() if name.startswith("dropped/")
     )
@@ -60,7 +60,7 @@ def snapshot(c: Cluster | None, *, uptime_s: float, leading: bool) -> dict[str, 
     return named | system()
 
 
-def _amounts(c: Cluster | None) -> dict[str, float]:
+def _resources(c: Cluster | None) -> dict[str, float]:
     total: Mapping[str, int] = {}
     used: Counter[str] = Counter()
     if c is not None:
@@ -81,22 +81,24 @@ def _amounts(c: Cluster | None) -> dict[str, float]:
 
 def _agents(c: Cluster | None) -> dict[str, float]:
     agents = list(c.agents.values()) if c is not None else []
-    there = [each for each in agents if each.unreachable is None]
-    connected = sum(each.connected for each in there)
-    active = sum(not each.why_inactive for each in there)
+    present = [each for each in agents if each.unreachable is None]
+    connected = sum(each.connected for each in present)
+    active = sum(not each.why_inactive for each in present)
     return {
         "slaves_active": active,
-        "slaves_inactive": len(there) - active,
+        "slaves_inactive": len(present) - active,
         "slaves_connected": connected,
-        "slaves_disconnected": len(there) - connected,
-        "slaves_unreachable": len(agents) - len(there),
+        "slaves_disconnected": len(present) - connected,
+        "slaves_unreachable": len(agents) - len(present),
     }
 
 
 def _tasks(frameworks: Iterable[Framework], counters: Counter[str]) -> dict[str, float]:
     now = _states(frameworks)
-    found: dict[str, float] = {f"tasks_{name.lower()}": now[f"TASK_{name}"] for name in _NOW}
-    for name in _SO_FAR:
+    found: dict[str, float] = {
+        f"tasks_{name.lower()}": now[f"TASK_{name}"] for name in _GAUGE_STATES
+    }
+    for name in _COUNTER_STATES:
         found[f"tasks_{name.lower()}"] = counters[f"task_states/TASK_{name}"]
     return found
 
@@ -109,19 +111,19 @@ def _states(frameworks: Iterable[Framework]) -> Counter[str]:
     return Counter({pb.TaskState.Name(state): count for state, count in counted.items()})
 
 
-def _framework(given: Framework) -> Mapping[str, float]:
-    prefix = f"master/frameworks/{given.info.name}/{given.framework_id}/"
-    states = _states([given])
-    numbers = given.numbers.values()
+def _framework(record: Framework) -> Mapping[str, float]:
+    prefix = f"master/frameworks/{record.info.name}/{record.framework_id}/"
+    states = _states([record])
+    stats = record.offer_stats.values()
     found: dict[str, float] = {
-        "subscribed": given.connected,
-        "offers/sent": sum(each.sent for each in numbers),
-        "offers/accepted": sum(each.accepted for each in numbers),
-        "offers/declined": sum(each.declined for each in numbers),
-        "offers/rescinded": sum(each.rescinded for each in numbers),
+        "subscribed": record.connected,
+        "offers/sent": sum(each.sent for each in stats),
+        "offers/accepted": sum(each.accepted for each in stats),
+        "offers/declined": sum(each.declined for each in stats),
+        "offers/rescinded": sum(each.rescinded for each in stats),
     }
-    for name in _NOW:
+    for name in _GAUGE_STATES:
         found[f"tasks/active/task_{name.lower()}"] = states[f"TASK_{name}"]
-    for role in given.roles:
-        found[f"roles/{role}/suppressed"] = role in given.suppressed
+    for role in record.roles:
+        found[f"roles/{role}/suppressed"] = role in record.suppressed
     return {prefix + name: float(value) for name, value in found.items()}

@@ -13,8 +13,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from master.api.operator.convert import role_messages
 from master.api.v0 import json_models
-from master.api.v0.json_models import Tallies
-from master.api.v0.roles import Standings
+from master.api.v0.json_models import TaskCounts
+from master.api.v0.roles import RoleUsages
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
 from mesos_py.base.time_slicing import SLICE_S, Pace, sliced
@@ -22,13 +22,13 @@ from mesos_py.http.json_models import AsJson, Shape, attributes, http_port, piec
 
 DEFAULT_LIMIT: Final = 100
 # JSON fragments joined per write.
-_TOGETHER: Final = 64
+_FRAGMENTS_PER_WRITE: Final = 64
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class About:
+class MasterSummary:
     """The master's own fields in /state. Timestamps are Unix seconds."""
 
     version: str
@@ -47,7 +47,7 @@ class About:
         return f"master@{self.ip}:{self.port}"
 
 
-class Wanted(NamedTuple):
+class TaskQuery(NamedTuple):
     """The filter, order and pagination of a /tasks request. Empty IDs match everything."""
 
     limit: int = DEFAULT_LIMIT
@@ -63,50 +63,54 @@ class Pages:
     def __init__(
         self,
         cluster: Callable[[], Cluster],
-        about: Callable[[], About],
+        about: Callable[[], MasterSummary],
         as_json: AsJson,
         slice_s: float = SLICE_S,
     ) -> None:
         self._cluster = cluster
-        self._about = about
+        self._summary = about
         self._as_json = as_json
         self._slice_s = slice_s
 
     async def state(self) -> bytes:
-        c, about, pace = self._cluster(), self._about(), Pace(self._slice_s)
-        there = _registered(c)
-        books = [_Book(each) for each in c.frameworks.values()]
-        completed = [_Book(each) for each in c.completed_frameworks.values()]
+        c, about, pace = self._cluster(), self._summary(), Pace(self._slice_s)
+        present = _registered(c)
+        snapshots = [_FrameworkSnapshot(each) for each in c.frameworks.values()]
+        completed = [_FrameworkSnapshot(each) for each in c.completed_frameworks.values()]
         head = _master(c, about)
         expected = [_recovered(each) for each in c.expected.values()]
-        agents = await self._each(_present(c, json_models.agent), there, pace)
+        agents = await self._render_each(_present(c, json_models.agent), present, pace)
         lists: dict[str, Iterable[str | list[str]]] = {
             "slaves": agents,
             "recovered_slaves": [text(each) for each in expected],
-            "frameworks": [await self._framework(c, book, pace) for book in books],
-            "completed_frameworks": [await self._framework(c, book, pace) for book in completed],
+            "frameworks": [await self._framework(c, snapshot, pace) for snapshot in snapshots],
+            "completed_frameworks": [
+                await self._framework(c, snapshot, pace) for snapshot in completed
+            ],
             "orphan_tasks": [],
             "unregistered_frameworks": [],
         }
         return await _page(head, lists, pace)
 
     async def state_summary(self) -> bytes:
-        c, about, pace = self._cluster(), self._about(), Pace(self._slice_s)
-        there, frameworks = _registered(c), list(c.frameworks.values())
-        books = [_Book(each) for each in (*frameworks, *c.completed_frameworks.values())]
-        tallies = Tallies()
-        for book in books:
-            await sliced(tallies.add, book.all_tasks(), pace)
-        agents = await self._each(
+        c, about, pace = self._cluster(), self._summary(), Pace(self._slice_s)
+        present, frameworks = _registered(c), list(c.frameworks.values())
+        snapshots = [
+            _FrameworkSnapshot(each) for each in (*frameworks, *c.completed_frameworks.values())
+        ]
+        counts = TaskCounts()
+        for snapshot in snapshots:
+            await sliced(counts.add, snapshot.all_tasks(), pace)
+        agents = await self._render_each(
             _present(
-                c, lambda c, each: json_models.agent(c, each) | tallies.of_agent(each.agent_id)
+                c, lambda c, each: json_models.agent(c, each) | counts.of_agent(each.agent_id)
             ),
-            there,
+            present,
             pace,
         )
-        summaries = await self._each(
+        summaries = await self._render_each(
             lambda each: (
-                json_models.framework_summary(c, each) | tallies.of_framework(each.framework_id)
+                json_models.framework_summary(c, each) | counts.of_framework(each.framework_id)
             ),
             frameworks,
             pace,
@@ -117,11 +121,11 @@ class Pages:
     async def slaves(self, agent_id: str = "") -> bytes:
         """Render /slaves for all agents, or only for `agent_id`."""
         c, pace = self._cluster(), Pace(self._slice_s)
-        there = [each for each in _registered(c) if agent_id in ("", each.agent_id)]
+        present = [each for each in _registered(c) if agent_id in ("", each.agent_id)]
         absent = [each for each in c.expected.values() if agent_id in ("", each.agent_id)]
-        agents = await self._each(
+        agents = await self._render_each(
             _present(c, lambda c, each: json_models.agent_in_full(c, each, self._as_json)),
-            there,
+            present,
             pace,
         )
         recovered = [text(_recovered(each)) for each in absent]
@@ -131,73 +135,84 @@ class Pages:
         """Render /frameworks for all frameworks, or only for `framework_id`."""
         c, pace = self._cluster(), Pace(self._slice_s)
 
-        def books(among: Iterable[Framework]) -> list[_Book]:
-            return [_Book(each) for each in among if framework_id in ("", each.framework_id)]
+        def snapshots(among: Iterable[Framework]) -> list[_FrameworkSnapshot]:
+            return [
+                _FrameworkSnapshot(each)
+                for each in among
+                if framework_id in ("", each.framework_id)
+            ]
 
-        present, completed = books(c.frameworks.values()), books(c.completed_frameworks.values())
+        present, completed = (
+            snapshots(c.frameworks.values()),
+            snapshots(c.completed_frameworks.values()),
+        )
         lists = {
-            "frameworks": [await self._framework(c, book, pace) for book in present],
-            "completed_frameworks": [await self._framework(c, book, pace) for book in completed],
+            "frameworks": [await self._framework(c, snapshot, pace) for snapshot in present],
+            "completed_frameworks": [
+                await self._framework(c, snapshot, pace) for snapshot in completed
+            ],
             "unregistered_frameworks": [],
         }
         return await _page({}, lists, pace)
 
-    async def tasks(self, wanted: Wanted) -> bytes:
+    async def tasks(self, wanted: TaskQuery) -> bytes:
         """Render /tasks: active, unreachable and completed tasks, ordered by first status."""
         c, pace = self._cluster(), Pace(self._slice_s)
         found = [
             each
             for owner in (*c.frameworks.values(), *c.completed_frameworks.values())
             if wanted.framework_id in ("", owner.framework_id)
-            for each in _Book(owner).all_tasks()
+            for each in _FrameworkSnapshot(owner).all_tasks()
             if wanted.task_id in ("", each.task_id)
         ]
-        moments = await sliced(lambda each: (_first_s(each), each), found, pace)
-        moments.sort(key=lambda pair: pair[0], reverse=wanted.newest)
-        chosen = moments[wanted.offset : wanted.offset + wanted.limit]
+        timed = await sliced(lambda each: (_first_status_s(each), each), found, pace)
+        timed.sort(key=lambda pair: pair[0], reverse=wanted.newest)
+        chosen = timed[wanted.offset : wanted.offset + wanted.limit]
         tasks = await self._tasks([each for _, each in chosen], pace)
         return await _page({}, {"tasks": tasks}, pace)
 
     async def roles(self) -> bytes:
         c = self._cluster()
-        standings = Standings(c)
-        made = [json_models.role(each, standings.of(each.name)) for each in role_messages(c, {})]
-        roles = [text(each) for each in made]
+        usages = RoleUsages(c)
+        result = [json_models.role(each, usages.of(each.name)) for each in role_messages(c, {})]
+        roles = [text(each) for each in result]
         return await _page({}, {"roles": roles}, Pace(self._slice_s))
 
     # --- Parts -----------------------------------------------------------------------------------
 
-    async def _framework(self, c: Cluster, book: _Book, pace: Pace) -> list[str]:
+    async def _framework(self, c: Cluster, snapshot: _FrameworkSnapshot, pace: Pace) -> list[str]:
         """Render a framework as a list of JSON fragments."""
-        given = book.framework
-        offers = [c.offers[each] for each in given.offers]
-        head = json_models.framework(c, given, self._as_json)
+        record = snapshot.framework
+        offers = [c.offers[each] for each in record.offers]
+        head = json_models.framework(c, record, self._as_json)
         lists = {
             "offers": [text(json_models.offer(c, each)) for each in offers],
-            "executors": await self._each(
-                lambda each: json_models.executor(each, self._as_json), book.executors, pace
+            "executors": await self._render_each(
+                lambda each: json_models.executor(each, self._as_json), snapshot.executors, pace
             ),
-            "tasks": await self._tasks(book.tasks, pace),
-            "unreachable_tasks": await self._tasks(book.unreachable, pace),
-            "completed_tasks": await self._tasks(book.completed, pace),
+            "tasks": await self._tasks(snapshot.tasks, pace),
+            "unreachable_tasks": await self._tasks(snapshot.unreachable, pace),
+            "completed_tasks": await self._tasks(snapshot.completed, pace),
         }
         await pace.step()
         return pieces(head, lists)
 
     async def _tasks(self, tasks: Iterable[Task], pace: Pace) -> list[str]:
-        return await self._each(lambda each: json_models.task(each, self._as_json), tasks, pace)
+        return await self._render_each(
+            lambda each: json_models.task(each, self._as_json), tasks, pace
+        )
 
-    async def _each(
-        self, shape: Callable[[T], Shape | None], items: Iterable[T], pace: Pace
+    async def _render_each(
+        self, model: Callable[[T], Shape | None], items: Iterable[T], pace: Pace
     ) -> list[str]:
         def one(item: T) -> str | None:
-            made = shape(item)
-            return None if made is None else text(made)
+            result = model(item)
+            return None if result is None else text(result)
 
         return await sliced(one, items, pace)
 
 
-class _Book:
+class _FrameworkSnapshot:
     """A shallow snapshot of one framework's tasks and executors."""
 
     def __init__(self, framework: Framework) -> None:
@@ -217,25 +232,25 @@ def _registered(c: Cluster) -> list[Agent]:
 
 
 def _present(
-    c: Cluster, shape: Callable[[Cluster, Agent], Shape]
+    c: Cluster, model: Callable[[Cluster, Agent], Shape]
 ) -> Callable[[Agent], Shape | None]:
-    return lambda each: shape(c, each) if c.agents.get(each.agent_id) is each else None
+    return lambda each: model(c, each) if c.agents.get(each.agent_id) is each else None
 
 
-def _recovered(given: Any) -> Shape:
+def _recovered(record: Any) -> Shape:
     """Describe an agent from the registry that has not re-registered since the failover."""
-    info = given.info
+    info = record.info
     return {
-        "id": given.agent_id,
+        "id": record.agent_id,
         "hostname": info.hostname,
         "port": http_port(info),
         "attributes": attributes(info.attributes),
     }
 
 
-def _master(c: Cluster, about: About) -> Shape:
-    there = _registered(c)
-    active = sum(each.connected for each in there)
+def _master(c: Cluster, about: MasterSummary) -> Shape:
+    present = _registered(c)
+    active = sum(each.connected for each in present)
     return {
         "version": about.version,
         "build_date": "",
@@ -248,8 +263,8 @@ def _master(c: Cluster, about: About) -> Shape:
         "hostname": about.hostname,
         "capabilities": list(about.capabilities),
         "activated_slaves": float(active),
-        "deactivated_slaves": float(len(there) - active),
-        "unreachable_slaves": float(len(c.agents) - len(there)),
+        "deactivated_slaves": float(len(present) - active),
+        "unreachable_slaves": float(len(c.agents) - len(present)),
         "leader": about.pid,
         "leader_info": {
             "id": about.id,
@@ -261,7 +276,7 @@ def _master(c: Cluster, about: About) -> Shape:
     }
 
 
-def _first_s(task: Task) -> float:
+def _first_status_s(task: Task) -> float:
     """Return the time of the task's first status, or its launch time if it has none."""
     if len(task.statuses):
         return task.statuses[0].timestamp
@@ -272,7 +287,7 @@ async def _page(head: Shape, lists: Mapping[str, Iterable[str | list[str]]], pac
     """Assemble a page in time slices; copying megabytes at once would stall the loop."""
     body = BytesIO()
     found = pieces(head, lists)
-    for at in range(0, len(found), _TOGETHER):
-        body.write("".join(found[at : at + _TOGETHER]).encode())
+    for at in range(0, len(found), _FRAGMENTS_PER_WRITE):
+        body.write("".join(found[at : at + _FRAGMENTS_PER_WRITE]).encode())
         await pace.step()
     return body.getvalue()

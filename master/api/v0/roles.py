@@ -16,7 +16,7 @@ from mesos_py.resources import Resources, ranges
 
 
 @dataclass(slots=True)
-class Standing:
+class RoleUsage:
     """One role's usage. `held` includes offers; `unused` is reserved but not allocated."""
 
     offered: Counter[str] = field(default_factory=Counter)
@@ -25,52 +25,52 @@ class Standing:
     unused: Counter[str] = field(default_factory=Counter)
 
 
-class Standings:
+class RoleUsages:
     """The current usage of all roles."""
 
     def __init__(self, c: Cluster) -> None:
         self._ledger = c.ledger
-        self._found: dict[str, Standing] = {}
+        self._found: dict[str, RoleUsage] = {}
         for offer in c.offers.values():
             plain = offer.resources.plain
-            counted = _counted(plain)
-            for standing in self._of(offer.role):
-                standing.offered.update(plain.scalars)
-                standing.offered.update(counted)
-                standing.held.update(counted)
+            counted = _item_counts(plain)
+            for usage in self._of(offer.role):
+                usage.offered.update(plain.scalars)
+                usage.offered.update(counted)
+                usage.held.update(counted)
         # Sum per role first, so that ancestors are visited once per role and not once per agent.
         held: dict[str, Counter[str]] = {}
         for agent in c.agents.values():
             for holder, bundle in c.ledger.allocations(agent.agent_id).items():
                 plain = bundle.plain
                 if plain.ranges or plain.sets:
-                    held.setdefault(holder.role, Counter()).update(_counted(plain))
+                    held.setdefault(holder.role, Counter()).update(_item_counts(plain))
             if agent.total.has_reserved and agent.unreachable is None:
                 unused = agent.total - c.ledger.allocated(agent.agent_id)
                 self._reserve(agent.total, unused)
 
         for role, counted in held.items():
-            for standing in self._of(role):
-                standing.held.update(counted)
+            for usage in self._of(role):
+                usage.held.update(counted)
 
-    def of(self, role: str) -> Standing:
-        found = self._found.get(role, Standing())
+    def of(self, role: str) -> RoleUsage:
+        found = self._found.get(role, RoleUsage())
         held = found.held + Counter(self._ledger.held_under(role))
-        return Standing(found.offered, held, found.reserved, found.unused)
+        return RoleUsage(found.offered, held, found.reserved, found.unused)
 
-    def _of(self, role: str) -> list[Standing]:
-        return [self._found.setdefault(name, Standing()) for name in ancestors(role)]
+    def _of(self, role: str) -> list[RoleUsage]:
+        return [self._found.setdefault(name, RoleUsage()) for name in ancestors(role)]
 
     def _reserve(self, whole: Resources, unused: Resources) -> None:
         for role, own in reserved_by_role(whole).items():
-            for standing in self._of(role):
-                standing.reserved.update({**own.plain.scalars, **_counted(own.plain)})
+            for usage in self._of(role):
+                usage.reserved.update({**own.plain.scalars, **_item_counts(own.plain)})
         for role, own in reserved_by_role(unused).items():
-            for standing in self._of(role):
-                standing.unused.update({**own.plain.scalars, **_counted(own.plain)})
+            for usage in self._of(role):
+                usage.unused.update({**own.plain.scalars, **_item_counts(own.plain)})
 
 
-def _counted(plain: Resources) -> Mapping[str, int]:
+def _item_counts(plain: Resources) -> Mapping[str, int]:
     """Return the item counts of range and set resources, in thousandths."""
     return {
         **{name: 1000 * ranges.count(some) for name, some in plain.ranges.items()},

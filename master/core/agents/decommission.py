@@ -17,30 +17,30 @@ from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
 
-def mark_gone(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
-    """Mark an agent as gone and report its tasks as terminal; call `then` once durable.
+def mark_gone(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:
+    """Mark an agent as gone and report its tasks as terminal; call `on_durable` once durable.
 
     Idempotent. Raises NotFound for an unknown agent.
     """
     if record_of(c, agent_id) is None:
         raise NotFound("agent", agent_id)
 
-    def alter(record: reg.Agent) -> None:
+    def mutate(record: reg.Agent) -> None:
         if not is_gone(record):
-            _mark(record, now)
+            _set_gone_time(record, now)
 
     def stored(now: Now) -> None:
-        _is_gone(c, agent_id, now)
-        then(now)
+        _apply_gone(c, agent_id, now)
+        on_durable(now)
 
-    change(c, agent_id, alter, stored, now)
+    change(c, agent_id, mutate, stored, now)
 
 
-def _mark(record: reg.Agent, now: Now) -> None:
+def _set_gone_time(record: reg.Agent, now: Now) -> None:
     record.gone_time.nanoseconds = int(now.wall_s * 1e9)
 
 
-def _is_gone(c: Cluster, agent_id: str, now: Now) -> None:
+def _apply_gone(c: Cluster, agent_id: str, now: Now) -> None:
     if agent_id in c.gone:
         return
     c.counters["agents_marked_gone"] += 1
@@ -48,20 +48,20 @@ def _is_gone(c: Cluster, agent_id: str, now: Now) -> None:
     agent = c.agents.get(agent_id)
     if agent is not None:
         why = "marked as gone by an operator"
-        send_away(c, agent, why)
+        send_shutdown(c, agent, why)
         reason = pb.TaskStatus.REASON_AGENT_REMOVED_BY_OPERATOR
         liveness.remove(c, agent, why, now, TASK_GONE_BY_OPERATOR, reason)
     elif agent_id in c.expected:
-        recovery.expect_no_more(c, agent_id)
+        recovery.stop_expecting(c, agent_id)
 
 
-def send_away(c: Cluster, agent: Agent, why: str) -> None:
+def send_shutdown(c: Cluster, agent: Agent, why: str) -> None:
     """Tell the agent, if it is connected, to kill its tasks and shut down."""
-    order = agent_pb2.Event.Shutdown(message=f"agent {agent.agent_id} was {why}")
-    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN, shutdown=order))
+    command = agent_pb2.Event.Shutdown(message=f"agent {agent.agent_id} was {why}")
+    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN, shutdown=command))
 
 
-def drained(c: Cluster, agent_id: str, now: Now) -> None:
+def check_drained(c: Cluster, agent_id: str, now: Now) -> None:
     """Complete a drain if nothing is left on the agent."""
     agent, record = c.agents.get(agent_id), record_of(c, agent_id)
     if agent is None or record is None or not is_empty(c, agent):
@@ -70,19 +70,19 @@ def drained(c: Cluster, agent_id: str, now: Now) -> None:
         return
     leaves = record.drain_info.config.mark_gone
 
-    def alter(record: reg.Agent) -> None:
+    def mutate(record: reg.Agent) -> None:
         record.drain_info.state = pb.DRAINED
         if leaves:
-            _mark(record, now)
+            _set_gone_time(record, now)
 
     def stored(now: Now) -> None:
         c.counters["agents_drained"] += 1
         if leaves:
-            _is_gone(c, agent_id, now)
+            _apply_gone(c, agent_id, now)
             return
         agent = c.agents.get(agent_id)
         if agent is not None and agent.drain is not None:
             agent.drain.state = pb.DRAINED
-            c.tell_agent(agent, now)  # Refresh the reason shown by explain.
+            c.publish_agent(agent, now)  # Refresh the reason shown by explain.
 
-    change(c, agent_id, alter, stored, now)
+    change(c, agent_id, mutate, stored, now)

@@ -25,19 +25,21 @@ _CAPABLE = pb.AgentInfo.Capability.AGENT_DRAINING
 # --- Operator requests ---------------------------------------------------------------------------
 
 
-def deactivate(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
+def deactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:
     """Stop offering an agent's resources, leaving its tasks running. Raises NotFound."""
-    known(c, agent_id)
+    require_record(c, agent_id)
 
-    def alter(record: reg.Agent) -> None:
+    def mutate(record: reg.Agent) -> None:
         record.deactivated = True
 
     c.counters["agents_deactivated"] += 1
-    _decide(c, agent_id, alter, "the agent was deactivated by an operator", then, now)
+    _persist_and_apply(
+        c, agent_id, mutate, "the agent was deactivated by an operator", on_durable, now
+    )
 
 
 def drain(
-    c: Cluster, agent_id: str, config: pb.DrainConfig, then: Callable[[Now], None], now: Now
+    c: Cluster, agent_id: str, config: pb.DrainConfig, on_durable: Callable[[Now], None], now: Now
 ) -> None:
     """Stop offering an agent's resources and kill its tasks.
 
@@ -48,26 +50,28 @@ def drain(
     grace_ns = config.max_grace_period.nanoseconds
     if grace_ns < 0:
         raise InvalidValue("max_grace_period", grace_ns, "must not be negative")
-    if c.planned.of(known(c, agent_id).info) is not None:
+    if c.latest_machines.of(require_record(c, agent_id).info) is not None:
         raise Conflict(f"agent {agent_id}: its machine is in the maintenance schedule")
     agent = c.agents.get(agent_id)
     if agent is not None and agent.connected and _CAPABLE not in agent.capabilities:
         raise Conflict(f"agent {agent_id}: its version ({agent.version}) cannot be drained")
 
-    def alter(record: reg.Agent) -> None:
+    def mutate(record: reg.Agent) -> None:
         record.deactivated = True
         record.drain_info.CopyFrom(pb.DrainInfo(state=pb.DRAINING, config=config))
 
     c.counters["agents_drain_ordered"] += 1
-    _decide(c, agent_id, alter, "the agent is being drained by an operator", then, now)
+    _persist_and_apply(
+        c, agent_id, mutate, "the agent is being drained by an operator", on_durable, now
+    )
 
 
-def reactivate(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
+def reactivate(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:
     """Resume offers for a deactivated or drained agent.
 
     Raises NotFound, or Conflict if the agent is active, still draining or not registered.
     """
-    record = known(c, agent_id)
+    record = require_record(c, agent_id)
     if not record.deactivated:
         raise Conflict(f"agent {agent_id}: is not deactivated")
     if record.drain_info.state == pb.DRAINING:
@@ -76,15 +80,15 @@ def reactivate(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now)
     if agent is None or agent.unreachable is not None:
         raise Conflict(f"agent {agent_id}: is not registered now", registered=False)
 
-    def alter(record: reg.Agent) -> None:
+    def mutate(record: reg.Agent) -> None:
         record.deactivated = False
         record.ClearField("drain_info")
 
     c.counters["agents_reactivated"] += 1
-    _decide(c, agent_id, alter, "", then, now)
+    _persist_and_apply(c, agent_id, mutate, "", on_durable, now)
 
 
-def known(c: Cluster, agent_id: str) -> reg.Agent:
+def require_record(c: Cluster, agent_id: str) -> reg.Agent:
     """Return an admitted agent's record. Raises NotFound if it is unknown or gone."""
     record = record_of(c, agent_id)
     if record is None:
@@ -94,29 +98,29 @@ def known(c: Cluster, agent_id: str) -> reg.Agent:
     return record
 
 
-def _decide(
+def _persist_and_apply(
     c: Cluster,
     agent_id: str,
-    alter: Callable[[reg.Agent], None],
+    mutate: Callable[[reg.Agent], None],
     why: str,
-    then: Callable[[Now], None],
+    on_durable: Callable[[Now], None],
     now: Now,
 ) -> None:
     def keep(record: reg.Agent) -> None:
-        alter(record)
+        mutate(record)
         decided.CopyFrom(record)
 
     def stored(now: Now) -> None:
-        c.deciding[agent_id] -= 1
-        if not c.deciding[agent_id]:
-            del c.deciding[agent_id]
+        c.pending_agent_changes[agent_id] -= 1
+        if not c.pending_agent_changes[agent_id]:
+            del c.pending_agent_changes[agent_id]
         agent = c.agents.get(agent_id)
         if agent is not None:
             _apply(c, agent, decided, why, now)
-        then(now)
+        on_durable(now)
 
     decided = reg.Agent()
-    c.deciding[agent_id] += 1
+    c.pending_agent_changes[agent_id] += 1
     change(c, agent_id, keep, stored, now)
 
 
@@ -124,47 +128,47 @@ def _decide(
 
 
 def _apply(c: Cluster, agent: Agent, record: reg.Agent, why: str, now: Now) -> None:
-    _take_over(agent, record)
+    _copy_drain_state(agent, record)
     if agent.deactivated:
-        offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
-    c.tell_agent(agent, now)
-    _tell_if_concerned(c, agent)
-    c.emptier(agent.agent_id, now)
+        offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
+    c.publish_agent(agent, now)
+    _sync_drain_state(c, agent)
+    c.schedule_drain_check(agent.agent_id, now)
 
 
-def _take_over(agent: Agent, record: reg.Agent) -> None:
+def _copy_drain_state(agent: Agent, record: reg.Agent) -> None:
     agent.deactivated = record.deactivated
     agent.drain = record.drain_info if record.HasField("drain_info") else None
 
 
-def _tell_if_concerned(c: Cluster, agent: Agent) -> None:
-    if agent.drain is None and not agent.told_to_drain:
+def _sync_drain_state(c: Cluster, agent: Agent) -> None:
+    if agent.drain is None and not agent.drain_sent:
         return
-    order = agent_pb2.Event.Drain()
+    command = agent_pb2.Event.Drain()
     if agent.drain is not None:
-        order.config.CopyFrom(agent.drain.config)
-    agent.told_to_drain = agent.drain is not None
-    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.DRAIN, drain=order))
+        command.config.CopyFrom(agent.drain.config)
+    agent.drain_sent = agent.drain is not None
+    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.DRAIN, drain=command))
 
 
-def recall(c: Cluster, agent: Agent) -> None:
+def restore(c: Cluster, agent: Agent) -> None:
     """Restore an agent's drain and maintenance state from the registry."""
     agent.unavailability = c.machines.unavailability_of(agent.info)
     record = record_of(c, agent.agent_id)
     if record is None:
         return
-    if agent.agent_id in c.deciding:
+    if agent.agent_id in c.pending_agent_changes:
         agent.deactivated = True  # Until the pending change is durable.
     else:
-        _take_over(agent, record)
+        _copy_drain_state(agent, record)
 
 
-def registered(c: Cluster, agent: Agent, drains: bool, now: Now) -> None:
+def on_registered(c: Cluster, agent: Agent, drains: bool, now: Now) -> None:
     """Synchronize drain state after registration; `drains` is the state the agent reported."""
-    agent.told_to_drain = drains
-    if agent.agent_id not in c.deciding:
-        _tell_if_concerned(c, agent)
-        c.emptier(agent.agent_id, now)
+    agent.drain_sent = drains
+    if agent.agent_id not in c.pending_agent_changes:
+        _sync_drain_state(c, agent)
+        c.schedule_drain_check(agent.agent_id, now)
 
 
 def is_empty(c: Cluster, agent: Agent) -> bool:

@@ -12,9 +12,9 @@ from master.core.agents import draining, registry_record
 from master.core.agents.registry_record import is_gone
 from master.core.offers import inverse_offers, offer_lifecycle, operation_status, revocation
 from master.core.state.cluster import Cluster
-from master.core.state.records import Agent, Expected, Framework, Task
+from master.core.state.records import Agent, ExpectedAgent, Framework, Task
 from master.core.tasks import master_updates
-from master.core.tasks.reconcile import answer_ended
+from master.core.tasks.reconcile import resend_terminal_state
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.constraints import host_of
@@ -37,14 +37,14 @@ def ping(c: Cluster, agent_id: str, now: Now) -> None:
     if agent.pings_unanswered >= c.options.agent_max_missed_pings:
         if not agent.leaving:
             c.drop("agent-silent", agent=agent_id, pings=agent.pings_unanswered)
-            _offer_no_more(c, agent, "the agent is unresponsive", now)
-        lose(c, agent_id, f"{agent.pings_unanswered} pings went unanswered", now)
+            _suspend_offers(c, agent, "the agent is unresponsive", now)
+        queue_unreachable(c, agent_id, f"{agent.pings_unanswered} pings went unanswered", now)
         if not agent.connected:
             return
     agent.pings_unanswered += 1
     agent.ping_sequence += 1
-    order = agent_pb2.Event.Ping(sequence=agent.ping_sequence)
-    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.PING, ping=order))
+    command = agent_pb2.Event.Ping(sequence=agent.ping_sequence)
+    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.PING, ping=command))
     c.timers.set(("ping", agent_id), now.monotonic_s + c.options.agent_ping_s)
 
 
@@ -53,18 +53,18 @@ def pong(c: Cluster, agent: Agent, now: Now) -> None:
     agent.pings_unanswered = 0
     if agent.agent_id in c.removals:
         c.removals.discard(agent.agent_id)
-        _offer_again(c, agent, now)
+        _resume_offers(c, agent, now)
 
 
-def _offer_no_more(c: Cluster, agent: Agent, why: str, now: Now) -> None:
-    offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
+def _suspend_offers(c: Cluster, agent: Agent, why: str, now: Now) -> None:
+    offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
     agent.leaving = True
-    c.tell_agent(agent, now)
+    c.publish_agent(agent, now)
 
 
-def _offer_again(c: Cluster, agent: Agent, now: Now) -> None:
+def _resume_offers(c: Cluster, agent: Agent, now: Now) -> None:
     agent.leaving = False
-    c.tell_agent(agent, now)
+    c.publish_agent(agent, now)
 
 
 def disconnected(c: Cluster, link: int, now: Now) -> None:
@@ -76,13 +76,15 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     agent.link = None
     agent.disconnected = now
     c.timers.cancel(("ping", agent.agent_id))
-    c.judge("unreachable", agent.agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
-    offer_lifecycle.drop_all(c, agent.offers, "the agent disconnected", now, tell=True)
-    inverse_offers.rescind_of(c, agent.agent_id)
-    c.tell_agent(agent, now)
+    c.set_liveness_timer(
+        "unreachable", agent.agent_id, now.monotonic_s + c.options.agent_timeout_s, now
+    )
+    offer_lifecycle.drop_all(c, agent.offers, "the agent disconnected", now, notify=True)
+    inverse_offers.rescind_for_agent(c, agent.agent_id)
+    c.publish_agent(agent, now)
 
 
-def ask_anew(c: Cluster, agent: Agent, why: str, now: Now) -> None:
+def force_reregistration(c: Cluster, agent: Agent, why: str, now: Now) -> None:
     """Disconnect an agent to make it re-register and report its full state."""
     link = agent.link
     if link is not None:
@@ -91,13 +93,13 @@ def ask_anew(c: Cluster, agent: Agent, why: str, now: Now) -> None:
 
 
 def timed_out(c: Cluster, agent_id: str, now: Now) -> None:
-    lose(c, agent_id, f"disconnected for {c.options.agent_timeout_s:g} s", now)
+    queue_unreachable(c, agent_id, f"disconnected for {c.options.agent_timeout_s:g} s", now)
 
 
 # --- Unreachable ---------------------------------------------------------------------------------
 
 
-def lose(c: Cluster, agent_id: str, why: str, now: Now) -> None:
+def queue_unreachable(c: Cluster, agent_id: str, why: str, now: Now) -> None:
     """Queue an agent to be marked unreachable, subject to the removal rate limit.
 
     `c.removals.discard` cancels this if the agent responds first.
@@ -106,32 +108,34 @@ def lose(c: Cluster, agent_id: str, why: str, now: Now) -> None:
     if record is None or record.HasField("unreachable_time") or is_gone(record):
         return  # Already marked unreachable or removed.
     c.removals.add(agent_id, why)
-    take_removals(c, now)
+    process_removals(c, now)
 
 
-def take_removals(c: Cluster, now: Now) -> None:
+def process_removals(c: Cluster, now: Now) -> None:
     """Mark as many queued agents unreachable as the rate limit allows."""
     while (taken := c.removals.take(now.monotonic_s)) is not None:
-        _mark(c, *taken, now)
+        _persist_unreachable(c, *taken, now)
     next_s = c.removals.next_s()
     if next_s is None:
         c.timers.cancel(("removal", ""))
     else:
-        c.judge("removal", "", max(next_s, now.monotonic_s), now)
+        c.set_liveness_timer("removal", "", max(next_s, now.monotonic_s), now)
 
 
-def _mark(c: Cluster, agent_id: str, why: str, since: Now) -> None:
+def _persist_unreachable(c: Cluster, agent_id: str, why: str, since: Now) -> None:
     record = registry_record.record_of(c, agent_id)
     if record is None or is_gone(record):
         return  # Removed while waiting for the rate limit.
 
-    def alter(record: reg.Agent) -> None:
+    def mutate(record: reg.Agent) -> None:
         record.unreachable_time.nanoseconds = int(since.wall_s * 1e9)
 
-    registry_record.change(c, agent_id, alter, partial(_marked, c, agent_id, why, since), since)
+    registry_record.change(
+        c, agent_id, mutate, partial(_on_unreachable_stored, c, agent_id, why, since), since
+    )
 
 
-def _marked(c: Cluster, agent_id: str, why: str, since: Now, now: Now) -> None:
+def _on_unreachable_stored(c: Cluster, agent_id: str, why: str, since: Now, now: Now) -> None:
     """Apply a durable unreachable mark, unless the agent has returned in the meantime."""
     record = registry_record.record_of(c, agent_id)
     if record is None or not record.HasField("unreachable_time") or agent_id in c.gone:
@@ -142,32 +146,32 @@ def _marked(c: Cluster, agent_id: str, why: str, since: Now, now: Now) -> None:
     expected = c.expected.pop(agent_id, None)
     if expected is not None:
         c.counters["agents_unreachable"] += 1
-        agent = put_away(c, expected, since)
-        _tell_lost(c, agent)
+        agent = add_unreachable(c, expected, since)
+        _broadcast_failure(c, agent)
         prune(c, now)
         return
     agent = c.agents[agent_id]
     if agent.connected and agent.pings_unanswered < c.options.agent_max_missed_pings:
         c.drop("unreachable-agent-answered", agent=agent_id)
         registry_record.change(
-            c, agent_id, registry_record.mark_reachable, registry_record.nothing_follows, now
+            c, agent_id, registry_record.mark_reachable, registry_record.noop, now
         )
-        _offer_again(c, agent, now)
+        _resume_offers(c, agent, now)
         return
-    unreachable(c, agent, why, since, now)
+    mark_unreachable(c, agent, why, since, now)
 
 
 def stay_unreachable(c: Cluster, agent: Agent, since: Now, now: Now) -> None:
     """Restore the unreachable mark of an agent whose re-registration was interrupted."""
     c.unreachable[agent.agent_id] = None
 
-    def alter(record: reg.Agent) -> None:
+    def mutate(record: reg.Agent) -> None:
         record.unreachable_time.nanoseconds = int(since.wall_s * 1e9)
 
-    registry_record.change(c, agent.agent_id, alter, registry_record.nothing_follows, now)
+    registry_record.change(c, agent.agent_id, mutate, registry_record.noop, now)
 
 
-def put_away(c: Cluster, expected: Expected, since: Now) -> Agent:
+def add_unreachable(c: Cluster, expected: ExpectedAgent, since: Now) -> Agent:
     """Create the record of an unreachable agent that never registered with this master."""
     info = expected.info
     agent = c.agents[expected.agent_id] = Agent(
@@ -180,16 +184,16 @@ def put_away(c: Cluster, expected: Expected, since: Now) -> Agent:
         unreachable=since,
     )
     c.unreachable[agent.agent_id] = None
-    draining.recall(c, agent)
+    draining.restore(c, agent)
     return agent
 
 
-def unreachable(c: Cluster, agent: Agent, why: str, since: Now, now: Now) -> None:
+def mark_unreachable(c: Cluster, agent: Agent, why: str, since: Now, now: Now) -> None:
     """Mark an agent and its tasks unreachable and notify frameworks. Both may return later."""
     operation_status.agent_lost(
         c, agent, pb.OPERATION_UNREACHABLE, f"agent unreachable: {why}", now
     )
-    lost = _cut_off(c, agent, f"agent unreachable: {why}", now)
+    lost = _detach(c, agent, f"agent unreachable: {why}", now)
     agent.unreachable = since
     c.unreachable[agent.agent_id] = None
     c.counters["agents_unreachable"] += 1
@@ -197,7 +201,7 @@ def unreachable(c: Cluster, agent: Agent, why: str, since: Now, now: Now) -> Non
         _report(c, framework, task, TASK_UNREACHABLE, f"agent unreachable: {why}", now)
         del framework.tasks[task.task_id]
         task.state = TASK_UNREACHABLE
-        c.unreachable_task(framework, task)
+        c.add_unreachable_task(framework, task)
         if len(framework.unreachable_tasks) > c.options.max_unreachable_tasks:
             oldest = next(iter(framework.unreachable_tasks.values()))
             c.complete(framework, oldest, now)
@@ -210,28 +214,30 @@ def prune(c: Cluster, now: Now) -> None:
         agent_id = next(iter(c.unreachable))
         c.drop("unreachable-agent-forgotten", agent=agent_id)
         forget(c, agent_id)
-        registry_record.remove(c, agent_id, registry_record.nothing_follows, now)
+        registry_record.remove(c, agent_id, registry_record.noop, now)
 
 
 def forget(c: Cluster, agent_id: str) -> None:
     """Remove the agent from the in-memory indexes."""
     del c.agents[agent_id]
     c.unreachable.pop(agent_id, None)
-    c.places.forget(agent_id)
+    c.addresses.forget(agent_id)
 
 
 # --- Removal -------------------------------------------------------------------------------------
 
 
-def leave(c: Cluster, agent: Agent, why: str, now: Now) -> None:
+def unregister(c: Cluster, agent: Agent, why: str, now: Now) -> None:
     """Remove an agent that has unregistered itself."""
     if is_gone(registry_record.record_of(c, agent.agent_id)):
         return  # The pending gone mark removes the agent and keeps its record.
-    _offer_no_more(c, agent, why, now)
-    registry_record.remove(c, agent.agent_id, partial(_left, c, agent.agent_id, why), now)
+    _suspend_offers(c, agent, why, now)
+    registry_record.remove(
+        c, agent.agent_id, partial(_on_unregister_stored, c, agent.agent_id, why), now
+    )
 
 
-def _left(c: Cluster, agent_id: str, why: str, now: Now) -> None:
+def _on_unregister_stored(c: Cluster, agent_id: str, why: str, now: Now) -> None:
     agent = c.agents.get(agent_id)
     if agent is not None and registry_record.record_of(c, agent_id) is None:
         remove(c, agent, why, now)
@@ -251,7 +257,7 @@ def remove(
     """
     gone = pb.OPERATION_GONE_BY_OPERATOR if agent.agent_id in c.gone else None
     operation_status.agent_lost(c, agent, gone, f"agent removed: {why}", now)
-    lost = _cut_off(c, agent, f"agent removed: {why}", now)
+    lost = _detach(c, agent, f"agent removed: {why}", now)
     forget(c, agent.agent_id)
     c.counters["agents_removed"] += 1
     lost += c.unreachable_tasks_on(agent.agent_id)
@@ -261,12 +267,12 @@ def remove(
         c.complete(framework, task, now)
 
 
-def _cut_off(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framework, Task]]:
+def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framework, Task]]:
     """Disconnect the agent, remove it from the ledger and return its non-terminal tasks."""
     agent_id = agent.agent_id
-    if c.news is not None:
-        c.news.agent_removed(agent_id)
-    offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
+    if c.observer is not None:
+        c.observer.agent_removed(agent_id)
+    offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
     inverse_offers.forget_agent(c, agent_id)
     if agent.link is not None:
         del c.agent_of_link[agent.link]
@@ -283,13 +289,13 @@ def _cut_off(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewo
     if c.ledger.has(agent_id):
         c.ledger.remove_agent(agent_id)
     c.allocator.tell(alloc.AgentRemoved(agent_id))
-    c.want_allocation(now)
+    c.request_allocation(now)
     lost: list[tuple[Framework, Task]] = []
     for framework_id, task_id in sorted(agent.tasks):
         framework = c.frameworks[framework_id]
         task = framework.tasks[task_id]
         if is_terminal(task.state):
-            answer_ended(c, framework, task, now)
+            resend_terminal_state(c, framework, task, now)
             c.complete(framework, task, now)
         else:
             lost.append((framework, task))
@@ -297,11 +303,11 @@ def _cut_off(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewo
     for framework_id, executor_id in agent.executors:
         del c.frameworks[framework_id].executors[agent_id, executor_id]
     agent.executors.clear()
-    _tell_lost(c, agent)
+    _broadcast_failure(c, agent)
     return lost
 
 
-def _tell_lost(c: Cluster, agent: Agent) -> None:
+def _broadcast_failure(c: Cluster, agent: Agent) -> None:
     failure = sched.Event.Failure(agent_id=pb.AgentID(value=agent.agent_id))
     for framework in c.frameworks.values():
         c.to_framework(framework, sched.Event(type=sched.Event.FAILURE, failure=failure))
@@ -325,9 +331,9 @@ def _report(
         now,
     )
     if state == TASK_UNREACHABLE:
-        master_updates.put_absence(status, c.agents[task.agent_id])
+        master_updates.set_unreachable_time(status, c.agents[task.agent_id])
         # The task may return, so do not record an end time.
-        master_updates.keep(c, task, status)
+        master_updates.add_to_history(c, task, status)
     else:
         master_updates.record(c, task, status, now)
     master_updates.send(c, framework, status)
@@ -345,12 +351,12 @@ def executor_exited(
     """
     framework_id, executor_id = call.framework_id.value, call.executor_id.value
     agent.executors.discard((framework_id, executor_id))
-    c.emptier(agent.agent_id, now)
+    c.schedule_drain_check(agent.agent_id, now)
     framework = c.frameworks.get(framework_id)
     key = (agent.agent_id, executor_id)
     executor = framework.executors.pop(key, None) if framework is not None else None
     if framework is None or executor is None:
-        if not c.settle(agent.agent_id, framework_id, "executor", executor_id, now):
+        if not c.release_lingering(agent.agent_id, framework_id, "executor", executor_id, now):
             c.drop("unknown-executor-exited", executor=executor_id, agent=agent.agent_id)
         return
     c.release(agent.agent_id, executor.holder, now)

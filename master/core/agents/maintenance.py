@@ -23,32 +23,34 @@ from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
-_WHY = "shut down: its machine is down for maintenance"
+_SHUTDOWN_REASON = "shut down: its machine is down for maintenance"
 
 
 # --- Operator requests ---------------------------------------------------------------------------
 
 
 def update_schedule(
-    c: Cluster, schedule: mt.Schedule, then: Callable[[Now], None], now: Now
+    c: Cluster, schedule: mt.Schedule, on_durable: Callable[[Now], None], now: Now
 ) -> None:
     """Replace the maintenance schedule. Raises InvalidValue if it is invalid."""
-    record = machines.scheduled(c.planned, schedule)
+    record = machines.with_schedule(c.latest_machines, schedule)
 
     def stored(now: Now) -> None:
         _apply(c, record, now)
-        then(now)
+        on_durable(now)
 
     c.counters["maintenance_scheduled"] += 1
     _write(c, record, {}, stored, now)
 
 
-def start(c: Cluster, named: Iterable[pb.MachineID], then: Callable[[Now], None], now: Now) -> None:
+def start(
+    c: Cluster, named: Iterable[pb.MachineID], on_durable: Callable[[Now], None], now: Now
+) -> None:
     """Take machines down: shut down their agents and report their tasks as lost.
 
     No agent can register from them until `stop`. Raises InvalidValue.
     """
-    record = machines.started(c.planned, named)
+    record = machines.with_machines_down(c.latest_machines, named)
     down = Machines(record)
     leaving = [each for each in _admitted(c) if down.is_down(each.info)]
     changes: dict[str, Message | None] = {key_of(each.info.id.value): None for each in leaving}
@@ -56,20 +58,22 @@ def start(c: Cluster, named: Iterable[pb.MachineID], then: Callable[[Now], None]
     def stored(now: Now) -> None:
         _apply(c, record, now)
         for each in leaving:
-            _send_away(c, each.info.id.value, now)
-        then(now)
+            _shut_down_agent(c, each.info.id.value, now)
+        on_durable(now)
 
     c.counters["maintenance_started"] += 1
     _write(c, record, changes, stored, now)
 
 
-def stop(c: Cluster, named: Iterable[pb.MachineID], then: Callable[[Now], None], now: Now) -> None:
+def stop(
+    c: Cluster, named: Iterable[pb.MachineID], on_durable: Callable[[Now], None], now: Now
+) -> None:
     """Return machines to service and remove them from the schedule. Raises InvalidValue."""
-    record = machines.stopped(c.planned, named)
+    record = machines.with_machines_up(c.latest_machines, named)
 
     def stored(now: Now) -> None:
         _apply(c, record, now)
-        then(now)
+        on_durable(now)
 
     c.counters["maintenance_stopped"] += 1
     _write(c, record, {}, stored, now)
@@ -85,12 +89,12 @@ def _write(
     c: Cluster,
     record: reg.Maintenance,
     changes: dict[str, Message | None],
-    then: Callable[[Now], None],
+    on_durable: Callable[[Now], None],
     now: Now,
 ) -> None:
-    c.planned = Machines(record)
-    changes[MAINTENANCE] = record if c.planned else None
-    c.registry.write(changes, then, now)
+    c.latest_machines = Machines(record)
+    changes[MAINTENANCE] = record if c.latest_machines else None
+    c.registry.write(changes, on_durable, now)
 
 
 # --- Effects -------------------------------------------------------------------------------------
@@ -104,20 +108,20 @@ def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
             continue
         agent.unavailability = times
         why = "the maintenance schedule has changed"
-        offer_lifecycle.drop_all(c, agent.offers, why, now, tell=True)
+        offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
         inverse_offers.forget_agent(c, agent.agent_id)
-    c.want_allocation(now)
+    c.request_allocation(now)
 
 
-def _send_away(c: Cluster, agent_id: str, now: Now) -> None:
+def _shut_down_agent(c: Cluster, agent_id: str, now: Now) -> None:
     if record_of(c, agent_id) is not None:
         return  # The machine is already up again and the agent was readmitted.
     agent = c.agents.get(agent_id)
     if agent is not None:
-        decommission.send_away(c, agent, _WHY)
-        liveness.remove(c, agent, _WHY, now)
+        decommission.send_shutdown(c, agent, _SHUTDOWN_REASON)
+        liveness.remove(c, agent, _SHUTDOWN_REASON, now)
     elif agent_id in c.expected:
-        recovery.expect_no_more(c, agent_id)
+        recovery.stop_expecting(c, agent_id)
 
 
 # --- Queries -------------------------------------------------------------------------------------
@@ -126,15 +130,15 @@ def _send_away(c: Cluster, agent_id: str, now: Now) -> None:
 def status(c: Cluster) -> mt.ClusterStatus:
     """List the down machines, and the draining ones with frameworks' inverse offer responses."""
     answer = mt.ClusterStatus()
-    said: dict[int, list[mt.InverseOfferStatus]] = {}
+    responses: dict[int, list[mt.InverseOfferStatus]] = {}
     for agent_id, statuses in inverse_offers.statuses(c).items():
         machine = c.machines.of(c.agents[agent_id].info)
         if machine is not None:
-            said.setdefault(id(machine), []).extend(statuses)
+            responses.setdefault(id(machine), []).extend(statuses)
     for machine in c.machines:
         if machine.mode == MODE.DOWN:
             answer.down_machines.append(machine.id)
         else:
-            found = said.get(id(machine), [])
+            found = responses.get(id(machine), [])
             answer.draining_machines.add(id=machine.id, statuses=found)
     return answer

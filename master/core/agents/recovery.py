@@ -16,7 +16,7 @@ from master.core.agents import liveness, registry_record
 from master.core.roles.policies import read_role
 from master.core.state.cluster import Cluster
 from master.core.state.machines import Machines
-from master.core.state.records import Expected, Recovery
+from master.core.state.records import ExpectedAgent, Recovery
 from master.core.state.registry import AGENT, MAINTENANCE, ROLE, WEIGHT
 from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
@@ -30,7 +30,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
     """Load the registry records. Call once, before any other input."""
-    good: dict[str, bytes] = {}
+    valid: dict[str, bytes] = {}
     found: dict[str, reg.Agent] = {}
     for key, value in records.items():
         try:
@@ -40,14 +40,14 @@ def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
             why = error.message if isinstance(error, MesosPyError) else "cannot be decoded"
             c.drop("registry-record-damaged", record=key, why=why)
             continue
-        good[key] = value
+        valid[key] = value
         if agent is not None:
             found[key.removeprefix(AGENT)] = agent
-    c.registry.load(good)
-    c.machines = c.planned = Machines(c.registry.read(MAINTENANCE, reg.Maintenance()))
-    _take_policies(c)
-    _take_agents(c, found, now)
-    _hold_back(c, now)
+    c.registry.load(valid)
+    c.machines = c.latest_machines = Machines(c.registry.read(MAINTENANCE, reg.Maintenance()))
+    _restore_policies(c)
+    _restore_agents(c, found, now)
+    _pause_offers(c, now)
 
 
 def _read(key: str, value: bytes) -> reg.Agent | None:
@@ -70,38 +70,38 @@ def _read(key: str, value: bytes) -> reg.Agent | None:
     return None
 
 
-def _take_policies(c: Cluster) -> None:
+def _restore_policies(c: Cluster) -> None:
     """Restore the stored role policies, which take precedence over flags."""
     found: dict[str, RolePolicy] = {}
     for key in c.registry.keys(ROLE):
         role = key.removeprefix(ROLE)
         record = c.registry.read(key, reg.Role()) or reg.Role()
-        weight = c.unspoken_policy(role).weight
+        weight = c.default_policy(role).weight
         found[role] = replace(read_role(role, record), weight=weight)
     for key in c.registry.keys(WEIGHT):
         role = key.removeprefix(WEIGHT)
         weight = (c.registry.read(key, reg.Weight()) or reg.Weight()).weight
         found[role] = replace(found.get(role, DEFAULT_POLICY), weight=weight)
     for role, policy in found.items():
-        c.policies[role] = c.decided_policies[role] = policy
+        c.policies[role] = c.latest_policies[role] = policy
         c.allocator.tell(PolicyChanged(role, policy))
 
 
-def _take_agents(c: Cluster, found: Mapping[str, reg.Agent], now: Now) -> None:
+def _restore_agents(c: Cluster, found: Mapping[str, reg.Agent], now: Now) -> None:
     gone: list[tuple[float, str]] = []
-    away: list[tuple[float, str]] = []
+    absent: list[tuple[float, str]] = []
     for agent_id, record in found.items():
         if record.HasField("gone_time"):
             gone.append((record.gone_time.nanoseconds / 1e9, agent_id))
         elif record.HasField("unreachable_time"):
-            away.append((record.unreachable_time.nanoseconds / 1e9, agent_id))
+            absent.append((record.unreachable_time.nanoseconds / 1e9, agent_id))
         else:
             expect(c, agent_id, record.info, now)
     for wall_s, agent_id in sorted(gone):
         registry_record.remember_gone(c, agent_id, wall_s, now)
-    for wall_s, agent_id in sorted(away):
+    for wall_s, agent_id in sorted(absent):
         since = Now(now.monotonic_s, wall_s)
-        liveness.put_away(c, Expected(agent_id, found[agent_id].info), since)
+        liveness.add_unreachable(c, ExpectedAgent(agent_id, found[agent_id].info), since)
     liveness.prune(c, now)
     c.recovery = Recovery(total=len(c.expected), missing=set(c.expected))
 
@@ -111,21 +111,21 @@ def _take_agents(c: Cluster, found: Mapping[str, reg.Agent], now: Now) -> None:
 
 def expect(c: Cluster, agent_id: str, info: pb.AgentInfo, now: Now) -> None:
     """Start the re-registration timeout for an admitted agent that is not connected."""
-    c.expected[agent_id] = Expected(agent_id, info)
-    c.places.put(agent_id, info)
-    c.judge("expected", agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
+    c.expected[agent_id] = ExpectedAgent(agent_id, info)
+    c.addresses.put(agent_id, info)
+    c.set_liveness_timer("expected", agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
 
 
-def expect_no_more(c: Cluster, agent_id: str) -> None:
+def stop_expecting(c: Cluster, agent_id: str) -> None:
     """Stop waiting for an expected agent that cannot return."""
     del c.expected[agent_id]
-    c.places.forget(agent_id)
+    c.addresses.forget(agent_id)
     c.timers.cancel(("expected", agent_id))
     c.removals.discard(agent_id)
     c.recovery.missing.discard(agent_id)
 
 
-def missed(c: Cluster, agent_id: str, now: Now) -> None:
+def on_timeout(c: Cluster, agent_id: str, now: Now) -> None:
     """Handle an expected agent's re-registration timeout.
 
     If more than `recovery_removal_percent` of the agents are missing, restart the timeout. The
@@ -133,46 +133,46 @@ def missed(c: Cluster, agent_id: str, now: Now) -> None:
     """
     recovery, options = c.recovery, c.options
     missing = len(recovery.missing)
-    most = options.recovery_removal_percent * recovery.total
-    if agent_id in recovery.missing and missing * 100 > most:
+    maximum = options.recovery_removal_percent * recovery.total
+    if agent_id in recovery.missing and missing * 100 > maximum:
         if not recovery.postponed:
             c.drop("too-many-agents-missing", missing=missing, expected=recovery.total)
         recovery.postponed = True
-        c.judge("expected", agent_id, now.monotonic_s + options.agent_timeout_s, now)
+        c.set_liveness_timer("expected", agent_id, now.monotonic_s + options.agent_timeout_s, now)
         return
     recovery.postponed = False
     why = f"did not re-register within {options.agent_timeout_s:g} s of a change of leader"
-    liveness.lose(c, agent_id, why, now)
+    liveness.queue_unreachable(c, agent_id, why, now)
 
 
-def came_back(c: Cluster, agent_id: str, now: Now) -> None:
+def on_registered(c: Cluster, agent_id: str, now: Now) -> None:
     """Record that an agent registered, and resume offers if enough agents are back."""
     c.recovery.missing.discard(agent_id)
-    if c.recovery.held and _enough(c):
-        release(c, now)
+    if c.recovery.held and _enough_registered(c):
+        resume_offers(c, now)
 
 
 # --- Hold-off ------------------------------------------------------------------------------------
 
 
-def _hold_back(c: Cluster, now: Now) -> None:
-    c.recovery.held = not _enough(c)
+def _pause_offers(c: Cluster, now: Now) -> None:
+    c.recovery.held = not _enough_registered(c)
     if c.recovery.held:
         until_s = now.monotonic_s + c.options.allocation_recovery_timeout_s
         c.timers.set(("holdoff", ""), until_s)
 
 
-def _enough(c: Cluster) -> bool:
+def _enough_registered(c: Cluster) -> bool:
     recovery = c.recovery
     back = recovery.total - len(recovery.missing)
     return back >= recovery.total * c.options.allocation_recovery_factor
 
 
-def release(c: Cluster, now: Now) -> None:
+def resume_offers(c: Cluster, now: Now) -> None:
     """End the allocation pause that follows a failover."""
     c.recovery.held = False
     c.timers.cancel(("holdoff", ""))
-    c.want_allocation(now)
+    c.request_allocation(now)
 
 
 def findings(c: Cluster) -> list[str]:

@@ -20,7 +20,7 @@ from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder, require_fit
 from master.core.state.machines import MachineDown
-from master.core.state.records import Admission, Agent, Expected, Turn
+from master.core.state.records import Admission, Agent, ExpectedAgent, StreamAttempt
 from master.core.state.registry import MAX_RECORD_BYTES, too_large
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
@@ -47,7 +47,7 @@ MAX_EPOCHS_AHEAD: Final = 2**32
 
 
 @dataclass(frozen=True, slots=True)
-class _Checked:
+class _Validated:
     """The validated contents of a REGISTER call."""
 
     amount: Resources
@@ -71,41 +71,41 @@ def register(c: Cluster, link: int, call: agent_pb2.Call.Register, now: Now) -> 
         _refuse(c, link, call, Unavailable(text))
         c.outbox.newer_epoch(call.epoch)
         return
-    turn = Turn(call.instance, call.attempt)
-    if _is_overtaken(c, call.agent_info.id.value, turn):
+    attempt = StreamAttempt(call.instance, call.attempt)
+    if _is_superseded(c, call.agent_info.id.value, attempt):
         c.drop("registration-overtaken", agent=call.agent_info.id.value)
         c.outbox.close(link, "superseded by a newer stream of the agent")
         return
     info = pb.AgentInfo()
     info.CopyFrom(call.agent_info)
     try:
-        checked = _checked(c, info, call)
+        checked = _validate(c, info, call)
     except MesosPyError as error:
         _refuse(c, link, call, error)
         return
-    made = not info.id.value
-    replaced = _replaced(c, info) if made else []
-    if made:
+    id_generated = not info.id.value
+    replaced = _replaced(c, info) if id_generated else []
+    if id_generated:
         info.id.value = c.new_agent_id()
-    admission = Admission(info.id.value, link, info, call, turn, made)
+    admission = Admission(info.id.value, link, info, call, attempt, id_generated)
     _displace_admission(c, admission.agent_id)
     key = registry_record.key_of(admission.agent_id)
     record = registry_record.record_of(c, admission.agent_id)
-    if record is None or record.HasField("unreachable_time") or not c.registry.settled(key):
-        _await(c, admission, record or reg.Agent(), replaced, now)
+    if record is None or record.HasField("unreachable_time") or not c.registry.is_durable(key):
+        _begin_admission(c, admission, record or reg.Agent(), replaced, now)
         return
     if record.info != info:
         # Nothing depends on this update being durable, so do not wait for it.
         record.info.CopyFrom(info)
-        c.registry.write({key: record}, registry_record.nothing_follows, now)
-    _enter(c, admission, checked, now)
+        c.registry.write({key: record}, registry_record.noop, now)
+    _complete(c, admission, checked, now)
 
 
-def _is_overtaken(c: Cluster, agent_id: str, turn: Turn) -> bool:
+def _is_superseded(c: Cluster, agent_id: str, attempt: StreamAttempt) -> bool:
     known, waiting = c.agents.get(agent_id), c.admissions.get(agent_id)
-    if known is not None and turn.is_late(known.turn):
+    if known is not None and attempt.is_superseded_by(known.stream_attempt):
         return True
-    return waiting is not None and turn.is_late(waiting.turn)
+    return waiting is not None and attempt.is_superseded_by(waiting.stream_attempt)
 
 
 def _refuse(c: Cluster, link: int, call: agent_pb2.Call.Register, error: MesosPyError) -> None:
@@ -128,7 +128,7 @@ def _refuse(c: Cluster, link: int, call: agent_pb2.Call.Register, error: MesosPy
 # --- Checks --------------------------------------------------------------------------------------
 
 
-def _checked(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> _Checked:
+def _validate(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> _Validated:
     """Validate a registration without changing state. Raises MesosPyError."""
     agent_id = info.id.value
     if call.protocol_version > c.options.protocol_version:
@@ -141,33 +141,33 @@ def _checked(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> _
     if info.ByteSize() > MAX_INFO_BYTES:
         # Leave space for fields that are added to the record later.
         raise too_large("agent_info", info.ByteSize(), MAX_INFO_BYTES)
-    if c.planned.is_down(info):
+    if c.latest_machines.is_down(info):
         raise MachineDown(f"machine {info.hostname} is down for maintenance")
     if agent_id:
         check_id("agent_info.id", agent_id)
-        _check_id_is_its_own(c, info)
+        _check_identity(c, info)
     configured = Resources.from_proto("agent_info.resources", info.resources)
     if not configured:
         raise InvalidValue("agent_info.resources", "", "must not be empty")
     amount = with_reserved(configured, Resources.from_proto("reserved", call.reserved))
-    report = reregistration.read(call, amount)
+    report = reregistration.parse_report(call, amount)
     charged = reregistration.charges(c, agent_id, report, amount)
     require_fit(agent_id, amount, charged)
-    return _Checked(amount, report, charged)
+    return _Validated(amount, report, charged)
 
 
-def _check_id_is_its_own(c: Cluster, info: pb.AgentInfo) -> None:
+def _check_identity(c: Cluster, info: pb.AgentInfo) -> None:
     agent_id = info.id.value
     record = registry_record.record_of(c, agent_id)
     if record is not None and record.HasField("gone_time"):
-        if not c.registry.settled(registry_record.key_of(agent_id)):
+        if not c.registry.is_durable(registry_record.key_of(agent_id)):
             return  # Checked again once the mark is durable.
         since = datetime.datetime.fromtimestamp(record.gone_time.nanoseconds / 1e9, datetime.UTC)
         raise AgentGone(
             f"agent {agent_id} was marked gone on {since:%Y-%m-%d %H:%M:%S} UTC: "
             "an agent with this id can never come back"
         )
-    known: Agent | Expected | None = c.agents.get(agent_id) or c.expected.get(agent_id)
+    known: Agent | ExpectedAgent | None = c.agents.get(agent_id) or c.expected.get(agent_id)
     if known is not None and agent_name(known.info.hostname) != agent_name(info.hostname):
         raise InvalidValue(
             "agent_info.hostname",
@@ -179,12 +179,12 @@ def _check_id_is_its_own(c: Cluster, info: pb.AgentInfo) -> None:
 def _replaced(c: Cluster, info: pb.AgentInfo) -> list[str]:
     """Return the disconnected agents that a new agent at the same address replaces."""
     found: list[str] = []
-    for agent_id in c.places.at(info):
+    for agent_id in c.addresses.at(info):
         if is_gone(registry_record.record_of(c, agent_id)):
             continue  # Records of gone agents are kept.
         known = c.agents.get(agent_id)
-        away = known is None or not known.connected
-        if away and agent_id not in c.admissions:
+        absent = known is None or not known.connected
+        if absent and agent_id not in c.admissions:
             found.append(agent_id)
     return found
 
@@ -192,7 +192,7 @@ def _replaced(c: Cluster, info: pb.AgentInfo) -> list[str]:
 # --- Waiting for the registry --------------------------------------------------------------------
 
 
-def _await(
+def _begin_admission(
     c: Cluster, admission: Admission, record: reg.Agent, replaced: list[str], now: Now
 ) -> None:
     agent_id = admission.agent_id
@@ -207,10 +207,10 @@ def _await(
     registry_record.mark_reachable(record)
     changes: dict[str, Message | None] = {registry_record.key_of(old): None for old in replaced}
     changes[registry_record.key_of(agent_id)] = record
-    c.registry.write(changes, partial(_stored, c, admission, replaced), now)
+    c.registry.write(changes, partial(_on_stored, c, admission, replaced), now)
 
 
-def _stored(c: Cluster, admission: Admission, replaced: list[str], now: Now) -> None:
+def _on_stored(c: Cluster, admission: Admission, replaced: list[str], now: Now) -> None:
     """Complete a registration once its record is durable, if the agent is still connected."""
     for old in replaced:
         if registry_record.record_of(c, old) is not None:
@@ -219,19 +219,19 @@ def _stored(c: Cluster, admission: Admission, replaced: list[str], now: Now) -> 
         if known is not None:
             liveness.remove(c, known, "another agent registered at its address", now)
         elif old in c.expected:
-            recovery.expect_no_more(c, old)
+            recovery.stop_expecting(c, old)
     if c.admissions.get(admission.agent_id) is not admission:
         c.drop("admission-without-agent", agent=admission.agent_id)
         return
     _end_admission(c, admission)
     try:
-        checked = _checked(c, admission.info, admission.register)
+        checked = _validate(c, admission.info, admission.register)
     except MesosPyError as error:
         # Cluster state changed during the write.
         _refuse(c, admission.link, admission.register, error)
-        _withdraw(c, admission, now)
+        _roll_back(c, admission, now)
         return
-    _enter(c, admission, checked, now)
+    _complete(c, admission, checked, now)
 
 
 def _end_admission(c: Cluster, admission: Admission) -> None:
@@ -247,34 +247,36 @@ def _displace_admission(c: Cluster, agent_id: str) -> None:
         c.outbox.close(waiting.link, "the agent registered again")
 
 
-def vanished(c: Cluster, link: int, now: Now) -> None:
+def cancel_admission(c: Cluster, link: int, now: Now) -> None:
     """Cancel a pending admission whose link has closed."""
     admission = c.admissions[c.admission_of_link[link]]
     _end_admission(c, admission)
-    _withdraw(c, admission, now)
+    _roll_back(c, admission, now)
 
 
-def _withdraw(c: Cluster, admission: Admission, now: Now) -> None:
+def _roll_back(c: Cluster, admission: Admission, now: Now) -> None:
     """Roll back an incomplete admission, restoring the agent's previous state and record."""
     agent_id = admission.agent_id
     known, record = c.agents.get(agent_id), registry_record.record_of(c, agent_id)
     if record is None or record.HasField("gone_time"):
         return  # Marked gone or removed in the meantime.
-    if admission.made:
-        registry_record.remove(c, agent_id, registry_record.nothing_follows, now)
+    if admission.id_generated:
+        registry_record.remove(c, agent_id, registry_record.noop, now)
     elif known is None:
         expected = c.expected.get(agent_id)
         recovery.expect(c, agent_id, expected.info if expected else admission.info, now)
     elif known.unreachable is not None:
         liveness.stay_unreachable(c, known, known.unreachable, now)
     else:
-        c.judge("unreachable", agent_id, now.monotonic_s + c.options.agent_timeout_s, now)
+        c.set_liveness_timer(
+            "unreachable", agent_id, now.monotonic_s + c.options.agent_timeout_s, now
+        )
 
 
 # --- Completing registration ---------------------------------------------------------------------
 
 
-def _enter(c: Cluster, admission: Admission, checked: _Checked, now: Now) -> None:
+def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -> None:
     """Add a durably admitted agent to the cluster and send it REGISTERED."""
     agent_id, info, call = admission.agent_id, admission.info, admission.register
     known, expected = c.agents.get(agent_id), c.expected.pop(agent_id, None)
@@ -289,7 +291,7 @@ def _enter(c: Cluster, admission: Admission, checked: _Checked, now: Now) -> Non
         _displace(c, agent, now)
         agent.info, agent.host, agent.total = info, host_of(info), amount
         agent.version, agent.reregistered = call.version, now
-    c.places.put(agent_id, info)
+    c.addresses.put(agent_id, info)
     c.unreachable.pop(agent_id, None)
     c.removals.discard(agent_id)
     c.ledger.put_agent(agent_id, amount, checked.charged)
@@ -297,19 +299,19 @@ def _enter(c: Cluster, admission: Admission, checked: _Checked, now: Now) -> Non
     agent.link, agent.disconnected, agent.unreachable = admission.link, None, None
     agent.leaving = False
     c.agent_of_link[admission.link] = agent_id
-    agent.turn = admission.turn
+    agent.stream_attempt = admission.stream_attempt
     agent.pings_unanswered = 0
     c.timers.cancel(("unreachable", agent_id))
     c.timers.cancel(("expected", agent_id))
     c.timers.set(("ping", agent_id), now.monotonic_s + c.options.agent_ping_s)
     first = known is None and expected is None
     c.counters["agents_registered" if first else "agents_reregistered"] += 1
-    draining.recall(c, agent)
-    c.tell_agent(agent, now, attributes_changed=changed)
-    _greet(c, agent)
-    draining.registered(c, agent, call.draining, now)
-    reregistration.take_back(c, agent, checked.report, was_unreachable or first, now)
-    recovery.came_back(c, agent_id, now)
+    draining.restore(c, agent)
+    c.publish_agent(agent, now, attributes_changed=changed)
+    _send_registered(c, agent)
+    draining.on_registered(c, agent, call.draining, now)
+    reregistration.merge_report(c, agent, checked.report, was_unreachable or first, now)
+    recovery.on_registered(c, agent_id, now)
 
 
 def _hosts_differ(old: pb.AgentInfo, new: pb.AgentInfo) -> bool:
@@ -317,7 +319,7 @@ def _hosts_differ(old: pb.AgentInfo, new: pb.AgentInfo) -> bool:
     return list(old.attributes) != list(new.attributes) or old.domain != new.domain
 
 
-def _greet(c: Cluster, agent: Agent) -> None:
+def _send_registered(c: Cluster, agent: Agent) -> None:
     registered = agent_pb2.Event.Registered(
         agent_id=pb.AgentID(value=agent.agent_id),
         ping_timeout_seconds=c.options.agent_ping_s * c.options.agent_max_missed_pings,
@@ -329,7 +331,7 @@ def _greet(c: Cluster, agent: Agent) -> None:
 
 def _displace(c: Cluster, agent: Agent, now: Now) -> None:
     """Rescind the agent's offers and close its previous stream."""
-    offer_lifecycle.drop_all(c, agent.offers, "the agent registered again", now, tell=True)
+    offer_lifecycle.drop_all(c, agent.offers, "the agent registered again", now, notify=True)
     if agent.link is not None:
         del c.agent_of_link[agent.link]
         c.outbox.close(agent.link, "the agent registered again")

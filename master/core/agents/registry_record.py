@@ -27,26 +27,26 @@ def record_of(c: Cluster, agent_id: str) -> reg.Agent | None:
 def change(
     c: Cluster,
     agent_id: str,
-    alter: Callable[[reg.Agent], None],
-    then: Callable[[Now], None],
+    mutate: Callable[[reg.Agent], None],
+    on_durable: Callable[[Now], None],
     now: Now,
 ) -> None:
-    """Apply `alter` to the agent's record, creating it if needed; call `then` once durable.
+    """Apply `mutate` to the agent's record, creating it if needed; call `on_durable` once durable.
 
-    `then` must recheck state, because the agent may have changed or been removed by that time.
+    `on_durable` must recheck state, because the agent may have changed or been removed.
     """
     record = record_of(c, agent_id) or reg.Agent()
-    alter(record)
-    c.registry.write({key_of(agent_id): record}, then, now)
+    mutate(record)
+    c.registry.write({key_of(agent_id): record}, on_durable, now)
 
 
-def remove(c: Cluster, agent_id: str, then: Callable[[Now], None], now: Now) -> None:
-    """Delete the agent's record and call `then` once that is durable.
+def remove(c: Cluster, agent_id: str, on_durable: Callable[[Now], None], now: Now) -> None:
+    """Delete the agent's record and call `on_durable` once that is durable.
 
     The record of a gone agent is kept, because it prevents re-registration.
     """
     changes = {} if is_gone(record_of(c, agent_id)) else {key_of(agent_id): None}
-    c.registry.write(changes, then, now)
+    c.registry.write(changes, on_durable, now)
 
 
 def mark_reachable(record: reg.Agent) -> None:
@@ -61,10 +61,10 @@ def remember_gone(c: Cluster, agent_id: str, since_wall_s: float, now: Now) -> N
         oldest = next(iter(c.gone))
         c.drop("gone-agent-forgotten", agent=oldest)
         del c.gone[oldest]
-        c.registry.write({key_of(oldest): None}, nothing_follows, now)
+        c.registry.write({key_of(oldest): None}, noop, now)
 
 
-def nothing_follows(now: Now) -> None:
+def noop(now: Now) -> None:
     """Do nothing; the callback for writes that need no follow-up."""
 
 

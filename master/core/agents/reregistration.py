@@ -10,13 +10,13 @@ import math
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from master.core.frameworks.framework_lifecycle import failover_s, order_shutdown
+from master.core.frameworks.framework_lifecycle import failover_s, send_shutdown
 from master.core.offers import operation_status
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
 from master.core.state.records import Agent, Executor, Framework, Task, cost_of, extras_of
 from master.core.tasks import kills, master_updates
-from master.core.tasks.reconcile import answer_ended
+from master.core.tasks.reconcile import resend_terminal_state
 from master.core.validation.framework_checks import checked_roles
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
@@ -53,7 +53,7 @@ class Report:
     not_done: dict[bytes, str] = field(default_factory=dict)
 
 
-def read(call: agent_pb2.Call.Register, amount: Resources) -> Report:
+def parse_report(call: agent_pb2.Call.Register, amount: Resources) -> Report:
     """Parse an agent's report, normalizing volumes to match its total resources `amount`.
 
     Raises InvalidValue for invalid IDs, states or resources.
@@ -144,7 +144,7 @@ def _first_role(c: Cluster, report: Report, framework_id: str) -> str:
     return info.role or next(iter(info.roles), "*")
 
 
-def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now) -> None:
+def merge_report(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now) -> None:
     """Merge an agent's report, already charged in the ledger, into the cluster state.
 
     `announce` sends frameworks the current state of each task. Set it if the tasks were reported
@@ -153,8 +153,8 @@ def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now
     held = {(h.framework_id, h.kind, h.name): h for h in c.ledger.allocations(agent.agent_id)}
     # put_agent has already released lingering holders that are absent from the report.
     c.forget_lingering(agent.agent_id)
-    _take_frameworks(c, agent, report, now)
-    operation_status.take_back(c, agent, report.operations, report.not_done, now)
+    _merge_frameworks(c, agent, report, now)
+    operation_status.merge_report(c, agent, report.operations, report.not_done, now)
     named = {key[0] for key in (*report.tasks, *report.executors)}.union(report.frameworks)
     # A set difference would iterate over every framework in the cluster.
     ended = {framework_id for framework_id in named if framework_id not in c.frameworks}
@@ -166,8 +166,8 @@ def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now
             # An executor without resources still keeps the agent from being drained.
             c.linger(agent.agent_id, Holder(framework_id, "*", "executor", executor_id))
     for framework_id in sorted(ended):
-        order_shutdown(c, agent, framework_id)
-    _take_executors(c, agent, report, held)
+        send_shutdown(c, agent, framework_id)
+    _merge_executors(c, agent, report, held)
     for (framework_id, task_id), (item, resources) in report.tasks.items():
         framework = c.frameworks.get(framework_id)
         if framework is None:
@@ -175,17 +175,17 @@ def take_back(c: Cluster, agent: Agent, report: Report, announce: bool, now: Now
         known = framework.find(task_id)
         charged = held.get((framework_id, "task", task_id))
         if known is not None and known.agent_id != agent.agent_id:
-            _end_copy(c, agent, item, charged)
+            _kill_stale_copy(c, agent, item, charged)
         else:
             if charged is not None:
                 item.allocation_role, item.short = charged.role, charged.short
-            _take_task(c, agent, framework, item, resources, announce, now)
+            _merge_task(c, agent, framework, item, resources, announce, now)
     if announce:
-        _end_unreachable(c, agent, now)
-    _ask_for_missing(c, agent, report, now)
+        _mark_unreported_gone(c, agent, now)
+    _reconcile_missing(c, agent, report, now)
 
 
-def _take_frameworks(c: Cluster, agent: Agent, report: Report, now: Now) -> None:
+def _merge_frameworks(c: Cluster, agent: Agent, report: Report, now: Now) -> None:
     """Recover unknown frameworks from the report, and update the agent's stale ones."""
     for framework_id, info in report.frameworks.items():
         if framework_id in c.completed_frameworks:
@@ -198,30 +198,32 @@ def _take_frameworks(c: Cluster, agent: Agent, report: Report, now: Now) -> None
                 update.update_framework.framework_info.CopyFrom(known.info)
                 c.to_agent(agent, update)
             continue
-        kept = pb.FrameworkInfo()
-        kept.CopyFrom(info)
+        copy = pb.FrameworkInfo()
+        copy.CopyFrom(info)
         try:
-            roles = checked_roles(kept)
+            roles = checked_roles(copy)
         except MesosPyError as error:
             c.drop("framework-info-unusable", framework=framework_id, why=error.message)
             roles = ("*",)
         framework = Framework(
             framework_id,
-            kept,
+            copy,
             roles,
             now,
             recovered=True,
-            from_before=True,
+            predates_term=True,
             completed_tasks=c.new_history(),
         )
         capability = pb.FrameworkInfo.Capability.PARTITION_AWARE
-        framework.partition_aware = any(x.type == capability for x in kept.capabilities)
+        framework.partition_aware = any(x.type == capability for x in copy.capabilities)
         c.frameworks[framework_id] = framework
-        c.judge("failover", framework_id, now.monotonic_s + failover_s(c, framework), now)
-        c.tell_framework(framework, now)
+        c.set_liveness_timer(
+            "failover", framework_id, now.monotonic_s + failover_s(c, framework), now
+        )
+        c.publish_framework(framework, now)
 
 
-def _take_executors(
+def _merge_executors(
     c: Cluster, agent: Agent, report: Report, held: dict[tuple[str, str, str], Holder]
 ) -> None:
     for (framework_id, executor_id), (info, resources) in report.executors.items():
@@ -229,12 +231,12 @@ def _take_executors(
         if framework is None:
             continue
         if (agent.agent_id, executor_id) not in framework.executors:
-            kept = pb.ExecutorInfo()
-            kept.CopyFrom(info)
+            copy = pb.ExecutorInfo()
+            copy.CopyFrom(info)
             holder = held.get((framework_id, "executor", executor_id))
             role = holder.role if holder is not None else "*"
             framework.executors[agent.agent_id, executor_id] = Executor(
-                framework_id, agent.agent_id, executor_id, role, kept, resources
+                framework_id, agent.agent_id, executor_id, role, copy, resources
             )
         executor = framework.executors[agent.agent_id, executor_id]
         charged = c.ledger.allocation(agent.agent_id, executor.holder)
@@ -252,17 +254,17 @@ def _take_executors(
         c.to_framework(framework, sched.Event(type=sched.Event.FAILURE, failure=failure))
 
 
-def _end_copy(c: Cluster, agent: Agent, item: pb.Task, holder: Holder | None) -> None:
+def _kill_stale_copy(c: Cluster, agent: Agent, item: pb.Task, holder: Holder | None) -> None:
     """Kill a stale copy of a task that the framework has relaunched on another agent."""
     if holder is None:
         return
     c.drop("stale-copy-killed", task=item.task_id.value, agent=agent.agent_id)
     c.linger(agent.agent_id, holder)
-    order = agent_pb2.Event.KillTask(framework_id=item.framework_id, task_id=item.task_id)
-    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.KILL_TASK, kill_task=order))
+    command = agent_pb2.Event.KillTask(framework_id=item.framework_id, task_id=item.task_id)
+    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.KILL_TASK, kill_task=command))
 
 
-def _take_task(
+def _merge_task(
     c: Cluster,
     agent: Agent,
     framework: Framework,
@@ -273,26 +275,26 @@ def _take_task(
 ) -> None:
     task_id = item.task_id.value
     task = framework.find(task_id)
-    ended = agent.ended.get((framework.framework_id, task_id))
+    ended = agent.terminal_acks.get((framework.framework_id, task_id))
     if task is not None and ended and item.status_update_uuid == ended != task.update_uuid:
-        _never_arrived(c, framework, task, now)
+        _drop_undelivered(c, framework, task, now)
         return
     if task is None:
-        task = c.recall(framework, agent.agent_id, task_id)
+        task = c.restore_completed(framework, agent.agent_id, task_id)
         if task is not None:
             # The task had left the ledger, so use the agent's values.
             task.role, task.resources = item.allocation_role or "*", resources
             task.short = item.short
     if task is None:
         task = _new_task(agent, item, resources, now)
-    c.reachable(framework, task_id)
-    if c.news is not None and framework.tasks.get(task_id) is not task:
-        c.news.task_added(task)
+    c.clear_unreachable(framework, task_id)
+    if c.observer is not None and framework.tasks.get(task_id) is not task:
+        c.observer.task_added(task)
     framework.tasks[task_id] = task
     agent.tasks.add((framework.framework_id, task_id))
     charged = c.ledger.allocation(agent.agent_id, task.holder)
     task.resources = charged if charged is not None else task.resources
-    returned = _agree(task, item.state)
+    returned = _adopt_state(task, item.state)
     if task.update_state is None and item.HasField("status_update_state"):
         task.update_state = item.status_update_state
         task.update_uuid = item.status_update_uuid
@@ -302,19 +304,19 @@ def _take_task(
         status = master_updates.master_status(
             task_id,
             agent.agent_id,
-            task.told_state,
+            task.reported_state,
             pb.TaskStatus.REASON_AGENT_REREGISTERED,
             "the agent re-registered",
             now,
         )
         master_updates.send(c, framework, status)
     if task_id in framework.early_kills:
-        kills.order_kill(c, task, framework.early_kills.pop(task_id))
+        kills.send_kill(c, task, framework.early_kills.pop(task_id))
     elif task.kill_pending:
-        kills.order_kill(c, task, task.pending_kill)
+        kills.send_kill(c, task, task.pending_kill)
 
 
-def _never_arrived(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
+def _drop_undelivered(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
     """Report a task as dropped because its launch never reached the agent.
 
     One such case is an agent that still reports the end of an older task with the same ID: the
@@ -334,7 +336,7 @@ def _never_arrived(c: Cluster, framework: Framework, task: Task, now: Now) -> No
     master_updates.send(c, framework, status)
 
 
-def _agree(task: Task, state: pb.TaskState.ValueType) -> bool:
+def _adopt_state(task: Task, state: pb.TaskState.ValueType) -> bool:
     """Adopt the agent's task state. Return whether the task was considered lost or ended."""
     given_up = task.state in (TASK_UNREACHABLE, TASK_LOST)
     if is_terminal(task.state) and not is_terminal(state):
@@ -382,7 +384,7 @@ def _launched_s(item: pb.Task, now: Now) -> float:
     return now.monotonic_s - max(0.0, ran_s)
 
 
-def _end_unreachable(c: Cluster, agent: Agent, now: Now) -> None:
+def _mark_unreported_gone(c: Cluster, agent: Agent, now: Now) -> None:
     """Mark as gone the unreachable tasks that a returning agent did not report."""
     for framework, task in c.unreachable_tasks_on(agent.agent_id):
         task.state = master_updates.for_framework(framework, TASK_GONE)
@@ -400,17 +402,17 @@ def _end_unreachable(c: Cluster, agent: Agent, now: Now) -> None:
             master_updates.send(c, framework, status)
 
 
-def _ask_for_missing(c: Cluster, agent: Agent, report: Report, now: Now) -> None:
+def _reconcile_missing(c: Cluster, agent: Agent, report: Report, now: Now) -> None:
     """Ask the agent to reconcile the tasks that the master expects but the report omits."""
     expected = agent_pb2.Event.Reconcile()
     for framework_id, task_id in sorted(agent.tasks - report.tasks.keys()):
         framework = c.frameworks[framework_id]
         task = framework.tasks[task_id]
         if is_terminal(task.state):
-            answer_ended(c, framework, task, now)
+            resend_terminal_state(c, framework, task, now)
             c.complete(framework, task, now)
         elif c.ledger.allocation(agent.agent_id, task.holder) is None:
-            _never_arrived(c, framework, task, now)
+            _drop_undelivered(c, framework, task, now)
         else:
             item = expected.tasks.add(partition_aware=framework.partition_aware)
             item.framework_id.value = framework_id

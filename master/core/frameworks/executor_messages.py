@@ -19,12 +19,12 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
         error = NotFound("agent", call.agent_id.value, f"{why}; the message is lost")
         c.refuse_call(framework, sched.Call.MESSAGE, error, now)
         return
-    order = agent_pb2.Event.ExecutorMessage(
+    command = agent_pb2.Event.ExecutorMessage(
         framework_id=pb.FrameworkID(value=framework.framework_id),
         executor_id=call.executor_id,
         data=call.data,
     )
-    event = agent_pb2.Event(type=agent_pb2.Event.EXECUTOR_MESSAGE, executor_message=order)
+    event = agent_pb2.Event(type=agent_pb2.Event.EXECUTOR_MESSAGE, executor_message=command)
     c.to_agent(agent, event)
 
 
@@ -50,9 +50,9 @@ def shutdown_executor(
         error = NotFound("executor", call.executor_id.value, f"not on agent {key[0]!r}")
         c.refuse_call(framework, sched.Call.SHUTDOWN, error, now)
         return
-    order = agent_pb2.Event.ShutdownExecutor(
+    command = agent_pb2.Event.ShutdownExecutor(
         framework_id=pb.FrameworkID(value=framework.framework_id),
         executor_id=call.executor_id,
     )
-    event = agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN_EXECUTOR, shutdown_executor=order)
+    event = agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN_EXECUTOR, shutdown_executor=command)
     c.to_agent(agent, event)

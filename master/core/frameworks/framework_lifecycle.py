@@ -9,7 +9,7 @@ from master.core.frameworks import standbys
 from master.core.offers import inverse_offers, offer_lifecycle, operation_status, revocation
 from master.core.roles import guarantees, needs
 from master.core.state.cluster import Cluster
-from master.core.state.records import Agent, Framework, Turn
+from master.core.state.records import Agent, Framework, StreamAttempt
 from master.core.tasks import master_updates
 from master.core.validation.framework_checks import (
     check_info,
@@ -40,47 +40,51 @@ Capability = pb.FrameworkInfo.Capability
 
 def subscribe(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
     """Handle SUBSCRIBE: reply with SUBSCRIBED or STANDBY, or with ERROR and close the stream."""
-    turn = _turn_of(call)
-    late = any(turn.is_late(framework.turn) for framework in c.frameworks.values())
-    if late or standbys.is_late(c, turn):
+    attempt = _attempt_of(call)
+    late = any(
+        attempt.is_superseded_by(framework.stream_attempt) for framework in c.frameworks.values()
+    )
+    if late or standbys.is_superseded(c, attempt):
         c.drop("subscription-overtaken", link=link)
         c.outbox.close(link, "superseded by a newer stream of the framework")
         return
     try:
-        asked = _checked(c, call)
-        known = c.frameworks.get(asked.info.id.value)
-        if call.subscribe.standby and standbys.must_wait(c, known, call.subscribe, turn):
-            standbys.join(c, asked.info.id.value, link, call, turn, now)
+        subscription = _validate(c, call)
+        known = c.frameworks.get(subscription.info.id.value)
+        if call.subscribe.standby and standbys.must_wait(c, known, call.subscribe, attempt):
+            standbys.join(c, subscription.info.id.value, link, call, attempt, now)
             return
     except MesosPyError as error:
-        standbys.supersede(c, turn)
-        _turn_away(c, link, error)
+        standbys.supersede(c, attempt)
+        _reject(c, link, error)
         return
-    standbys.supersede(c, turn)
-    _welcome(c, _admit(c, link, call, asked, now), call, now)
+    standbys.supersede(c, attempt)
+    _send_subscribed(c, _admit(c, link, call, subscription, now), call, now)
 
 
 def promote(c: Cluster, framework_id: str, now: Now) -> bool:
     """Activate the first standby whose subscription is still valid; return False if none is."""
     promoted = False
-    while not promoted and (standby := standbys.take_first(c, framework_id)) is not None:
+    while not promoted and (standby := standbys.pop_next(c, framework_id)) is not None:
         try:
-            asked = _checked(c, standby.call)
+            subscription = _validate(c, standby.call)
         except MesosPyError as error:
-            _turn_away(c, standby.link, error)
+            _reject(c, standby.link, error)
             continue
         c.counters["standbys_promoted"] += 1
-        _welcome(c, _admit(c, standby.link, standby.call, asked, now), standby.call, now)
+        _send_subscribed(
+            c, _admit(c, standby.link, standby.call, subscription, now), standby.call, now
+        )
         promoted = True
-    standbys.tell(c, framework_id)
+    standbys.send_positions(c, framework_id)
     return promoted
 
 
-def _turn_of(call: sched.Call) -> Turn:
-    return Turn(call.subscribe.instance, call.subscribe.attempt)
+def _attempt_of(call: sched.Call) -> StreamAttempt:
+    return StreamAttempt(call.subscribe.instance, call.subscribe.attempt)
 
 
-def _turn_away(c: Cluster, link: int, error: MesosPyError) -> None:
+def _reject(c: Cluster, link: int, error: MesosPyError) -> None:
     message = shortened(error.message)
     c.drop("subscription-refused", why=message)
     event = sched.Event(type=sched.Event.ERROR, error=sched.Event.Error(message=message))
@@ -88,30 +92,30 @@ def _turn_away(c: Cluster, link: int, error: MesosPyError) -> None:
     c.outbox.close(link, message)
 
 
-def _welcome(c: Cluster, framework: Framework, call: sched.Call, now: Now) -> None:
+def _send_subscribed(c: Cluster, framework: Framework, call: sched.Call, now: Now) -> None:
     # Update the allocator first, because SUBSCRIBED includes the framework's guarantee.
-    c.tell_framework(framework, now)
+    c.publish_framework(framework, now)
     subscribed = sched.Event.Subscribed(
         framework_id=pb.FrameworkID(value=framework.framework_id),
         heartbeat_interval_seconds=c.options.heartbeat_s,
         master_info=c.info,
         protocol_version=standbys.protocol_of(c, call),
-        guaranteed_share=guarantees.of_new(c, framework),
+        guaranteed_share=guarantees.for_subscription(c, framework),
     )
     c.to_framework(framework, sched.Event(type=sched.Event.SUBSCRIBED, subscribed=subscribed))
     c.to_framework(framework, sched.Event(type=sched.Event.HEARTBEAT))
     c.timers.set(("heartbeat", framework.framework_id), now.monotonic_s + c.options.heartbeat_s)
-    revocation.ask_again(c, framework)
+    revocation.resend(c, framework)
 
 
-def subscribe_again(c: Cluster, framework: Framework, now: Now) -> None:
+def reject_resubscribe(c: Cluster, framework: Framework, now: Now) -> None:
     """Reject a repeated SUBSCRIBE on a stream that is already subscribed."""
     error = InvalidValue("type", "SUBSCRIBE", "this stream is already subscribed")
     c.refuse_call(framework, sched.Call.SUBSCRIBE, error, now)
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _Subscription:
     """The validated contents of a SUBSCRIBE call."""
 
     info: pb.FrameworkInfo
@@ -121,7 +125,7 @@ class _Asked:
     min_free: dict[str, Sequence[Resources]]
 
 
-def _checked(c: Cluster, call: sched.Call) -> _Asked:
+def _validate(c: Cluster, call: sched.Call) -> _Subscription:
     """Validate a SUBSCRIBE call without changing state. Raises MesosPyError."""
     if not call.HasField("subscribe"):
         raise InvalidValue("subscribe", "", "is missing")
@@ -149,27 +153,29 @@ def _checked(c: Cluster, call: sched.Call) -> _Asked:
         if framework_id in c.completed_frameworks:
             raise Refused(f"framework {framework_id}: Framework has been removed")
         if framework_id in c.frameworks:
-            _fix(info, c.frameworks[framework_id].info)
+            _keep_immutable_fields(info, c.frameworks[framework_id].info)
     elif subscribe.standby:
         raise InvalidValue("framework_info.id", "", "is required for a standby")
-    return _Asked(info, roles, suppressed, allowed, min_free)
+    return _Subscription(info, roles, suppressed, allowed, min_free)
 
 
-def _admit(c: Cluster, link: int, call: sched.Call, asked: _Asked, now: Now) -> Framework:
+def _admit(
+    c: Cluster, link: int, call: sched.Call, subscription: _Subscription, now: Now
+) -> Framework:
     """Make the scheduler on `link` the active instance, creating the framework if needed."""
-    info = asked.info
+    info = subscription.info
     framework_id = info.id.value
     framework = c.frameworks.get(framework_id) if framework_id else None
     if framework is None:
-        from_before = bool(framework_id)
+        predates_term = bool(framework_id)
         framework_id = framework_id or c.new_framework_id()
         info.id.value = framework_id
         framework = Framework(
             framework_id,
             info,
-            asked.roles,
+            subscription.roles,
             registered=now,
-            from_before=from_before,
+            predates_term=predates_term,
             completed_tasks=c.new_history(),
         )
         c.frameworks[framework_id] = framework
@@ -178,27 +184,29 @@ def _admit(c: Cluster, link: int, call: sched.Call, asked: _Asked, now: Now) -> 
         framework.reregistered = now
         framework.recovered = False
     framework.link = link
-    turn = _turn_of(call)
-    if not turn.instance or turn.instance != framework.turn.instance:
+    attempt = _attempt_of(call)
+    if not attempt.instance or attempt.instance != framework.stream_attempt.instance:
         needs.forget(framework)
-    if turn.instance != framework.turn.instance:
-        revocation.forget_answers(c, framework)
-    framework.turn = turn
+    if attempt.instance != framework.stream_attempt.instance:
+        revocation.clear_responses(c, framework)
+    framework.stream_attempt = attempt
     c.framework_of_link[link] = framework_id
     c.timers.cancel(("failover", framework_id))
     c.timers.cancel(("standby-hold", framework_id))
     c.counters["frameworks_subscribed"] += 1
-    put_info(c, framework, info, asked.roles, asked.suppressed, now)
+    apply_info(c, framework, info, subscription.roles, subscription.suppressed, now)
     # Status updates sent while the framework was disconnected were dropped.
     repeat = agent_pb2.Event.RepeatUpdates(framework_id=info.id)
     event = agent_pb2.Event(type=agent_pb2.Event.REPEAT_UPDATES, repeat_updates=repeat)
-    _tell_agents(c, framework, event)
-    _put_filters(framework, call.subscribe.offer_constraints, asked.constraints, asked.min_free)
-    offer_lifecycle.heard(c, framework, now)
+    _send_to_agents(c, framework, event)
+    _set_filters(
+        framework, call.subscribe.offer_constraints, subscription.constraints, subscription.min_free
+    )
+    offer_lifecycle.resume_offers(c, framework, now)
     return framework
 
 
-def _fix(info: pb.FrameworkInfo, first: pb.FrameworkInfo) -> None:
+def _keep_immutable_fields(info: pb.FrameworkInfo, first: pb.FrameworkInfo) -> None:
     """Keep `user` and `checkpoint` from the first subscription, as Mesos does.
 
     Raises InvalidValue if the principal differs.
@@ -215,7 +223,9 @@ def _fix(info: pb.FrameworkInfo, first: pb.FrameworkInfo) -> None:
 
 def _displace(c: Cluster, framework: Framework, now: Now) -> None:
     """Drop the framework's offers, and notify and disconnect its previous instance."""
-    offer_lifecycle.drop_all(c, framework.offers, "the framework subscribed again", now, tell=False)
+    offer_lifecycle.drop_all(
+        c, framework.offers, "the framework subscribed again", now, notify=False
+    )
     if framework.link is None:
         return
     event = sched.Event(
@@ -227,11 +237,11 @@ def _displace(c: Cluster, framework: Framework, now: Now) -> None:
     framework.link = None
     framework.requests = []
     # The new instance does not inherit decline filters or offer timeout penalties.
-    offer_lifecycle.heard(c, framework, now)
-    c.tell_framework(framework, now)
+    offer_lifecycle.resume_offers(c, framework, now)
+    c.publish_framework(framework, now)
 
 
-def put_info(
+def apply_info(
     c: Cluster,
     framework: Framework,
     info: pb.FrameworkInfo,
@@ -249,32 +259,32 @@ def put_info(
     framework.roles = roles
     if gone:
         stale = [o for o in framework.offers if c.offers[o].role in gone]
-        offer_lifecycle.drop_all(c, stale, "the framework left the role", now, tell=True)
+        offer_lifecycle.drop_all(c, stale, "the framework left the role", now, notify=True)
     if other:
         needs.roles_changed(c, framework)
     if not changed:
         return
     update = agent_pb2.Event(type=agent_pb2.Event.UPDATE_FRAMEWORK)
     update.update_framework.framework_info.CopyFrom(info)
-    _tell_agents(c, framework, update)
+    _send_to_agents(c, framework, update)
 
 
-def _tell_agents(c: Cluster, framework: Framework, event: agent_pb2.Event) -> None:
+def _send_to_agents(c: Cluster, framework: Framework, event: agent_pb2.Event) -> None:
     for agent_id in sorted(agents_of(framework)):
         c.to_agent(c.agents[agent_id], event)
 
 
-def _put_filters(
+def _set_filters(
     framework: Framework,
     proto: sched.OfferConstraints,
     allowed: dict[str, Constraint],
     min_free: dict[str, Sequence[Resources]],
 ) -> None:
-    kept = None
+    copy = None
     if allowed:
-        kept = sched.OfferConstraints()
-        kept.CopyFrom(proto)
-    framework.constraints_proto = kept
+        copy = sched.OfferConstraints()
+        copy.CopyFrom(proto)
+    framework.constraints_proto = copy
     framework.constraints = allowed
     framework.min_free = min_free
 
@@ -319,9 +329,9 @@ def change_framework(
     suppressed = checked_suppressed(call.suppressed_roles, roles)
     allowed = constraints.from_proto("offer_constraints", call.offer_constraints, roles)
     min_free = checked_min_free(info, roles)
-    put_info(c, framework, info, roles, suppressed, now)
-    _put_filters(framework, call.offer_constraints, allowed, min_free)
-    c.tell_framework(framework, now)
+    apply_info(c, framework, info, roles, suppressed, now)
+    _set_filters(framework, call.offer_constraints, allowed, min_free)
+    c.publish_framework(framework, now)
 
 
 def suppress(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> None:
@@ -332,7 +342,7 @@ def suppress(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -
         c.refuse_call(framework, sched.Call.SUPPRESS, error, now)
         return
     framework.suppressed |= roles
-    c.tell_framework(framework, now)
+    c.publish_framework(framework, now)
 
 
 def revive(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> None:
@@ -343,7 +353,7 @@ def revive(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> 
         c.refuse_call(framework, sched.Call.REVIVE, error, now)
         return
     framework.suppressed -= roles
-    c.tell_framework(framework, now)
+    c.publish_framework(framework, now)
     c.allocator.tell(alloc.Revived(framework.framework_id, tuple(sorted(roles))))
     inverse_offers.revived(c, framework, now)
 
@@ -354,7 +364,7 @@ def revive(c: Cluster, framework: Framework, named: Sequence[str], now: Now) -> 
 def disconnected(c: Cluster, link: int, now: Now) -> None:
     """Handle a closed scheduler stream: promote a standby or start the failover timeout."""
     if link in c.standby_of_link:
-        standbys.left(c, link)
+        standbys.disconnected(c, link)
         return
     framework_id = c.framework_of_link.pop(link, None)
     if framework_id is None:
@@ -362,17 +372,17 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     framework = c.frameworks[framework_id]
     framework.link = None
     framework.requests = []
-    offer_lifecycle.drop_all(c, framework.offers, "the framework disconnected", now, tell=False)
-    offer_lifecycle.heard(c, framework, now)
+    offer_lifecycle.drop_all(c, framework.offers, "the framework disconnected", now, notify=False)
+    offer_lifecycle.resume_offers(c, framework, now)
     c.timers.cancel(("heartbeat", framework.framework_id))
-    c.tell_framework(framework, now)
+    c.publish_framework(framework, now)
     if promote(c, framework_id, now):
         return
     timeout = framework.info.failover_timeout
     if timeout <= 0:
         remove(c, framework, "disconnected, with no failover timeout", now)
     else:
-        c.judge("failover", framework.framework_id, now.monotonic_s + timeout, now)
+        c.set_liveness_timer("failover", framework.framework_id, now.monotonic_s + timeout, now)
 
 
 def failover_s(c: Cluster, framework: Framework) -> float:
@@ -390,15 +400,15 @@ def failover_expired(c: Cluster, framework_id: str, now: Now) -> None:
         return
     framework = c.frameworks[framework_id]
     timeout_s = failover_s(c, framework)
-    who = "has not subscribed to this master" if framework.recovered else "did not come back"
-    remove(c, framework, f"{who} within {timeout_s:g} s", now)
+    cause = "has not subscribed to this master" if framework.recovered else "did not come back"
+    remove(c, framework, f"{cause} within {timeout_s:g} s", now)
 
 
-def order_shutdown(c: Cluster, agent: Agent, framework_id: str) -> None:
+def send_shutdown(c: Cluster, agent: Agent, framework_id: str) -> None:
     """Tell the agent to kill the framework's tasks and discard its pending updates."""
-    order = agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN_FRAMEWORK)
-    order.shutdown_framework.framework_id.value = framework_id
-    c.to_agent(agent, order)
+    command = agent_pb2.Event(type=agent_pb2.Event.SHUTDOWN_FRAMEWORK)
+    command.shutdown_framework.framework_id.value = framework_id
+    c.to_agent(agent, command)
 
 
 def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
@@ -407,9 +417,9 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     Its resources stay allocated until the agents report that its tasks have ended.
     """
     framework_id = framework.framework_id
-    offer_lifecycle.drop_all(c, framework.offers, "the framework was removed", now, tell=False)
+    offer_lifecycle.drop_all(c, framework.offers, "the framework was removed", now, notify=False)
     for agent_id in sorted(agents_of(framework)):
-        order_shutdown(c, c.agents[agent_id], framework_id)
+        send_shutdown(c, c.agents[agent_id], framework_id)
     for task in [*framework.tasks.values(), *framework.unreachable_tasks.values()]:
         if c.ledger.allocation(task.agent_id, task.holder) is not None:
             c.linger(task.agent_id, task.holder)
@@ -436,7 +446,7 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     c.timers.cancel(("failover", framework_id))
     c.timers.cancel(("heartbeat", framework_id))
     c.timers.cancel(("silent", framework_id))
-    standbys.end_all(c, framework_id, "Framework has been removed")
+    standbys.disconnect_all(c, framework_id, "Framework has been removed")
     framework.unregistered = now
     if framework.link is not None:
         c.framework_of_link.pop(framework.link, None)

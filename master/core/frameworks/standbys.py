@@ -10,7 +10,7 @@ is promoted.
 from __future__ import annotations
 
 from master.core.state.cluster import Cluster
-from master.core.state.records import Framework, Standby, Turn
+from master.core.state.records import Framework, Standby, StreamAttempt
 from mesos_py.base.clock import Now
 from mesos_py.base.enums import name_of
 from mesos_py.errors import MesosPyError, Refused, shortened
@@ -19,35 +19,37 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def must_wait(
-    c: Cluster, framework: Framework | None, subscribe: sched.Call.Subscribe, turn: Turn
+    c: Cluster, framework: Framework | None, subscribe: sched.Call.Subscribe, attempt: StreamAttempt
 ) -> bool:
     """Return whether a subscribing standby must be queued instead of becoming active."""
     if framework is not None and framework.connected:
         # The active instance is not queued behind its own stale stream.
-        return not turn.instance or turn.instance != framework.turn.instance
+        return not attempt.instance or attempt.instance != framework.stream_attempt.instance
     if framework is not None and not framework.recovered:
         return False
     return not subscribe.was_active and c.options.standby_hold_s > 0
 
 
-def join(c: Cluster, framework_id: str, link: int, call: sched.Call, turn: Turn, now: Now) -> None:
+def join(
+    c: Cluster, framework_id: str, link: int, call: sched.Call, attempt: StreamAttempt, now: Now
+) -> None:
     """Append a standby to the queue; a reconnecting instance keeps its position.
 
     Raises Refused if the queue is full.
     """
     queue = c.standbys.get(framework_id, [])
-    own = _index_of(queue, turn)
+    own = _index_of(queue, attempt)
     if own is None and len(queue) >= c.options.max_standbys:
         raise Refused(
             f"framework {framework_id}: {len(queue)} standbys are already waiting; the limit is "
             f"{c.options.max_standbys}"
         )
     # Copy the call, which would otherwise keep its whole batch in memory.
-    kept = sched.Call()
-    kept.CopyFrom(call)
-    standby = Standby(link, kept, turn)
+    copy = sched.Call()
+    copy.CopyFrom(call)
+    standby = Standby(link, copy, attempt)
     if own is not None:
-        _let_go(c, queue[own], "superseded by a newer stream of this process")
+        _close(c, queue[own], "superseded by a newer stream of this process")
         queue[own] = standby
     else:
         queue.append(standby)
@@ -59,35 +61,39 @@ def join(c: Cluster, framework_id: str, link: int, call: sched.Call, turn: Turn,
         framework = c.frameworks.get(framework_id)
         if framework is None or not framework.connected:
             c.timers.set(("standby-hold", framework_id), now.monotonic_s + c.options.standby_hold_s)
-    tell(c, framework_id)
+    send_positions(c, framework_id)
     c.outbox.to_framework(link, sched.Event(type=sched.Event.HEARTBEAT))
 
 
-def left(c: Cluster, link: int) -> None:
+def disconnected(c: Cluster, link: int) -> None:
     """Remove a disconnected standby and notify those that move up."""
     framework_id = c.standby_of_link.pop(link)
     queue = c.standbys[framework_id]
     queue[:] = [standby for standby in queue if standby.link != link]
-    tell(c, framework_id)
+    send_positions(c, framework_id)
 
 
-def supersede(c: Cluster, turn: Turn) -> None:
+def supersede(c: Cluster, attempt: StreamAttempt) -> None:
     """Drop the queue entries that this instance made on earlier streams."""
     for framework_id in list(c.standbys):
         queue = c.standbys[framework_id]
-        own = _index_of(queue, turn)
+        own = _index_of(queue, attempt)
         if own is not None:
-            _let_go(c, queue.pop(own), "superseded by a newer stream of this process")
-            tell(c, framework_id)
+            _close(c, queue.pop(own), "superseded by a newer stream of this process")
+            send_positions(c, framework_id)
 
 
-def is_late(c: Cluster, turn: Turn) -> bool:
+def is_superseded(c: Cluster, attempt: StreamAttempt) -> bool:
     """Return whether this instance is already queued on a newer stream."""
-    return any(turn.is_late(each.turn) for queue in c.standbys.values() for each in queue)
+    return any(
+        attempt.is_superseded_by(each.stream_attempt)
+        for queue in c.standbys.values()
+        for each in queue
+    )
 
 
-def take_first(c: Cluster, framework_id: str) -> Standby | None:
-    """Pop the next standby. The caller must call `tell` after the promotion."""
+def pop_next(c: Cluster, framework_id: str) -> Standby | None:
+    """Pop the next standby. The caller must call `send_positions` after the promotion."""
     queue = c.standbys.get(framework_id)
     if not queue:
         return None
@@ -96,12 +102,12 @@ def take_first(c: Cluster, framework_id: str) -> Standby | None:
     return first
 
 
-def end_all(c: Cluster, framework_id: str, message: str) -> None:
+def disconnect_all(c: Cluster, framework_id: str, message: str) -> None:
     """Send ERROR to all standbys of a removed framework and disconnect them."""
     for standby in c.standbys.get(framework_id, ()):
         event = sched.Event(type=sched.Event.ERROR, error=sched.Event.Error(message=message))
         c.outbox.to_framework(standby.link, event)
-        _let_go(c, standby, message)
+        _close(c, standby, message)
     c.standbys.pop(framework_id, None)
     _forget_if_empty(c, framework_id)
 
@@ -125,12 +131,12 @@ def refuse(c: Cluster, link: int, call: sched.Call) -> None:
     c.outbox.to_framework(link, sched.Event(type=sched.Event.REFUSED, refused=refused))
 
 
-def tell(c: Cluster, framework_id: str) -> None:
+def send_positions(c: Cluster, framework_id: str) -> None:
     """Send STANDBY to each instance whose queue position has changed."""
     for ahead, standby in enumerate(c.standbys.get(framework_id, ())):
-        if standby.told_ahead == ahead:
+        if standby.reported_position == ahead:
             continue
-        standby.told_ahead = ahead
+        standby.reported_position = ahead
         event = sched.Event.Standby(
             framework_id=pb.FrameworkID(value=framework_id),
             ahead=ahead,
@@ -155,13 +161,13 @@ def _forget_if_empty(c: Cluster, framework_id: str) -> None:
     c.timers.cancel(("standby-hold", framework_id))
 
 
-def _index_of(queue: list[Standby], turn: Turn) -> int | None:
-    if not turn.instance:
+def _index_of(queue: list[Standby], attempt: StreamAttempt) -> int | None:
+    if not attempt.instance:
         return None
-    found = (i for i, each in enumerate(queue) if each.turn.instance == turn.instance)
+    found = (i for i, each in enumerate(queue) if each.stream_attempt.instance == attempt.instance)
     return next(found, None)
 
 
-def _let_go(c: Cluster, standby: Standby, why: str) -> None:
+def _close(c: Cluster, standby: Standby, why: str) -> None:
     del c.standby_of_link[standby.link]
     c.outbox.close(standby.link, why)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from master.core.frameworks.framework_lifecycle import order_shutdown
+from master.core.frameworks.framework_lifecycle import send_shutdown
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
 from master.core.tasks import master_updates, reconcile
-from master.core.tasks.kills import copied, order_kill
+from master.core.tasks.kills import copy_policy, send_kill
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import UUID_BYTES, check_id
 from mesos_py.errors import InvalidValue
@@ -25,7 +25,7 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
 MAX_EARLY_KILLS: Final = 1000
-MAX_ENDED: Final = 200
+MAX_TERMINAL_ACKS: Final = 200
 _COUNTERS: Final = {state: f"task_states/{pb.TaskState.Name(state)}" for state in STORED}
 
 
@@ -44,28 +44,28 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
     here = task is not None and task.agent_id == agent.agent_id
     if not here and latest in TERMINAL:
         # A forgotten task may still hold resources.
-        c.settle(agent.agent_id, framework_id, "task", task_id, now)
+        c.release_lingering(agent.agent_id, framework_id, "task", task_id, now)
     if framework is None or len(uuid) != UUID_BYTES:
-        _take_unanswerable(c, agent, framework, task if here else None, call, now)
+        _handle_unacknowledgeable(c, agent, framework, task if here else None, call, now)
         return
-    no_news = ""
-    if agent.ended.get((framework_id, task_id)) == uuid:
+    drop_reason = ""
+    if agent.terminal_acks.get((framework_id, task_id)) == uuid:
         # The acknowledgement crossed this retry or never reached the agent.
-        no_news = "update-acknowledged"
+        drop_reason = "update-acknowledged"
         if task is not None and here and task.update_uuid == uuid:
             c.complete(framework, task, now)
     elif task is not None and not here:
         # The task was relaunched on another agent. The framework would attribute this update to the
         # new copy.
-        no_news = "update-other-agent"
+        drop_reason = "update-other-agent"
     elif task is not None:
         apply(c, task, status, latest, now)
         if task.update_state in TERMINAL and state not in TERMINAL:
             # The framework has already seen a terminal state.
-            no_news = "update-after-the-end"
-    if no_news:
-        c.drop(no_news, task=task_id, agent=agent.agent_id)
-        _pass_on(c, agent, framework_id, task_id, uuid)
+            drop_reason = "update-after-the-end"
+    if drop_reason:
+        c.drop(drop_reason, task=task_id, agent=agent.agent_id)
+        _send_ack(c, agent, framework_id, task_id, uuid)
         return
     # Forward updates of unknown tasks too: only an acknowledgement stops the agent's retries.
     if not master_updates.send(c, framework, status):
@@ -108,7 +108,7 @@ def apply(
         task.update_uuid = status.uuid
 
 
-def _take_unanswerable(
+def _handle_unacknowledgeable(
     c: Cluster,
     agent: Agent,
     framework: Framework | None,
@@ -122,7 +122,7 @@ def _take_unanswerable(
         c.drop("update-unknown-framework", framework=call.framework_id.value, task=task_id)
         if uuid:
             # The agent expects an acknowledgement, so it missed the framework's removal.
-            order_shutdown(c, agent, call.framework_id.value)
+            send_shutdown(c, agent, call.framework_id.value)
         return
     c.drop("update-without-uuid", task=task_id, agent=agent.agent_id)
     if task is not None and call.latest_state in TERMINAL:
@@ -157,27 +157,27 @@ def acknowledge(c: Cluster, framework: Framework, call: sched.Call.Acknowledge, 
             c.refuse_call(framework, sched.Call.ACKNOWLEDGE, error, now)
             return
     elif task.update_state in TERMINAL and task.update_uuid == uuid:
-        _note_end(c.agents[task.agent_id], framework.framework_id, task_id, uuid)
+        _remember_terminal_ack(c.agents[task.agent_id], framework.framework_id, task_id, uuid)
         c.complete(framework, task, now)
-    _pass_on(c, agent, framework.framework_id, task_id, uuid)
+    _send_ack(c, agent, framework.framework_id, task_id, uuid)
 
 
-def _note_end(agent: Agent, framework_id: str, task_id: str, uuid: bytes) -> None:
-    ended = agent.ended
+def _remember_terminal_ack(agent: Agent, framework_id: str, task_id: str, uuid: bytes) -> None:
+    ended = agent.terminal_acks
     ended.pop((framework_id, task_id), None)
     ended[framework_id, task_id] = uuid
-    if len(ended) > MAX_ENDED:
+    if len(ended) > MAX_TERMINAL_ACKS:
         del ended[next(iter(ended))]
 
 
-def _pass_on(c: Cluster, agent: Agent, framework_id: str, task_id: str, uuid: bytes) -> None:
+def _send_ack(c: Cluster, agent: Agent, framework_id: str, task_id: str, uuid: bytes) -> None:
     """Tell the agent that its update was acknowledged."""
     event = agent_pb2.Event(type=agent_pb2.Event.ACKNOWLEDGE)
     # Filling in place costs a third of building and copying submessages.
-    order = event.acknowledge
-    order.framework_id.value = framework_id
-    order.task_id.value = task_id
-    order.uuid = uuid
+    command = event.acknowledge
+    command.framework_id.value = framework_id
+    command.task_id.value = task_id
+    command.uuid = uuid
     c.to_agent(agent, event)
 
 
@@ -194,9 +194,9 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
         return
     if task is None:
         agent_id = call.agent_id.value
-        if reconcile.may_come(c, framework, agent_id, now):
+        if reconcile.may_reregister(c, framework, agent_id, now):
             _remember_kill(framework, task_id, policy)
-        reconcile.answer(c, framework, task_id, agent_id, now)
+        reconcile.reconcile_task(c, framework, task_id, agent_id, now)
         return
     if call.agent_id.value and call.agent_id.value != task.agent_id:
         error = InvalidValue(
@@ -206,10 +206,10 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
         return
     if is_terminal(task.state):
         return
-    order_kill(c, task, policy)
+    send_kill(c, task, policy)
 
 
 def _remember_kill(framework: Framework, task_id: str, policy: pb.KillPolicy | None) -> None:
     """Remember to kill a task if a re-registering agent reports it."""
     if len(framework.early_kills) < MAX_EARLY_KILLS:
-        framework.early_kills[task_id] = copied(policy)
+        framework.early_kills[task_id] = copy_policy(policy)

@@ -42,11 +42,11 @@ Reason: TypeAlias = pb.TaskStatus.Reason.ValueType
 # Maximum non-launch operations per call; each becomes a separate event for the agent.
 MAX_OPERATIONS: Final = 1000
 # Maximum length of the error message stored with a rejected task.
-_MAX_WHY: Final = 2_000
+_MAX_MESSAGE_CHARS: Final = 2_000
 
 
 @dataclass(slots=True)
-class Order:
+class AgentCommand:
     """One message to the agent: either tasks to launch or a resource operation."""
 
     # Whether the tasks form a task group.
@@ -69,90 +69,96 @@ class Acceptance:
         limits = [offer.max_task_s for offer in offers if offer.max_task_s is not None]
         self.max_task_s = min(limits, default=None)
         self.offered: Resources = total(offer.resources for offer in offers)
-        self.left = self.offered
+        self.remaining = self.offered
         # The agent's total after the planned conversions.
         self.total: Resources = agent.total
         self.conversions: list[Conversion] = []
         self.claims: list[tuple[Holder, Resources]] = []
         self.tasks: dict[str, Task] = {}
-        self.orders: list[Order] = []
+        self.commands: list[AgentCommand] = []
         self.executors: dict[str, Executor] = {}
         self.errors: list[tuple[pb.TaskInfo, Reason, MesosPyError]] = []
         # Size of all task groups in the call, including rejected ones.
         self._group_bytes = 0
         # Resources named by all operations, including rejected ones.
-        self._named = 0
+        self._resource_count = 0
         # Usage against per-agent limits, including this plan; computed lazily.
-        self._waiting: operation_status.Waiting | None = None
-        self._told: resource_operations.Told | None = None
+        self._waiting: operation_status.Unacknowledged | None = None
+        self._reservation_size: resource_operations.ReservationSize | None = None
         self._multi_role = framework.multi_role
 
-    def take(self, c: Cluster, info: pb.TaskInfo, now: Now) -> None:
+    def add_task(self, c: Cluster, info: pb.TaskInfo, now: Now) -> None:
         """Add a task to the plan, or raise MesosPyError if it is invalid."""
-        last = self.orders[-1] if self.orders else None
+        last = self.commands[-1] if self.commands else None
         if last is None or last.group or last.operation is not None:
-            self.orders.append(Order())
-        self._take(c, info, self.orders[-1], now)
+            self.commands.append(AgentCommand())
+        self._plan_task(c, info, self.commands[-1], now)
 
-    def take_group(self, c: Cluster, group: pb.Offer.Operation.LaunchGroup, now: Now) -> None:
+    def add_group(self, c: Cluster, group: pb.Offer.Operation.LaunchGroup, now: Now) -> None:
         """Add a task group atomically, or raise MesosPyError if any part is invalid."""
         self._group_bytes += group_checks.sent_bytes(group)
         if self._group_bytes > group_checks.MAX_BYTES:
             text = f"the call's task groups and executors are {self._group_bytes} bytes"
             raise TooLarge(f"{text}; the limit is {group_checks.MAX_BYTES}", field="task_group")
-        infos = group_checks.complete(group, self.framework)
-        order = Order(group=True)
-        before = (self.left, len(self.claims), len(self.tasks), len(self.executors))
+        infos = group_checks.validate_group(group, self.framework)
+        command = AgentCommand(group=True)
+        before = (self.remaining, len(self.claims), len(self.tasks), len(self.executors))
         for info in infos:
             try:
-                self._take(c, info, order, now)
+                self._plan_task(c, info, command, now)
             except MesosPyError as error:
-                self._back_to(*before)
+                self._roll_back(*before)
                 raise InvalidValue("task_group", info.task_id.value, error.message) from error
-        self.orders.append(order)
+        self.commands.append(command)
 
-    def convert(self, operation: pb.Offer.Operation) -> None:
+    def add_operation(self, operation: pb.Offer.Operation) -> None:
         """Add a reservation or volume operation, or raise MesosPyError if it is invalid."""
-        self._named += resource_operations.require_few(operation)
-        if self._named > resource_operations.MAX_NAMED:
-            text = f"the call's operations name {self._named} resources"
-            text = f"resources: {text}; the limit is {resource_operations.MAX_NAMED}"
+        self._resource_count += resource_operations.check_resource_count(operation)
+        if self._resource_count > resource_operations.MAX_RESOURCES_PER_CALL:
+            text = f"the call's operations name {self._resource_count} resources"
+            text = f"resources: {text}; the limit is {resource_operations.MAX_RESOURCES_PER_CALL}"
             raise TooLarge(text, field="resources")
-        operation_status.allocate(operation, self.role)
+        operation_status.set_allocation_role(operation, self.role)
         waiting = self._waiting
         if operation.HasField("id"):
-            self._waiting = waiting or operation_status.waiting(self.agent, self.framework)
-            waiting = self._waiting.require_room(self.agent, operation)
+            self._waiting = waiting or operation_status.count_unacknowledged(
+                self.agent, self.framework
+            )
+            waiting = self._waiting.with_operation(self.agent, operation)
         if self.max_task_s is not None:
             # Reserved resources would never return to the short-task share.
             name = name_of(Operation.Type, operation.type)
             raise InvalidValue("operations.type", name, "is not allowed on offers for short tasks")
-        conversion = resource_operations.asked_by_framework(
-            self.framework, self.agent, self.role, operation, self.total, self.left
+        conversion = resource_operations.validate_for_framework(
+            self.framework, self.agent, self.role, operation, self.total, self.remaining
         )
-        left, then = conversion.apply(self.left), conversion.apply(self.total)
-        self._told = self._told or resource_operations.told(self.total)
-        self._told = resource_operations.require_bounds(self._told, conversion, self.total, then)
-        self._waiting, self.left, self.total = waiting, left, then
+        left, after = conversion.apply(self.remaining), conversion.apply(self.total)
+        self._reservation_size = self._reservation_size or resource_operations.reservation_size(
+            self.total
+        )
+        self._reservation_size = resource_operations.require_bounds(
+            self._reservation_size, conversion, self.total, after
+        )
+        self._waiting, self.remaining, self.total = waiting, left, after
         self.conversions.append(conversion)
-        self.orders.append(Order(operation=operation))
+        self.commands.append(AgentCommand(operation=operation))
 
-    def _back_to(self, left: Resources, claims: int, tasks: int, executors: int) -> None:
+    def _roll_back(self, left: Resources, claims: int, tasks: int, executors: int) -> None:
         """Roll the plan back to the given numbers of claims, tasks and executors."""
-        self.left = left
+        self.remaining = left
         del self.claims[claims:]
         while len(self.tasks) > tasks:
             self.tasks.popitem()
         while len(self.executors) > executors:
             self.executors.popitem()
 
-    def _take(self, c: Cluster, info: pb.TaskInfo, order: Order, now: Now) -> None:
+    def _plan_task(self, c: Cluster, info: pb.TaskInfo, command: AgentCommand, now: Now) -> None:
         framework, agent_id = self.framework, self.agent.agent_id
         resources = task_resources(
-            framework, info, agent_id, c.options.max_task_bytes, in_group=order.group
+            framework, info, agent_id, c.options.max_task_bytes, in_group=command.group
         )
         require_role(info, self.role)
-        resources = volume_checks.uses(info, resources, self.total)
+        resources = volume_checks.resolve_task_volumes(info, resources, self.total)
         task_id = info.task_id.value
         if task_id in self.tasks:
             raise InvalidValue("task_id", task_id, "is in this call twice")
@@ -164,12 +170,12 @@ class Acceptance:
         executor_id: str | None = None
         if info.HasField("executor"):
             executor_id = info.executor.executor_id.value
-            executor = self._new_executor(c, info, in_group=order.group)
+            executor = self._new_executor(c, info, in_group=command.group)
         needed = resources
         if executor is not None:
-            volume_checks.require_apart(resources, executor.resources)
+            volume_checks.require_disjoint(resources, executor.resources)
             needed = resources + executor.resources
-        self.left = self._without(needed)
+        self.remaining = self._remaining_after(needed)
         task = Task(
             framework_id=framework.framework_id,
             task_id=task_id,
@@ -186,7 +192,7 @@ class Acceptance:
         )
         if executor is not None:
             self.executors[executor.executor_id] = executor
-            order.new_executors.append(executor.executor_id)
+            command.new_executors.append(executor.executor_id)
             if executor.resources:
                 self.claims.append((executor.holder, executor.resources))
         self.claims.append((task.holder, resources))
@@ -195,19 +201,19 @@ class Acceptance:
         if self._multi_role:
             for resource in info.resources:
                 resource.allocation_info.role = self.role
-        order.infos.append(info)
+        command.infos.append(info)
 
-    def _without(self, needed: Resources) -> Resources:
+    def _remaining_after(self, needed: Resources) -> Resources:
         """Return the offered resources that remain after `needed`, or raise if they are short."""
-        if not self.left.contains(needed):
-            name, wanted, there = self.left.shortfalls(needed)[0]
-            volume_checks.require_offered(name, self.left)
+        if not self.remaining.contains(needed):
+            name, wanted, available = self.remaining.shortfalls(needed)[0]
+            volume_checks.require_offered(name, self.remaining)
             raise InsufficientResources(
-                f"resources.{name}: {wanted} wanted, the offers have {there} left",
+                f"resources.{name}: {wanted} wanted, the offers have {available} left",
                 field=f"resources.{name}",
                 value=wanted,
             )
-        return self.left - needed
+        return self.remaining - needed
 
     def _limit_time(self, info: pb.TaskInfo) -> None:
         """Cap the task's `max_completion_time` if it uses the short-task share."""
@@ -215,10 +221,10 @@ class Acceptance:
             info.ClearField("short")
             return
         info.short = True
-        most_ns = int(self.max_task_s * 1e9)
+        max_ns = int(self.max_task_s * 1e9)
         if info.HasField("max_completion_time"):
-            most_ns = min(most_ns, info.max_completion_time.nanoseconds)
-        info.max_completion_time.nanoseconds = most_ns
+            max_ns = min(max_ns, info.max_completion_time.nanoseconds)
+        info.max_completion_time.nanoseconds = max_ns
 
     def _new_executor(self, c: Cluster, info: pb.TaskInfo, *, in_group: bool) -> Executor | None:
         """Validate the task's executor, and return it unless it is already running or planned."""
@@ -249,15 +255,15 @@ class Acceptance:
                 "an executor cannot be started on offers for tasks of at most "
                 f"{self.max_task_s:g} s",
             )
-        resources = volume_checks.uses_of_executor(info.executor, resources, self.total)
-        kept = pb.ExecutorInfo()
-        kept.CopyFrom(info.executor)
-        return Executor(framework.framework_id, agent_id, executor_id, self.role, kept, resources)
+        resources = volume_checks.resolve_executor_volumes(info.executor, resources, self.total)
+        copy = pb.ExecutorInfo()
+        copy.CopyFrom(info.executor)
+        return Executor(framework.framework_id, agent_id, executor_id, self.role, copy, resources)
 
 
 def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) -> None:
     try:
-        _require_few(call)
+        _check_operation_count(call)
         offers = usable_offers(c, framework, call)
     except InvalidValue as unusable:
         refuse_all(c, framework, call, unusable, now)
@@ -268,30 +274,30 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
     ids = [offer.offer_id for offer in offers]
     c.ledger.claim(plan.agent.agent_id, plan.claims, ids, conversions=plan.conversions)
     for offer in offers:
-        offer_metrics.ended(c, offer, "accepted", now)
-        offer_lifecycle.answered(c, offer, now)
+        offer_metrics.record_outcome(c, offer, "accepted", now)
+        offer_lifecycle.record_response(c, offer, now)
         offer_lifecycle.forget(c, offer, "already accepted")
     c.counters["offers_accepted"] += len(offers)
     launch(c, plan)
     if plan.conversions:
-        resource_operations.changed(c, plan.agent, now)
+        resource_operations.publish_total(c, plan.agent, now)
     if plan.tasks and plan.agent.unavailability is not None:
         c.inverse.agents.add(plan.agent.agent_id)
-        c.want_allocation(now)
+        c.request_allocation(now)
     filters = call.filters if call.HasField("filters") else None
-    if plan.left:
+    if plan.remaining:
         seconds = offer_lifecycle.refuse_seconds(c, filters)
-        refused = plan.left
+        refused = plan.remaining
         if plan.conversions:
-            refused = resource_operations.without_fresh(refused, plan.offered)
+            refused = resource_operations.originally_offered(refused, plan.offered)
         if refused:
-            offer_lifecycle.note_refusal(c, offers[0], refused, seconds, now)
+            offer_lifecycle.record_refusal(c, offers[0], refused, seconds, now)
         c.freed(plan.agent.agent_id, now)
     for info, reason, error in plan.errors:
         fail(c, plan, info, reason, error, now)
 
 
-def _require_few(call: sched.Call.Accept) -> None:
+def _check_operation_count(call: sched.Call.Accept) -> None:
     """Raise InvalidValue if the call has more than MAX_OPERATIONS non-launch operations."""
     number = sum(operation.type not in LAUNCHES for operation in call.operations)
     if number > MAX_OPERATIONS:
@@ -322,11 +328,11 @@ def usable_offers(c: Cluster, framework: Framework, call: sched.Call.Accept) -> 
         if offer.framework_id != framework.framework_id:
             raise InvalidValue("offer_ids", offer_id, "is another framework's offer")
         found.append(offer)
-    _require_alike(found)
+    _require_compatible(found)
     return found
 
 
-def _require_alike(offers: list[Offer]) -> None:
+def _require_compatible(offers: list[Offer]) -> None:
     first = offers[0]
     for offer in offers:
         if offer.role != first.role:
@@ -384,14 +390,14 @@ def apply(c: Cluster, plan: Acceptance, operation: pb.Offer.Operation, now: Now)
     elif operation.type == Operation.LAUNCH:
         for info in operation.launch.task_infos:
             try:
-                plan.take(c, info, now)
+                plan.add_task(c, info, now)
             except MesosPyError as error:
                 plan.errors.append((info, pb.TaskStatus.REASON_TASK_INVALID, error))
     elif operation.type == Operation.LAUNCH_GROUP:
         _apply_group(c, plan, operation.launch_group, now)
     else:
         try:
-            plan.convert(operation)
+            plan.add_operation(operation)
         except MesosPyError as error:
             operation_status.fail(c, plan.framework, operation, error, now)
 
@@ -400,7 +406,7 @@ def _apply_group(
     c: Cluster, plan: Acceptance, group: pb.Offer.Operation.LaunchGroup, now: Now
 ) -> None:
     try:
-        plan.take_group(c, group, now)
+        plan.add_group(c, group, now)
     except MesosPyError as error:
         if not group.task_group.tasks:
             # An empty group has no task to report the error on.
@@ -412,28 +418,28 @@ def _apply_group(
 def launch(c: Cluster, plan: Acceptance) -> None:
     """Record the plan's tasks and send its commands, once its resources are claimed."""
     if plan.tasks:
-        _note(c, plan)
+        _record_tasks(c, plan)
     described = False
-    for order in plan.orders:
-        if order.operation is not None:
-            operation_status.order(
-                c, plan.agent, plan.framework, order.operation, describe=not described
+    for command in plan.commands:
+        if command.operation is not None:
+            operation_status.send_to_agent(
+                c, plan.agent, plan.framework, command.operation, describe=not described
             )
             # Send the potentially large FrameworkInfo only once per call.
-            described = described or order.operation.HasField("id")
-        elif order.infos:
-            c.to_agent(plan.agent, _run_tasks(plan.framework, order))
+            described = described or command.operation.HasField("id")
+        elif command.infos:
+            c.to_agent(plan.agent, _run_tasks(plan.framework, command))
 
 
-def _note(c: Cluster, plan: Acceptance) -> None:
+def _record_tasks(c: Cluster, plan: Acceptance) -> None:
     framework, agent = plan.framework, plan.agent
     for executor_id, executor in plan.executors.items():
         framework.executors[agent.agent_id, executor_id] = executor
         agent.executors.add((framework.framework_id, executor_id))
     framework.tasks.update(plan.tasks)
-    if c.news is not None:
+    if c.observer is not None:
         for task in plan.tasks.values():
-            c.news.task_added(task)
+            c.observer.task_added(task)
     if framework.early_kills:
         for task_id in plan.tasks:
             # The pending kill was meant for an older task with the same ID.
@@ -442,13 +448,13 @@ def _note(c: Cluster, plan: Acceptance) -> None:
     c.counters["tasks_launched"] += len(plan.tasks)
 
 
-def _run_tasks(framework: Framework, order: Order) -> agent_pb2.Event:
+def _run_tasks(framework: Framework, command: AgentCommand) -> agent_pb2.Event:
     event = agent_pb2.Event(type=agent_pb2.Event.RUN_TASKS)
     run = event.run_tasks
     run.framework_info.MergeFrom(framework.info)
-    run.tasks.extend(order.infos)
-    run.group = order.group
-    for executor_id in order.new_executors:
+    run.tasks.extend(command.infos)
+    run.group = command.group
+    for executor_id in command.new_executors:
         run.new_executors.add(value=executor_id)
     return event
 
@@ -464,7 +470,7 @@ def fail(
     """Report a rejected task as TASK_ERROR and add it to the task history."""
     framework = plan.framework
     # The message is stored and may quote arbitrarily long input.
-    why = shortened(error.message, _MAX_WHY)
+    why = shortened(error.message, _MAX_MESSAGE_CHARS)
     c.counters["tasks_invalid"] += 1
     c.tally(framework, error.code, f"task {shown(info.task_id.value)}: {error.message}", now)
     status = master_updates.master_status(

@@ -22,17 +22,17 @@ from mesos_py.v1 import types_pb2 as pb
 
 Status = mt.InverseOfferStatus
 # Minimum delay before an inverse offer is repeated.
-LEAST_PAUSE_S: Final = 1.0
+MIN_FILTER_S: Final = 1.0
 
 
-def look_after(c: Cluster, now: Now) -> None:
+def send_pending(c: Cluster, now: Now) -> None:
     """Send inverse offers for changed agents, unless one is outstanding or filtered."""
-    book = c.inverse
+    state = c.inverse
     _sweep(c)
-    looked_at, book.agents = sorted(book.agents), set()
-    asked = {(each.agent_id, each.framework_id) for each in book.offers.values()}
+    changed_agents, state.agents = sorted(state.agents), set()
+    asked = {(each.agent_id, each.framework_id) for each in state.offers.values()}
     batches: dict[str, list[pb.InverseOffer]] = {}
-    for agent_id in looked_at:
+    for agent_id in changed_agents:
         agent = c.agents.get(agent_id)
         if agent is None or agent.unavailability is None or not agent.connected:
             continue
@@ -42,7 +42,7 @@ def look_after(c: Cluster, now: Now) -> None:
                 continue
             key = (agent_id, framework_id)
             if key not in asked and not _is_filtered(c, key, framework.link, now):
-                offer = _make(c, framework.link, key, held, now)
+                offer = _create(c, framework.link, key, held, now)
                 batches.setdefault(framework_id, []).append(message(c, offer))
     for framework_id, offers in batches.items():
         event = sched.Event(type=sched.Event.INVERSE_OFFERS)
@@ -53,15 +53,15 @@ def look_after(c: Cluster, now: Now) -> None:
 
 def _sweep(c: Cluster) -> None:
     """Drop the inverse offers of closed streams and the responses of removed frameworks."""
-    book = c.inverse
-    for offer in list(book.offers.values()):
+    state = c.inverse
+    for offer in list(state.offers.values()):
         framework = c.frameworks.get(offer.framework_id)
         if framework is None or framework.link != offer.link:
             _forget(c, offer)
-    for key in [key for key in book.statuses if key[1] not in c.frameworks]:
-        del book.statuses[key]
-        book.asked[key[0]].discard(key[1])
-        book.filters.pop(key, None)
+    for key in [key for key in state.statuses if key[1] not in c.frameworks]:
+        del state.statuses[key]
+        state.asked[key[0]].discard(key[1])
+        state.filters.pop(key, None)
 
 
 def _held(c: Cluster, agent: Agent) -> dict[str, Resources]:
@@ -77,14 +77,14 @@ def _is_filtered(c: Cluster, key: tuple[str, str], link: int, now: Now) -> bool:
     return given is not None and given.link == link and given.until_s > now.monotonic_s
 
 
-def _make(c: Cluster, link: int, key: tuple[str, str], held: Resources, now: Now) -> InverseOffer:
+def _create(c: Cluster, link: int, key: tuple[str, str], held: Resources, now: Now) -> InverseOffer:
     agent_id, framework_id = key
     offer = InverseOffer(c.ids.offer_id(), framework_id, agent_id, held, link)
     c.inverse.offers[offer.offer_id] = offer
     c.inverse.by_agent.setdefault(agent_id, {})[offer.offer_id] = offer
     c.inverse.by_framework.setdefault(framework_id, {})[offer.offer_id] = offer
     if key not in c.inverse.statuses:
-        _note(c, key, Status.UNKNOWN, now)
+        _record_status(c, key, Status.UNKNOWN, now)
     if c.options.offer_timeout_s > 0:
         c.timers.set(("inverse", offer.offer_id), now.monotonic_s + c.options.offer_timeout_s)
     return offer
@@ -109,7 +109,7 @@ def accept(
 ) -> None:
     """Handle ACCEPT_INVERSE_OFFERS: the framework expects to vacate the agent in time."""
     filters = call.filters if call.HasField("filters") else None
-    _answer(c, framework, call.inverse_offer_ids, Status.ACCEPT, filters, now)
+    _handle_response(c, framework, call.inverse_offer_ids, Status.ACCEPT, filters, now)
 
 
 def decline(
@@ -117,10 +117,10 @@ def decline(
 ) -> None:
     """Handle DECLINE_INVERSE_OFFERS: the framework does not expect to vacate in time."""
     filters = call.filters if call.HasField("filters") else None
-    _answer(c, framework, call.inverse_offer_ids, Status.DECLINE, filters, now)
+    _handle_response(c, framework, call.inverse_offer_ids, Status.DECLINE, filters, now)
 
 
-def _answer(
+def _handle_response(
     c: Cluster,
     framework: Framework,
     ids: Iterable[pb.OfferID],
@@ -130,19 +130,21 @@ def _answer(
 ) -> None:
     seconds = refuse_seconds(c, filters)
     for item in ids:
-        if revocation.answered(c, framework, item.value, status == Status.ACCEPT):
+        if revocation.record_response(c, framework, item.value, status == Status.ACCEPT):
             continue
         offer = c.inverse.offers.get(item.value)
         if offer is None or offer.framework_id != framework.framework_id:
             c.drop("inverse-offer-unknown", offer=item.value, framework=framework.framework_id)
             continue
         _forget(c, offer)
-        _note(c, (offer.agent_id, offer.framework_id), status, now)
+        _record_status(c, (offer.agent_id, offer.framework_id), status, now)
         _filter(c, offer, seconds, now)
         c.counters[f"inverse_offers/{Status.Status.Name(status)}"] += 1
 
 
-def _note(c: Cluster, key: tuple[str, str], status: Status.Status.ValueType, now: Now) -> None:
+def _record_status(
+    c: Cluster, key: tuple[str, str], status: Status.Status.ValueType, now: Now
+) -> None:
     c.inverse.asked.setdefault(key[0], set()).add(key[1])
     c.inverse.statuses[key] = Status(
         status=status,
@@ -152,33 +154,33 @@ def _note(c: Cluster, key: tuple[str, str], status: Status.Status.ValueType, now
 
 
 def _filter(c: Cluster, offer: InverseOffer, seconds: float, now: Now) -> None:
-    until_s = now.monotonic_s + max(seconds, LEAST_PAUSE_S)
+    until_s = now.monotonic_s + max(seconds, MIN_FILTER_S)
     c.inverse.filters[offer.agent_id, offer.framework_id] = InverseFilter(offer.link, until_s)
     c.timers.set(("inverse-again", f"{offer.agent_id}/{offer.framework_id}"), until_s)
 
 
-def ask_again(c: Cluster, name: str, now: Now) -> None:
+def expire_filter(c: Cluster, name: str, now: Now) -> None:
     """Expire an inverse offer filter so that the framework is asked again."""
     agent_id, _, framework_id = name.partition("/")
     c.inverse.filters.pop((agent_id, framework_id), None)
     c.inverse.agents.add(agent_id)
-    c.want_allocation(now)
+    c.request_allocation(now)
 
 
 def revived(c: Cluster, framework: Framework, now: Now) -> None:
     """Clear the framework's inverse offer filters after REVIVE."""
     for key in [key for key in c.inverse.filters if key[1] == framework.framework_id]:
         c.timers.cancel(("inverse-again", f"{key[0]}/{key[1]}"))
-        ask_again(c, f"{key[0]}/{key[1]}", now)
+        expire_filter(c, f"{key[0]}/{key[1]}", now)
 
 
 # --- Expiry and removal --------------------------------------------------------------------------
 
 
 def _forget(c: Cluster, offer: InverseOffer) -> None:
-    book = c.inverse
-    del book.offers[offer.offer_id]
-    for index, key in ((book.by_agent, offer.agent_id), (book.by_framework, offer.framework_id)):
+    state = c.inverse
+    del state.offers[offer.offer_id]
+    for index, key in ((state.by_agent, offer.agent_id), (state.by_framework, offer.framework_id)):
         del index[key][offer.offer_id]
         if not index[key]:
             del index[key]
@@ -203,7 +205,7 @@ def expire(c: Cluster, offer_id: str, now: Now) -> None:
     _filter(c, offer, c.options.refuse_s, now)
 
 
-def rescind_of(c: Cluster, agent_id: str) -> None:
+def rescind_for_agent(c: Cluster, agent_id: str) -> None:
     """Rescind all inverse offers for an agent."""
     for offer in list(c.inverse.by_agent.get(agent_id, {}).values()):
         _rescind(c, offer)
@@ -211,14 +213,14 @@ def rescind_of(c: Cluster, agent_id: str) -> None:
 
 def forget_agent(c: Cluster, agent_id: str) -> None:
     """Reset an agent's inverse offer state after its removal or a schedule change."""
-    rescind_of(c, agent_id)
-    book = c.inverse
-    for framework_id in book.asked.pop(agent_id, ()):
+    rescind_for_agent(c, agent_id)
+    state = c.inverse
+    for framework_id in state.asked.pop(agent_id, ()):
         key = agent_id, framework_id
-        book.filters.pop(key, None)
-        book.statuses.pop(key, None)
+        state.filters.pop(key, None)
+        state.statuses.pop(key, None)
         c.timers.cancel(("inverse-again", f"{key[0]}/{key[1]}"))
-    book.agents.add(agent_id)
+    state.agents.add(agent_id)
 
 
 def statuses(c: Cluster) -> dict[str, list[mt.InverseOfferStatus]]:

@@ -7,9 +7,9 @@ from typing import Final
 
 from master.core.offers import offer_metrics
 from master.core.state.cluster import Cluster
-from master.core.state.offer_timeout import Patience
+from master.core.state.offer_timeout import OfferTimeout
 from master.core.state.records import Framework, Offer
-from master.core.state.revocations import Place
+from master.core.state.revocations import AccountKey
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -30,7 +30,7 @@ def make_offers(c: Cluster, grants: Iterable[alloc.Grant], now: Now) -> int:
     Stale grants are dropped and counted, and their agents are allocated again.
     """
     batches: dict[str, list[pb.Offer]] = {}
-    made = 0
+    count = 0
     for grant in grants:
         framework = c.frameworks.get(grant.framework_id)
         agent = c.agents.get(grant.agent_id)
@@ -41,13 +41,13 @@ def make_offers(c: Cluster, grants: Iterable[alloc.Grant], now: Now) -> int:
             or not agent.connected
             or grant.role not in framework.roles
             or not grant.resources
-            or not _is_time(grant.max_task_s)
+            or not _is_valid_duration(grant.max_task_s)
         ):
             c.drop("grant-stale", framework=grant.framework_id, agent=grant.agent_id)
             c.freed(grant.agent_id, now)
             continue
         try:
-            offer = _book(c, grant, now)
+            offer = _create_offer(c, grant, now)
         except MesosPyError as error:
             c.drop("grant-refused", agent=grant.agent_id, why=error.message)
             c.freed(grant.agent_id, now)
@@ -55,20 +55,20 @@ def make_offers(c: Cluster, grants: Iterable[alloc.Grant], now: Now) -> int:
         framework.offers.add(offer.offer_id)
         agent.offers.add(offer.offer_id)
         _set_timeout(c, framework, offer, now)
-        offer_metrics.sent(c, framework, offer)
+        offer_metrics.record_sent(c, framework, offer)
         batches.setdefault(grant.framework_id, []).append(offer_message(c, framework, offer))
-        made += 1
+        count += 1
     for framework_id, offers in batches.items():
         framework = c.frameworks[framework_id]
         framework.offers_sent += len(offers)
         framework.last_offer_wall_s = now.wall_s
         event = sched.Event(type=sched.Event.OFFERS, offers=sched.Event.Offers(offers=offers))
         c.to_framework(framework, event)
-    c.counters["offers_sent"] += made
-    return made
+    c.counters["offers_sent"] += count
+    return count
 
 
-def _book(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
+def _create_offer(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
     """Record a grant as an offer. Propagates ledger errors without changing state."""
     offer = Offer(
         c.ids.offer_id(),
@@ -89,22 +89,24 @@ def _book(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
         since_s=now.monotonic_s,
     )
     c.offers[offer.offer_id] = offer
-    if c.revoking.accounts:
-        place = Place(offer.agent_id, offer.framework_id, offer.role)
-        c.revoking.granted(place, offer.resources.scalars)
+    if c.revocations.accounts:
+        key = AccountKey(offer.agent_id, offer.framework_id, offer.role)
+        c.revocations.granted(key, offer.resources.scalars)
     return offer
 
 
-def _is_time(max_task_s: float | None) -> bool:
+def _is_valid_duration(max_task_s: float | None) -> bool:
     """Return whether a duration limit is unset, or positive and fits 64-bit nanoseconds."""
     return max_task_s is None or 0 < max_task_s < 2**63 / 1e9
 
 
 def _set_timeout(c: Cluster, framework: Framework, offer: Offer, now: Now) -> None:
-    if framework.patience is None:
+    if framework.offer_timeout is None:
         options = c.options
-        framework.patience = Patience(options.first_offer_timeout_s, options.offer_timeout_s)
-    offer.timeout_s = framework.patience.timeout_s
+        framework.offer_timeout = OfferTimeout(
+            options.first_offer_timeout_s, options.offer_timeout_s
+        )
+    offer.timeout_s = framework.offer_timeout.timeout_s
     if offer.timeout_s > 0:
         c.timers.set(("offer", offer.offer_id), now.monotonic_s + offer.timeout_s)
 
@@ -161,7 +163,7 @@ def withdraw(c: Cluster, offer: Offer, why: str, now: Now) -> None:
 
 def rescind(c: Cluster, offer: Offer, why: str, now: Now) -> None:
     """Withdraw an offer and send RESCIND to its framework."""
-    offer_metrics.ended(c, offer, "rescinded", now)
+    offer_metrics.record_outcome(c, offer, "rescinded", now)
     withdraw(c, offer, why, now)
     c.counters["offers_rescinded"] += 1
     framework = c.frameworks[offer.framework_id]
@@ -197,21 +199,21 @@ def expire(c: Cluster, offer_id: str, now: Now) -> None:
         return
     limit_s = offer.timeout_s if now.monotonic_s < deadline_s else c.options.offer_timeout_s
     c.counters["offers_expired"] += 1
-    offer_metrics.ended(c, offer, "expired", now)
+    offer_metrics.record_outcome(c, offer, "expired", now)
     rescind(c, offer, f"not answered within {limit_s:g} s", now)
     framework = c.frameworks[offer.framework_id]
     was_silent, until_s = framework.silent, None
-    if framework.patience is not None:
-        until_s = framework.patience.expired(offer.timeout_s, offer.made_s, now.monotonic_s)
+    if framework.offer_timeout is not None:
+        until_s = framework.offer_timeout.expired(offer.timeout_s, offer.made_s, now.monotonic_s)
     if until_s is None:
         seconds = max(c.options.refuse_s, 2 * offer.timeout_s)
-        note_refusal(c, offer, offer.resources, seconds, now)
+        record_refusal(c, offer, offer.resources, seconds, now)
         return
     # A zero-length filter blocks nothing but lowers the framework's rank.
-    note_refusal(c, offer, offer.resources, 0.0, now)
+    record_refusal(c, offer, offer.resources, 0.0, now)
     c.timers.set(("silent", framework.framework_id), until_s)
     if not was_silent:
-        c.tell_framework(framework, now)
+        c.publish_framework(framework, now)
 
 
 def _is_contended(c: Cluster, offer: Offer, now: Now) -> bool:
@@ -233,30 +235,30 @@ def _awaits_offers(framework: Framework, since_s: float) -> bool:
         or framework.suppressed.issuperset(framework.roles)
     ):
         return False
-    if framework.needs.rows or not framework.offers or framework.patience is None:
+    if framework.needs.rows or not framework.offers or framework.offer_timeout is None:
         return True
     # Two slow frameworks must not cost each other their offers.
-    return framework.patience.answered_since(since_s)
+    return framework.offer_timeout.answered_since(since_s)
 
 
-def heard(c: Cluster, framework: Framework, now: Now) -> None:
+def resume_offers(c: Cluster, framework: Framework, now: Now) -> None:
     """Resume offers to a framework that was paused for leaving offers unanswered."""
-    if framework.patience is not None and framework.patience.heard():
+    if framework.offer_timeout is not None and framework.offer_timeout.resume():
         c.timers.cancel(("silent", framework.framework_id))
-        c.tell_framework(framework, now)
+        c.publish_framework(framework, now)
 
 
-def try_again(c: Cluster, framework_id: str, now: Now) -> None:
+def pause_expired(c: Cluster, framework_id: str, now: Now) -> None:
     """Resume offers when an unresponsive framework's pause expires."""
-    heard(c, c.frameworks[framework_id], now)
+    resume_offers(c, c.frameworks[framework_id], now)
 
 
-def answered(c: Cluster, offer: Offer, now: Now) -> None:
+def record_response(c: Cluster, offer: Offer, now: Now) -> None:
     """Feed the response time of an offer into the framework's adaptive timeout."""
-    patience = c.frameworks[offer.framework_id].patience
-    if patience is not None:
+    timeout = c.frameworks[offer.framework_id].offer_timeout
+    if timeout is not None:
         took_s = now.monotonic_s - offer.made_s
-        patience.answered(offer.timeout_s, took_s, now.monotonic_s)
+        timeout.answered(offer.timeout_s, took_s, now.monotonic_s)
 
 
 def refuse_seconds(c: Cluster, filters: pb.Filters | None) -> float:
@@ -269,7 +271,9 @@ def refuse_seconds(c: Cluster, filters: pb.Filters | None) -> float:
     return min(seconds, c.options.max_refuse_s)
 
 
-def note_refusal(c: Cluster, offer: Offer, resources: Resources, seconds: float, now: Now) -> None:
+def record_refusal(
+    c: Cluster, offer: Offer, resources: Resources, seconds: float, now: Now
+) -> None:
     """Report declined resources to the allocator, filtering them for `seconds` (may be 0)."""
     c.allocator.tell(
         alloc.Refusal(
@@ -296,11 +300,11 @@ def decline(c: Cluster, framework: Framework, call: sched.Call.Decline, now: Now
         if offer is None or offer.framework_id != framework.framework_id:
             c.drop("decline-unknown-offer", offer=item.value, framework=framework.framework_id)
             continue
-        offer_metrics.ended(c, offer, "declined", now)
-        answered(c, offer, now)
+        offer_metrics.record_outcome(c, offer, "declined", now)
+        record_response(c, offer, now)
         c.ledger.withdraw(offer.agent_id, offer.offer_id)
         forget(c, offer, "declined by the framework")
-        note_refusal(c, offer, offer.resources, seconds, now)
+        record_refusal(c, offer, offer.resources, seconds, now)
         c.freed(offer.agent_id, now)
         c.counters["offers_declined"] += 1
         c.tally(
@@ -312,8 +316,8 @@ def decline(c: Cluster, framework: Framework, call: sched.Call.Decline, now: Now
         )
 
 
-def drop_all(c: Cluster, offer_ids: Iterable[str], why: str, now: Now, tell: bool) -> None:
-    """Withdraw several offers, sending RESCIND for each if `tell` is set."""
-    end = rescind if tell else withdraw
+def drop_all(c: Cluster, offer_ids: Iterable[str], why: str, now: Now, notify: bool) -> None:
+    """Withdraw several offers, sending RESCIND for each if `notify` is set."""
+    end = rescind if notify else withdraw
     for offer_id in sorted(offer_ids):
         end(c, c.offers[offer_id], why, now)

@@ -30,13 +30,13 @@ State: TypeAlias = pb.OperationState.ValueType
 # --- To the agent --------------------------------------------------------------------------------
 
 
-class Waiting(NamedTuple):
+class Unacknowledged(NamedTuple):
     """The total size of an agent's unacknowledged operations, and one framework's count."""
 
     size_bytes: int
     number: int
 
-    def require_room(self, agent: Agent, operation: pb.Offer.Operation) -> Waiting:
+    def with_operation(self, agent: Agent, operation: pb.Offer.Operation) -> Unacknowledged:
         """Return the totals with one more operation.
 
         Raises InvalidValue for an empty or overlong ID, and TooLarge if a limit is exceeded. As in
@@ -48,12 +48,12 @@ class Waiting(NamedTuple):
         if len(operation_id.encode()) > MAX_ID_BYTES:
             reason = f"is longer than {MAX_ID_BYTES} bytes"
             raise InvalidValue("operations.id", operation_id, reason)
-        then = Waiting(self.size_bytes + operation.ByteSize(), self.number + 1)
-        if then.number > MAX_WAITING or then.size_bytes > MAX_WAITING_BYTES:
+        after = Unacknowledged(self.size_bytes + operation.ByteSize(), self.number + 1)
+        if after.number > MAX_WAITING or after.size_bytes > MAX_WAITING_BYTES:
             text = f"operations.id: {shown(operation_id)}: the outcome of {self.number} operations"
             where = f"on agent {agent.agent_id}"
             raise TooLarge(f"{text} {where} was not acknowledged", field="operations.id")
-        return then
+        return after
 
 
 def resources_of(operation: pb.Offer.Operation) -> Iterator[pb.Resource]:
@@ -69,20 +69,20 @@ def resources_of(operation: pb.Offer.Operation) -> Iterator[pb.Resource]:
         yield operation.shrink_volume.volume
 
 
-def allocate(operation: pb.Offer.Operation, role: str) -> None:
+def set_allocation_role(operation: pb.Offer.Operation, role: str) -> None:
     """Fill in missing allocation roles, which agents, operators and later masters rely on."""
     for resource in resources_of(operation):
         if not resource.allocation_info.role:
             resource.allocation_info.role = role
 
 
-def waiting(agent: Agent, framework: Framework) -> Waiting:
+def count_unacknowledged(agent: Agent, framework: Framework) -> Unacknowledged:
     operations = agent.operations.values()
     own = [each for each in operations if each.framework_id == framework.framework_id]
-    return Waiting(sum(each.message.ByteSize() for each in operations), len(own))
+    return Unacknowledged(sum(each.message.ByteSize() for each in operations), len(own))
 
 
-def order(
+def send_to_agent(
     c: Cluster,
     agent: Agent,
     framework: Framework | None,
@@ -115,7 +115,7 @@ def _remember(agent: Agent, framework: Framework, message: pb.Operation) -> None
     agent.operations[operation.uuid] = operation
     known = framework.operations.get(operation.uuid)
     if known is not None and known.operation_id != operation.operation_id:
-        _unname(framework, known)
+        _unindex(framework, known)
     framework.operations[operation.uuid] = operation
     framework.operations_by_id.setdefault(operation.operation_id, {})[operation.uuid] = operation
 
@@ -124,13 +124,13 @@ def _forget(c: Cluster, operation: Operation, now: Now) -> None:
     agent, framework = c.agents.get(operation.agent_id), c.frameworks.get(operation.framework_id)
     if agent is not None:
         agent.operations.pop(operation.uuid, None)
-        c.emptier(agent.agent_id, now)
+        c.schedule_drain_check(agent.agent_id, now)
     known = framework.operations.pop(operation.uuid, None) if framework is not None else None
     if framework is not None and known is not None:
-        _unname(framework, known)
+        _unindex(framework, known)
 
 
-def _unname(framework: Framework, operation: Operation) -> None:
+def _unindex(framework: Framework, operation: Operation) -> None:
     same_id = framework.operations_by_id[operation.operation_id]
     del same_id[operation.uuid]
     if not same_id:
@@ -146,7 +146,7 @@ def _acknowledge(c: Cluster, agent: Agent, uuid: bytes) -> None:
 # --- From the agent ------------------------------------------------------------------------------
 
 
-def updated(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdateOperation, now: Now) -> bool:
+def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdateOperation, now: Now) -> bool:
     """Handle a possibly repeated UPDATE_OPERATION from an agent.
 
     Returns False if the operation failed. The master's record of the agent's resources is then
@@ -159,7 +159,7 @@ def updated(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdateOperation, now:
         c.drop("operation-not-done", agent=agent.agent_id, why=why)
         operation = agent.operations.get(uuid)
         if operation is not None:
-            _end(c, operation, message.latest_status.state, why, now)
+            _finish(c, operation, message.latest_status.state, why, now)
         return False
     framework = c.frameworks.get(framework_id)
     if framework is None or not message.info.HasField("id"):
@@ -172,23 +172,23 @@ def updated(c: Cluster, agent: Agent, call: agent_pb2.Call.UpdateOperation, now:
         c.drop("operation-acknowledged-already", framework=framework_id, agent=agent.agent_id)
         _acknowledge(c, agent, uuid)
         return True
-    kept = _kept(agent, message)
-    _remember(agent, framework, kept)
+    copy = _normalized_copy(agent, message)
+    _remember(agent, framework, copy)
     status = pb.OperationStatus()
-    status.CopyFrom(kept.latest_status)
-    _tell(c, framework, status)
+    status.CopyFrom(copy.latest_status)
+    _send_status(c, framework, status)
     return True
 
 
-def _kept(agent: Agent, message: pb.Operation) -> pb.Operation:
-    kept = pb.Operation()
-    kept.CopyFrom(message)
-    kept.latest_status.operation_id.CopyFrom(kept.info.id)
-    kept.latest_status.agent_id.value = agent.agent_id
-    return kept
+def _normalized_copy(agent: Agent, message: pb.Operation) -> pb.Operation:
+    copy = pb.Operation()
+    copy.CopyFrom(message)
+    copy.latest_status.operation_id.CopyFrom(copy.info.id)
+    copy.latest_status.agent_id.value = agent.agent_id
+    return copy
 
 
-def take_back(
+def merge_report(
     c: Cluster,
     agent: Agent,
     named: Iterable[pb.Operation],
@@ -199,21 +199,21 @@ def take_back(
 
     The agent resends each status itself. Unreported pending operations failed or never arrived.
     """
-    there = {each.uuid.value: each for each in named}
+    reported = {each.uuid.value: each for each in named}
     for uuid, operation in list(agent.operations.items()):
-        if uuid in there:
+        if uuid in reported:
             continue
         if operation.pending:
             why = not_done.get(uuid) or _NOT_KNOWN
-            _end(c, operation, pb.OPERATION_DROPPED, why, now)
+            _finish(c, operation, pb.OPERATION_DROPPED, why, now)
         else:
             _forget(c, operation, now)
-    for uuid, message in there.items():
+    for uuid, message in reported.items():
         framework = c.frameworks.get(message.framework_id.value)
         if framework is None:
             _acknowledge(c, agent, uuid)
             continue
-        _remember(agent, framework, _kept(agent, message))
+        _remember(agent, framework, _normalized_copy(agent, message))
 
 
 def agent_lost(c: Cluster, agent: Agent, state: State | None, why: str, now: Now) -> None:
@@ -222,16 +222,16 @@ def agent_lost(c: Cluster, agent: Agent, state: State | None, why: str, now: Now
         if state is None:
             _forget(c, operation, now)
         else:
-            _end(c, operation, state, why, now)
+            _finish(c, operation, state, why, now)
 
 
-def _end(c: Cluster, operation: Operation, state: State, why: str, now: Now) -> None:
+def _finish(c: Cluster, operation: Operation, state: State, why: str, now: Now) -> None:
     _forget(c, operation, now)
     framework = c.frameworks.get(operation.framework_id)
     if framework is not None:
         status = _status(operation.operation_id, state, why)
         status.agent_id.value = operation.agent_id
-        _tell(c, framework, status)
+        _send_status(c, framework, status)
 
 
 # --- From and to the framework -------------------------------------------------------------------
@@ -251,7 +251,9 @@ def refuse(
     """Send OPERATION_ERROR, unless the ID is in use by an operation of a duplicate call."""
     operation_id = operation.id.value
     if operation.HasField("id") and _by_id(framework, operation_id) is None:
-        _tell(c, framework, _status(operation_id, pb.OPERATION_ERROR, shortened(error.message)))
+        _send_status(
+            c, framework, _status(operation_id, pb.OPERATION_ERROR, shortened(error.message))
+        )
 
 
 def _by_id(framework: Framework, operation_id: str) -> Operation | None:
@@ -266,7 +268,7 @@ def _status(operation_id: str, state: State, why: str) -> pb.OperationStatus:
     return status
 
 
-def _tell(c: Cluster, framework: Framework, status: pb.OperationStatus) -> None:
+def _send_status(c: Cluster, framework: Framework, status: pb.OperationStatus) -> None:
     update = sched.Event.UpdateOperationStatus(status=status)
     event = sched.Event(type=sched.Event.UPDATE_OPERATION_STATUS, update_operation_status=update)
     c.to_framework(framework, event)
@@ -308,23 +310,23 @@ def reconcile(c: Cluster, framework: Framework, call: sched.Call.ReconcileOperat
     """Send the status of each listed operation, or of all operations if none is listed."""
     if not call.operations:
         for operation in framework.operations.values():
-            _tell(c, framework, _known(operation))
+            _send_status(c, framework, _latest_status(operation))
         return
-    for asked in call.operations:
-        known = _by_id(framework, asked.operation_id.value)
+    for request in call.operations:
+        known = _by_id(framework, request.operation_id.value)
         if known is not None:
-            _tell(c, framework, _known(known))
+            _send_status(c, framework, _latest_status(known))
             continue
         why = "reconciliation: unknown to the master"
-        status = _status(asked.operation_id.value, _state(c, asked.agent_id.value), why)
-        if asked.HasField("agent_id"):
-            status.agent_id.value = asked.agent_id.value
-        if asked.HasField("resource_provider_id"):
-            status.resource_provider_id.value = asked.resource_provider_id.value
-        _tell(c, framework, status)
+        status = _status(request.operation_id.value, _state(c, request.agent_id.value), why)
+        if request.HasField("agent_id"):
+            status.agent_id.value = request.agent_id.value
+        if request.HasField("resource_provider_id"):
+            status.resource_provider_id.value = request.resource_provider_id.value
+        _send_status(c, framework, status)
 
 
-def _known(operation: Operation) -> pb.OperationStatus:
+def _latest_status(operation: Operation) -> pb.OperationStatus:
     """Return the latest status without its UUID, so that it needs no acknowledgement."""
     status = pb.OperationStatus()
     status.CopyFrom(operation.message.latest_status)

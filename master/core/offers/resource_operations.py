@@ -24,9 +24,9 @@ from mesos_py.v1 import types_pb2 as pb
 Operation = pb.Offer.Operation
 # Per-agent limits, because every registration lists all of the agent's reservations.
 MAX_BYTES: Final = 256 * 1024
-MAX_NAMES: Final = 1000
+MAX_RESERVATIONS: Final = 1000
 # Maximum resources per call; parsing them blocks the master.
-MAX_NAMED: Final = 10 * MAX_NAMES
+MAX_RESOURCES_PER_CALL: Final = 10 * MAX_RESERVATIONS
 _FIELDS: Final = {
     Operation.RESERVE: "reserve",
     Operation.UNRESERVE: "unreserve",
@@ -36,12 +36,12 @@ _CAPABLE: Final = pb.AgentInfo.Capability.AGENT_OPERATION_FEEDBACK
 _HAS_VOLUMES: Final = pb.AgentInfo.Capability.RESIZE_VOLUME
 
 
-def require_few(operation: pb.Offer.Operation) -> int:
+def check_resource_count(operation: pb.Offer.Operation) -> int:
     """Count the operation's resources without parsing them. Raises TooLarge above the limit."""
     named = sum(1 for _ in operation_status.resources_of(operation))
     named = max(named, len(operation.reserve.source))
-    if named > MAX_NAMES:
-        text = f"the operation names {named} resources; the limit is {MAX_NAMES}"
+    if named > MAX_RESERVATIONS:
+        text = f"the operation names {named} resources; the limit is {MAX_RESERVATIONS}"
         raise TooLarge(f"resources: {text}", field="resources")
     return named
 
@@ -58,41 +58,41 @@ def require_capable(agent: Agent, operation: pb.Offer.Operation) -> None:
     raise Refused(f"{text}: it is older than this master")
 
 
-def asked_by_framework(
+def validate_for_framework(
     framework: Framework,
     agent: Agent,
     role: str,
     operation: pb.Offer.Operation,
-    there: Resources,
+    available: Resources,
     left: Resources,
 ) -> Conversion:
     """Validate a framework's operation and return its resource conversion.
 
-    `there` is the agent's total and `left` the unused part of the offers. Raises MesosPyError.
+    `available` is the agent's total and `left` the unused part of the offers. Raises MesosPyError.
     """
     _require_kind(operation)
     require_capable(agent, operation)
     _require_role_of_offer(operation, role)
     if operation.reserve.source:
         raise InvalidValue("reserve.source", "", "is for operators only")
-    conversion = _conversion(operation, there)
+    conversion = _conversion(operation, available)
     own = framework.info.principal
     if operation.type == Operation.RESERVE:
-        _require_own(conversion, role, own)
+        _check_role_and_principal(conversion, role, own)
     elif operation.type == Operation.CREATE:
         volume_checks.require_principal(conversion.converted, own)
     volume_checks.require_unused(operation, conversion, left)
     return conversion
 
 
-def _conversion(operation: pb.Offer.Operation, there: Resources) -> Conversion:
-    conversion = conversion_of(operation, there)
+def _conversion(operation: pb.Offer.Operation, available: Resources) -> Conversion:
+    conversion = conversion_of(operation, available)
     if operation.type in volume_checks.KINDS:
-        volume_checks.require_sound(operation, conversion, there)
+        volume_checks.check_operation(operation, conversion, available)
     return conversion
 
 
-def _require_own(conversion: Conversion, role: str, own: str) -> None:
+def _check_role_and_principal(conversion: Conversion, role: str, own: str) -> None:
     for key in conversion.converted.names():
         where = f"reserve.resources.{reservation_keys.plain_name(key)}"
         if reservation_keys.role_of(key) != role:
@@ -120,39 +120,41 @@ def _require_role_of_offer(operation: pb.Offer.Operation, role: str) -> None:
             raise InvalidValue(where, given, f"the offers are for {role}")
 
 
-class Told(NamedTuple):
+class ReservationSize(NamedTuple):
     """The number and serialized size of an agent's distinct dynamic reservations."""
 
     names: int
     size_bytes: int
 
 
-def told(resources: Resources) -> Told:
+def reservation_size(resources: Resources) -> ReservationSize:
     part = reserved_part(resources)
-    return Told(len(part.names()), sum(each.ByteSize() for each in part.to_proto()))
+    return ReservationSize(len(part.names()), sum(each.ByteSize() for each in part.to_proto()))
 
 
-def require_bounds(known: Told, change: Conversion, before: Resources, then: Resources) -> Told:
+def require_bounds(
+    known: ReservationSize, change: Conversion, before: Resources, new_total: Resources
+) -> ReservationSize:
     """Return the size of the agent's reservations after `change`.
 
     Raises TooLarge if it grows beyond a limit. Only the changed resources are examined, because one
     call may contain many operations.
     """
     names = {*change.consumed.names(), *change.converted.names()}
-    old, new = told(before.select(names)), told(then.select(names))
-    after = Told(
+    old, new = reservation_size(before.select(names)), reservation_size(new_total.select(names))
+    after = ReservationSize(
         known.names - old.names + new.names, known.size_bytes - old.size_bytes + new.size_bytes
     )
-    if after.names > max(known.names, MAX_NAMES):
+    if after.names > max(known.names, MAX_RESERVATIONS):
         text = f"the agent would have {after.names} distinct reservations"
-        raise TooLarge(f"resources: {text}; the limit is {MAX_NAMES}", field="resources")
+        raise TooLarge(f"resources: {text}; the limit is {MAX_RESERVATIONS}", field="resources")
     if after.size_bytes > max(known.size_bytes, MAX_BYTES):
         text = f"the agent's reservations would be {after.size_bytes} bytes"
         raise TooLarge(f"resources: {text}; the limit is {MAX_BYTES}", field="resources")
     return after
 
 
-def carry_out(c: Cluster, agent_id: str, operation: pb.Offer.Operation, now: Now) -> None:
+def apply_for_operator(c: Cluster, agent_id: str, operation: pb.Offer.Operation, now: Now) -> None:
     """Apply an operator's operation to unallocated resources, rescinding offers as needed.
 
     As in Mesos, this does not wait for the agent. Raises NotFound, InvalidValue, TooLarge, Refused
@@ -161,19 +163,19 @@ def carry_out(c: Cluster, agent_id: str, operation: pb.Offer.Operation, now: Now
     agent = c.agents.get(agent_id)
     if agent is None or agent.unreachable is not None:
         raise NotFound("agent", agent_id)
-    require_few(operation)
+    check_resource_count(operation)
     _require_kind(operation)
     require_capable(agent, operation)
     conversion = _conversion(operation, agent.total)
     if not agent.connected:
         raise Conflict("the agent is disconnected", agent=agent_id)
     _require_unused(c, agent, operation, conversion)
-    then = conversion.apply(agent.total)
-    require_bounds(told(agent.total), conversion, agent.total, then)
-    _make_room(c, agent, conversion.consumed, now)
+    after = conversion.apply(agent.total)
+    require_bounds(reservation_size(agent.total), conversion, agent.total, after)
+    _rescind_blocking_offers(c, agent, conversion.consumed, now)
     c.ledger.claim(agent_id, [], conversions=[conversion])
-    operation_status.order(c, agent, None, operation)
-    changed(c, agent, now)
+    operation_status.send_to_agent(c, agent, None, operation)
+    publish_total(c, agent, now)
 
 
 def _require_unused(
@@ -183,12 +185,12 @@ def _require_unused(
     volume_checks.require_unused(operation, conversion, unused)
     wanted = conversion.consumed
     if not unused.contains(wanted):
-        name, asked, there = unused.shortfalls(wanted)[0]
-        text = f"{reservation_keys.in_words(name)}: {asked} wanted, {there} available"
+        name, asked, available = unused.shortfalls(wanted)[0]
+        text = f"{reservation_keys.in_words(name)}: {asked} wanted, {available} available"
         raise Conflict(text, agent=agent.agent_id, field=name, value=asked)
 
 
-def _make_room(c: Cluster, agent: Agent, wanted: Resources, now: Now) -> None:
+def _rescind_blocking_offers(c: Cluster, agent: Agent, wanted: Resources, now: Now) -> None:
     ledger, agent_id = c.ledger, agent.agent_id
     for offer in sorted(map(c.offers.__getitem__, agent.offers), key=_newest):
         lacking = {name for name, _, _ in ledger.free(agent_id).shortfalls(wanted)}
@@ -196,25 +198,27 @@ def _make_room(c: Cluster, agent: Agent, wanted: Resources, now: Now) -> None:
             offer_lifecycle.rescind(
                 c, offer, "an operator is changing the agent's reservations", now
             )
-            offer_lifecycle.note_refusal(c, offer, offer.resources, c.options.refuse_s, now)
+            offer_lifecycle.record_refusal(c, offer, offer.resources, c.options.refuse_s, now)
 
 
 def _newest(offer: Offer) -> tuple[float, str]:
     return -offer.made_s, offer.offer_id
 
 
-def changed(c: Cluster, agent: Agent, now: Now) -> None:
+def publish_total(c: Cluster, agent: Agent, now: Now) -> None:
     """Propagate the agent's new total from the ledger to its record and the allocator."""
     agent.total = c.ledger.total(agent.agent_id)
-    c.tell_agent(agent, now)
+    c.publish_agent(agent, now)
 
 
-def without_fresh(left: Resources, offered: Resources) -> Resources:
+def originally_offered(left: Resources, offered: Resources) -> Resources:
     """Return the unused resources that were in the original offers.
 
     Only these are filtered, so new reservations and new or resized volumes are offered at once.
     """
-    scalars = {n: _not_fresh(n, m, offered.scalars.get(n, 0)) for n, m in left.scalars.items()}
+    scalars = {
+        n: _original_quantity(n, m, offered.scalars.get(n, 0)) for n, m in left.scalars.items()
+    }
     spans = {n: intersection(s, offered.ranges.get(n, ())) for n, s in left.ranges.items()}
     sets = {n: s & offered.sets.get(n, frozenset()) for n, s in left.sets.items()}
     return Resources(
@@ -224,7 +228,7 @@ def without_fresh(left: Resources, offered: Resources) -> Resources:
     )
 
 
-def _not_fresh(name: str, left: int, offered: int) -> int:
+def _original_quantity(name: str, left: int, offered: int) -> int:
     if reservation_keys.is_volume(name) and left != offered:
         return 0
     return min(left, offered)

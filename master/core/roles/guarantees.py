@@ -16,24 +16,24 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
-PAUSE_S: Final = 1.0
+PUSH_INTERVAL_S: Final = 1.0
 # Maximum lookups for new subscriptions per interval. Thousands may subscribe after a failover; the
 # rest get their guarantee with the next update.
-AT_ONCE: Final = 20
+MAX_LOOKUPS: Final = 20
 
 
-def of_new(c: Cluster, framework: Framework) -> Iterable[pb.Resource]:
+def for_subscription(c: Cluster, framework: Framework) -> Iterable[pb.Resource]:
     """Return the guarantee for SUBSCRIBED. The allocator must already know the framework."""
-    book = c.guarantees
-    if book.looked_up < AT_ONCE:
-        book.looked_up += 1
-        framework.guaranteed = _amounts(_asked(c), framework)
+    state = c.guarantees
+    if state.looked_up < MAX_LOOKUPS:
+        state.looked_up += 1
+        framework.guaranteed = _guarantee_of(_query_allocator(c), framework)
     return Resources(framework.guaranteed).to_proto()
 
 
-def look_after(c: Cluster, now: Now) -> None:
+def schedule_push(c: Cluster, now: Now) -> None:
     """Send or schedule guarantee updates after an allocation cycle."""
-    next_s = c.guarantees.pushed_s + PAUSE_S
+    next_s = c.guarantees.pushed_s + PUSH_INTERVAL_S
     if next_s <= now.monotonic_s:
         push(c, "", now)
     elif ("guarantees", "") not in c.timers:
@@ -45,9 +45,9 @@ def push(c: Cluster, _: str, now: Now) -> None:
     c.timers.cancel(("guarantees", ""))
     c.guarantees.pushed_s = now.monotonic_s
     c.guarantees.looked_up = 0
-    found = _asked(c)
+    found = _query_allocator(c)
     for framework in c.frameworks.values():
-        amounts = _amounts(found, framework)
+        amounts = _guarantee_of(found, framework)
         if framework.link is None or amounts == framework.guaranteed:
             continue
         framework.guaranteed = amounts
@@ -57,7 +57,7 @@ def push(c: Cluster, _: str, now: Now) -> None:
         c.counters["guarantees_told"] += 1
 
 
-def _asked(c: Cluster) -> Mapping[str, Mapping[str, int]]:
+def _query_allocator(c: Cluster) -> Mapping[str, Mapping[str, int]]:
     """Query the allocator, returning no guarantees on error so that subscriptions succeed."""
     try:
         return c.allocator.guarantees(c.ledger)
@@ -66,5 +66,5 @@ def _asked(c: Cluster) -> Mapping[str, Mapping[str, int]]:
         return {}
 
 
-def _amounts(found: Mapping[str, Mapping[str, int]], framework: Framework) -> dict[str, int]:
+def _guarantee_of(found: Mapping[str, Mapping[str, int]], framework: Framework) -> dict[str, int]:
     return {name: milli for name, milli in found.get(framework.framework_id, {}).items() if milli}

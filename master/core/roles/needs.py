@@ -29,7 +29,7 @@ MAX_NEEDS: Final = 1000
 # Maximum size of a call, which is stored and echoed in events and explanations.
 MAX_BYTES: Final = 1024 * 1024
 # Maximum number of reduced needs that are reported individually.
-_TOLD: Final = 20
+_MAX_REPORTED: Final = 20
 
 
 def request(c: Cluster, framework: Framework, call: sched.Call.Request, now: Now) -> None:
@@ -42,15 +42,15 @@ def request(c: Cluster, framework: Framework, call: sched.Call.Request, now: Now
     # Copy, because a submessage keeps its whole batch in memory.
     given = list(sched.Call.Request(requests=call.requests).requests)
     framework.requests = given
-    stated = [item for item in given if not item.waiting]
-    if not stated and not framework.needs.stated:
+    declared = [item for item in given if not item.waiting]
+    if not declared and not framework.needs.declared:
         return
     c.needs.unanswered.add(framework.framework_id)
-    if stated != framework.needs.stated:
-        framework.needs.stated = stated
-        if settle(c, framework):
-            c.tell_framework(framework, now)
-    c.want_allocation(now)
+    if declared != framework.needs.declared:
+        framework.needs.declared = declared
+        if apply_limits(c, framework):
+            c.publish_framework(framework, now)
+    c.request_allocation(now)
 
 
 def _check(framework: Framework, call: sched.Call.Request) -> None:
@@ -77,32 +77,34 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
 # --- Need limits ---------------------------------------------------------------------------------
 
 
-def settle(c: Cluster, framework: Framework) -> bool:
+def apply_limits(c: Cluster, framework: Framework) -> bool:
     """Apply role need limits to the declared needs; return whether the result changed.
 
     Needs consume a limit in declaration order. One that exceeds it has its count reduced, or is
     dropped if no bundle fits.
     """
-    book = framework.needs
-    before = book.rows
-    book.accepted, book.cuts = [], []
+    state = framework.needs
+    before = state.rows
+    state.accepted, state.reductions = [], []
     rows: list[alloc.Need] = []
     used: dict[str, dict[str, int]] = {}
-    for item in book.stated:
+    for item in state.declared:
         what = f"need {item.name!r}" if item.name else "a need"
         role = item.role or next(iter(framework.roles), "")
         if role not in framework.roles:
-            book.cuts.append(f"{what}: the framework no longer has the role {role!r}")
+            state.reductions.append(f"{what}: the framework no longer has the role {role!r}")
             continue
         resources = Resources.from_proto("requests.resources", item.resources)
-        asked = item.count if item.HasField("count") else 1
+        requested = item.count if item.HasField("count") else 1
         limiting, limit = _limit(c, role)
         spent = used.setdefault(limiting, {})
-        count, short = _allowed(resources, asked, limit, spent)
-        if count < asked:
-            left = f"reduced from {asked} to {count}" if count else "dropped"
-            most = f"{milli_text(limit[short])} {short}"
-            book.cuts.append(f"{what}: {left}, role {limiting!r} allows needs of {most} at most")
+        count, short = _allowed(resources, requested, limit, spent)
+        if count < requested:
+            left = f"reduced from {requested} to {count}" if count else "dropped"
+            maximum = f"{milli_text(limit[short])} {short}"
+            state.reductions.append(
+                f"{what}: {left}, role {limiting!r} allows needs of {maximum} at most"
+            )
         if not count:
             continue
         for name, milli in resources.scalars.items():
@@ -110,12 +112,12 @@ def settle(c: Cluster, framework: Framework) -> bool:
         accepted = pb.Request()
         accepted.CopyFrom(item)
         accepted.count, accepted.role = count, role
-        book.accepted.append(accepted)
+        state.accepted.append(accepted)
         rows.append(
             alloc.Need(role, resources, count, item.agent_id.value, item.mandatory, item.name)
         )
-    book.rows = tuple(rows)
-    return book.rows != before
+    state.rows = tuple(rows)
+    return state.rows != before
 
 
 def _limit(c: Cluster, role: str) -> tuple[str, Mapping[str, int]]:
@@ -128,10 +130,10 @@ def _limit(c: Cluster, role: str) -> tuple[str, Mapping[str, int]]:
 
 
 def _allowed(
-    resources: Resources, asked: int, limit: Mapping[str, int], spent: Mapping[str, int]
+    resources: Resources, requested: int, limit: Mapping[str, int], spent: Mapping[str, int]
 ) -> tuple[int, str]:
     """Return how many bundles fit within the limit, and the name of the limiting resource."""
-    count, short = asked, ""
+    count, short = requested, ""
     for name, milli in resources.scalars.items():
         if name in limit and milli:
             fits = max(0, limit[name] - spent.get(name, 0)) // milli
@@ -143,14 +145,14 @@ def _allowed(
 def policy_changed(c: Cluster, now: Now) -> None:
     """Reapply need limits to all frameworks after a role policy change."""
     for framework in c.frameworks.values():
-        if framework.needs.stated and settle(c, framework):
+        if framework.needs.declared and apply_limits(c, framework):
             c.needs.unanswered.add(framework.framework_id)
-            c.tell_framework(framework, now)
+            c.publish_framework(framework, now)
 
 
 def roles_changed(c: Cluster, framework: Framework) -> None:
     """Reapply need limits after the framework's roles change. The caller updates the allocator."""
-    if framework.needs.stated and settle(c, framework):
+    if framework.needs.declared and apply_limits(c, framework):
         c.needs.unanswered.add(framework.framework_id)
 
 
@@ -162,32 +164,34 @@ def forget(framework: Framework) -> None:
 # --- Responses -----------------------------------------------------------------------------------
 
 
-def answer(c: Cluster) -> None:
+def send_updates(c: Cluster) -> None:
     """Send NEEDS to frameworks whose needs or admission changed. Called after each cycle."""
-    book = c.needs
+    state = c.needs
     waiting = c.allocator.waiting()
-    if not book.unanswered and not waiting and not book.waiting:
+    if not state.unanswered and not waiting and not state.waiting:
         return
-    due = book.unanswered | (waiting.keys() ^ book.waiting.keys())
-    book.unanswered = set()
-    book.waiting = dict(waiting)
+    due = state.unanswered | (waiting.keys() ^ state.waiting.keys())
+    state.unanswered = set()
+    state.waiting = dict(waiting)
     for framework_id in sorted(due):
         framework = c.frameworks.get(framework_id)
         if framework is None:
             continue
         why = waiting.get(framework_id)
-        said = framework.needs.cuts[:_TOLD]
-        if len(framework.needs.cuts) > _TOLD:
-            said.append(f"{len(framework.needs.cuts) - _TOLD} more needs were reduced")
+        messages = framework.needs.reductions[:_MAX_REPORTED]
+        if len(framework.needs.reductions) > _MAX_REPORTED:
+            messages.append(
+                f"{len(framework.needs.reductions) - _MAX_REPORTED} more needs were reduced"
+            )
         if why is not None:
-            said.append(f"not admitted: {why}")
+            messages.append(f"not admitted: {why}")
         event = sched.Event(type=sched.Event.NEEDS)
         event.needs.accepted.extend(framework.needs.accepted)
         event.needs.admitted = why is None
-        event.needs.message = shortened("; ".join(said))
+        event.needs.message = shortened("; ".join(messages))
         c.to_framework(framework, event)
 
 
 def findings(c: Cluster, framework: Framework) -> list[str]:
     """Describe the needs that limits have reduced, for EXPLAIN."""
-    return [f"need limit applied: {cut}" for cut in framework.needs.cuts[:_TOLD]]
+    return [f"need limit applied: {cut}" for cut in framework.needs.reductions[:_MAX_REPORTED]]

@@ -1,7 +1,7 @@
 """Merge, validate, persist and apply role policy changes.
 
 The changes of one call are atomic and take effect once durable. Until then, further changes build
-on `Cluster.decided_policies` while allocation still uses `Cluster.policies`.
+on `Cluster.latest_policies` while allocation still uses `Cluster.policies`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from master.core.roles import needs
 from master.core.state.cluster import Cluster
 from master.core.state.records import Offer
 from master.core.state.registry import ROLE, WEIGHT
-from master.core.validation.policy_checks import Problem, problems
+from master.core.validation.policy_checks import Violation, find_violations
 from mesos_py.allocation import PolicyChanged
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_role
@@ -46,7 +46,7 @@ FIELDS: Final = {
     "need_limits": "need_limit",
     "agents": "agents",
 }
-_WIRE: Final = {ours: wire for wire, ours in FIELDS.items()}
+_WIRE: Final = {attribute: wire for wire, attribute in FIELDS.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,16 +74,16 @@ def update(
     c: Cluster,
     changes: Iterable[Change],
     force: bool,
-    then: Callable[[Now], None],
+    on_durable: Callable[[Now], None],
     now: Now,
 ) -> None:
-    """Apply policy changes atomically, and call `then` once they are in effect.
+    """Apply policy changes atomically, and call `on_durable` once they are in effect.
 
     `force` accepts guarantees beyond the cluster's capacity and resource names that look
     misspelled. Raises InvalidValue, Conflict (inconsistent policies), InsufficientResources or
     TooLarge, without changing state.
     """
-    decided = dict(c.decided_policies)
+    latest = dict(c.latest_policies)
     records: dict[str, Message | None] = {}
     changed: dict[str, RolePolicy] = {}
     names: dict[str, str] = {}
@@ -94,22 +94,22 @@ def update(
         names[role] = change.where or f"changes[{role}].policy"
         merged = changed[role] = _merged(c, change, names[role])
         records.update(_records(c, change, merged))
-        decided[role] = merged
+        latest[role] = merged
         if merged.is_default:
-            del decided[role]
+            del latest[role]
     if not force:
         _reject_misspelled(c, changed, names)
-    _require_feasible(c, decided, names, force)
-    before, c.decided_policies = c.decided_policies, decided
+    _require_feasible(c, latest, names, force)
+    before, c.latest_policies = c.latest_policies, latest
 
     def stored(now: Now) -> None:
         take_effect(c, changed, now)
-        then(now)
+        on_durable(now)
 
     try:
         c.registry.write(records, stored, now)
     except Exception:
-        c.decided_policies = before
+        c.latest_policies = before
         raise
 
 
@@ -122,8 +122,8 @@ def _merged(c: Cluster, change: Change, where: str) -> RolePolicy:
     given = policy_from_proto(where, change.policy)
     if not change.policy.HasField("weight"):
         # An unset weight reverts to the value from the flags.
-        given = replace(given, weight=c.unspoken_policy(change.role).weight)
-    old = c.decided_policies.get(change.role, DEFAULT_POLICY)
+        given = replace(given, weight=c.default_policy(change.role).weight)
+    old = c.latest_policies.get(change.role, DEFAULT_POLICY)
     kept = {FIELDS[name] for name in FIELDS if change.fields and name not in change.fields}
     merged = replace(given, **{name: getattr(old, name) for name in kept})
     try:
@@ -139,23 +139,23 @@ def _wire_field(field: str) -> str:
     """Map an error's field path to the protobuf name: `roles[web].limit.cpus` to `limits.cpus`."""
     if field.startswith("weights["):
         return "weight"
-    ours, dot, name = field.rpartition("].")[2].partition(".")
-    return f"{_WIRE[ours]}{dot}{name}"
+    attribute, dot, name = field.rpartition("].")[2].partition(".")
+    return f"{_WIRE[attribute]}{dot}{name}"
 
 
 def _records(c: Cluster, change: Change, merged: RolePolicy) -> dict[str, Message | None]:
     """Build the registry writes for a change. Default values delete their record."""
-    made: dict[str, Message | None] = {}
+    records: dict[str, Message | None] = {}
     fields = change.fields or tuple(FIELDS)
     if "weight" in fields:
-        said = change.policy.HasField("weight")
+        is_set = change.policy.HasField("weight")
         # Store a default weight too if it overrides a flag, or the flag would win after a restart.
-        default = merged.weight == c.unspoken_policy(change.role).weight == DEFAULT_POLICY.weight
-        weight = reg.Weight(weight=merged.weight) if said and not default else None
-        made[WEIGHT + change.role] = weight
+        default = merged.weight == c.default_policy(change.role).weight == DEFAULT_POLICY.weight
+        weight = reg.Weight(weight=merged.weight) if is_set and not default else None
+        records[WEIGHT + change.role] = weight
     if set(fields) - {"weight"}:
-        made[ROLE + change.role] = role_record(merged)
-    return made
+        records[ROLE + change.role] = role_record(merged)
+    return records
 
 
 def role_record(policy: RolePolicy) -> reg.Role | None:
@@ -187,7 +187,7 @@ def _reject_misspelled(
         for role, policy in changed.items()
         for field in ("guarantee", "limit", "need_limit")
         for name in getattr(policy, field)
-        if name not in getattr(c.decided_policies.get(role, DEFAULT_POLICY), field)
+        if name not in getattr(c.latest_policies.get(role, DEFAULT_POLICY), field)
         and (meant := likely_meant(name)) is not None
     ]
     total = _cluster_total(c) if suspects else {}
@@ -198,38 +198,38 @@ def _reject_misspelled(
 
 
 def _require_feasible(
-    c: Cluster, decided: Mapping[str, RolePolicy], names: Mapping[str, str], force: bool
+    c: Cluster, latest: Mapping[str, RolePolicy], names: Mapping[str, str], force: bool
 ) -> None:
     """Raise if the changes introduce or worsen a policy violation.
 
     Existing violations, such as those caused by lost agents, do not block other changes.
     """
     total, hosts = {}, {}
-    if any(policy.guarantee for policy in decided.values()):
+    if any(policy.guarantee for policy in latest.values()):
         total = _cluster_total(c)
-    if any(policy.agents for policy in decided.values()):
+    if any(policy.agents for policy in latest.values()):
         hosts = _hosts(c)
-    before = {each.rule: each.excess for each in problems(c.decided_policies, total, hosts)}
-    for problem in problems(decided, total, hosts):
-        worse = problem.excess > before.get(problem.rule, 0)
-        if worse and not (force and problem.forceable):
-            raise _error(problem, names)
+    before = {each.rule: each.excess for each in find_violations(c.latest_policies, total, hosts)}
+    for violation in find_violations(latest, total, hosts):
+        worse = violation.excess > before.get(violation.rule, 0)
+        if worse and not (force and violation.forceable):
+            raise _error(violation, names)
 
 
-def _error(problem: Problem, names: Mapping[str, str]) -> Conflict:
-    side = next((each for each in problem.sides if each.role in names), problem.sides[0])
+def _error(violation: Violation, names: Mapping[str, str]) -> Conflict:
+    side = next((each for each in violation.sides if each.role in names), violation.sides[0])
     field = f"{names.get(side.role, f'roles[{side.role}]')}.{side.field}"
-    value = side.value if problem.name else shown(side.value)
+    value = side.value if violation.name else shown(side.value)
     text = f"{field}: {value}: {side.reason}"
-    if not problem.forceable:
+    if not violation.forceable:
         return Conflict(text, field=field, value=side.value)
     return InsufficientResources(
         f"{text} (can be forced)",
         field=field,
         value=side.value,
-        name=problem.name,
-        wanted=problem.wanted / 1000,
-        there=problem.there / 1000,
+        name=violation.name,
+        wanted=violation.wanted / 1000,
+        there=violation.available / 1000,
     )
 
 
@@ -237,8 +237,8 @@ def _cluster_total(c: Cluster) -> dict[str, int]:
     """Sum the resources of registered agents and of agents expected to re-register."""
     amounts = dict(c.ledger.cluster_total())
     for expected in c.expected.values():
-        there = Resources.from_proto("agent_info.resources", expected.info.resources)
-        for name, milli in there.plain.scalars.items():
+        resources = Resources.from_proto("agent_info.resources", expected.info.resources)
+        for name, milli in resources.plain.scalars.items():
             amounts[name] = amounts.get(name, 0) + milli
     return amounts
 
@@ -281,7 +281,7 @@ def take_effect(c: Cluster, changed: Mapping[str, RolePolicy], now: Now) -> None
         for role, policy in changed.items():
             _rescind_above_limit(c, role, before[role], policy, offers.get(role, ()), now)
         _rescind_outranked(c, before, now)
-    c.want_allocation(now)
+    c.request_allocation(now)
 
 
 def _offers_by_role(c: Cluster) -> dict[str, list[Offer]]:
@@ -312,7 +312,7 @@ def _rescind_above_limit(
 ) -> None:
     """Rescind the newest offers in the role's subtree until it is within its lowered limit."""
     lowered = [
-        name for name, most in policy.limit.items() if most < before.limit.get(name, math.inf)
+        name for name, maximum in policy.limit.items() if maximum < before.limit.get(name, math.inf)
     ]
 
     def above() -> list[str]:

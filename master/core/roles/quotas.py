@@ -23,7 +23,7 @@ def changes(c: Cluster, configs: Iterable[qt.QuotaConfig], *, force: bool) -> li
     Raises InvalidValue for a nested role, which Mesos quota does not support. Unless `force` is
     set, raises InsufficientResources for a limit below current consumption.
     """
-    made = []
+    result = []
     corrections = {} if force else _corrections(c)
     for config in {each.role: each for each in configs}.values():
         where = f"quota_configs[{config.role}]"
@@ -37,20 +37,20 @@ def changes(c: Cluster, configs: Iterable[qt.QuotaConfig], *, force: bool) -> li
         for name, amount in config.limits.items():
             policy.limits[name].CopyFrom(amount)
         if not force:
-            _require_room(_consumed(c, config.role, corrections), where, policy)
-        made.append(Change(config.role, policy, _FIELDS, where))
-    return made
+            _check_limits_cover_usage(_consumed(c, config.role, corrections), where, policy)
+        result.append(Change(config.role, policy, _FIELDS, where))
+    return result
 
 
-def first(c: Cluster, asked: qt.QuotaRequest) -> list[Change]:
+def set_quota(c: Cluster, request: qt.QuotaRequest) -> list[Change]:
     """Convert a legacy SET_QUOTA request, whose guarantee is also the limit.
 
     Raises InvalidValue if the role already has a quota or a resource is not a scalar.
     """
-    if _has_quota(c, asked.role):
-        raise InvalidValue("quota_request.role", asked.role, "already has a quota")
-    config = qt.QuotaConfig(role=asked.role)
-    for each in asked.guarantee:
+    if _has_quota(c, request.role):
+        raise InvalidValue("quota_request.role", request.role, "already has a quota")
+    config = qt.QuotaConfig(role=request.role)
+    for each in request.guarantee:
         if each.type != pb.Value.SCALAR or each.name in config.limits:
             reason = "must be a scalar and appear only once"
             raise InvalidValue("quota_request.guarantee", each.name, reason)
@@ -58,10 +58,10 @@ def first(c: Cluster, asked: qt.QuotaRequest) -> list[Change]:
         config.limits[each.name].CopyFrom(each.scalar)
     if not config.limits:
         raise InvalidValue("quota_request.guarantee", "", "must name a resource")
-    return changes(c, [config], force=asked.force)
+    return changes(c, [config], force=request.force)
 
 
-def none(c: Cluster, role: str) -> list[Change]:
+def remove_quota(c: Cluster, role: str) -> list[Change]:
     """Return the change that removes a role's quota. Raises InvalidValue if it has none."""
     if not _has_quota(c, role):
         raise InvalidValue("role", role, "has no quota")
@@ -69,7 +69,7 @@ def none(c: Cluster, role: str) -> list[Change]:
 
 
 def _has_quota(c: Cluster, role: str) -> bool:
-    policy = c.decided_policies.get(role)
+    policy = c.latest_policies.get(role)
     return policy is not None and bool(policy.guarantee or policy.limit)
 
 
@@ -80,16 +80,16 @@ def status(c: Cluster) -> qt.QuotaStatus:
         policy = c.policies[role]
         if not policy.guarantee and not policy.limit:
             continue
-        said = policy_to_proto(policy)
+        message = policy_to_proto(policy)
         info = found.infos.add(role=role)
         info.guarantee.extend(
             pb.Resource(name=name, type=pb.Value.SCALAR, scalar=amount)
-            for name, amount in sorted(said.guarantees.items())
+            for name, amount in sorted(message.guarantees.items())
         )
         config = found.configs.add(role=role)
-        for name, amount in said.guarantees.items():
+        for name, amount in message.guarantees.items():
             config.guarantees[name].CopyFrom(amount)
-        for name, amount in said.limits.items():
+        for name, amount in message.limits.items():
             config.limits[name].CopyFrom(amount)
     return found
 
@@ -133,14 +133,15 @@ def _reservations(bundle: Resources) -> Iterator[tuple[str, str, int]]:
             yield role, plain_name(key), bundle.scalars[key]
 
 
-def _require_room(used: Mapping[str, int], where: str, policy: pb.RolePolicy) -> None:
+def _check_limits_cover_usage(used: Mapping[str, int], where: str, policy: pb.RolePolicy) -> None:
     limit = policy_from_proto(where, policy).limit
-    for name, most in sorted(limit.items()):
-        if used.get(name, 0) > most:
-            there = used[name] / 1000
+    for name, maximum in sorted(limit.items()):
+        if used.get(name, 0) > maximum:
+            in_use = used[name] / 1000
             raise InsufficientResources(
-                f"{where}.limits.{name}: {most / 1000:g}: the role uses {there:g} (can be forced)",
+                f"{where}.limits.{name}: {maximum / 1000:g}: the role uses {in_use:g}"
+                " (can be forced)",
                 field=f"{where}.limits.{name}",
-                value=most / 1000,
-                there=there,
+                value=maximum / 1000,
+                there=in_use,
             )

@@ -6,37 +6,37 @@ from typing import TypeAlias
 
 from mesos_py.v1 import types_pb2 as pb
 
-Place: TypeAlias = tuple[str, int, str]  # ip, port, host name
+AgentAddress: TypeAlias = tuple[str, int, str]  # ip, port, host name
 
 
-class Places:
+class AddressIndex:
     """An index of agents by address, which avoids a scan for each new agent."""
 
     def __init__(self) -> None:
-        self._place_of: dict[str, Place] = {}
-        self._at: dict[Place, dict[str, None]] = {}
+        self._address_of: dict[str, AgentAddress] = {}
+        self._at: dict[AgentAddress, dict[str, None]] = {}
 
     def put(self, agent_id: str, info: pb.AgentInfo) -> None:
         """Record the agent's address, replacing any previous one."""
-        place = _place(info)
-        if self._place_of.get(agent_id) == place:
+        address = _address(info)
+        if self._address_of.get(agent_id) == address:
             return
         self.forget(agent_id)
-        self._place_of[agent_id] = place
-        self._at.setdefault(place, {})[agent_id] = None
+        self._address_of[agent_id] = address
+        self._at.setdefault(address, {})[agent_id] = None
 
     def forget(self, agent_id: str) -> None:
-        place = self._place_of.pop(agent_id, None)
-        if place is not None:
-            there = self._at[place]
-            del there[agent_id]
-            if not there:
-                del self._at[place]
+        address = self._address_of.pop(agent_id, None)
+        if address is not None:
+            agent_ids = self._at[address]
+            del agent_ids[agent_id]
+            if not agent_ids:
+                del self._at[address]
 
     def at(self, info: pb.AgentInfo) -> list[str]:
         """Return the agents at this address; none if it has no port and so is not unique."""
-        return list(self._at.get(_place(info), ())) if info.port else []
+        return list(self._at.get(_address(info), ())) if info.port else []
 
 
-def _place(info: pb.AgentInfo) -> Place:
+def _address(info: pb.AgentInfo) -> AgentAddress:
     return info.ip, info.port, info.hostname

@@ -6,30 +6,30 @@ from collections import Counter, OrderedDict, deque
 from dataclasses import dataclass
 from typing import Final
 
-from master.core.state.address_index import Places
+from master.core.state.address_index import AddressIndex
 from master.core.state.cluster_view import TenantLedger
 from master.core.state.ledger import Holder
 from master.core.state.machines import Machines
-from master.core.state.observer import News
+from master.core.state.observer import Observer
 from master.core.state.outbox import Outbox
 from master.core.state.records import (
     Admission,
     Agent,
-    Expected,
+    ExpectedAgent,
     Framework,
-    Guarantees,
-    Inverse,
-    NeedsBook,
+    GuaranteeThrottle,
+    InverseOfferState,
+    NeedsState,
     Offer,
-    OfferNumbers,
+    OfferStats,
     Recovery,
     Standby,
     Tally,
     Task,
 )
 from master.core.state.registry import AGENT, Registry
-from master.core.state.removal_limiter import Limiter
-from master.core.state.revocations import Revoking
+from master.core.state.removal_limiter import RemovalLimiter
+from master.core.state.revocations import Revocations
 from mesos_py import allocation as alloc
 from mesos_py.allocation import AgentRow, Allocator, FrameworkRow
 from mesos_py.base.clock import Now
@@ -46,7 +46,7 @@ MAX_TALLIES = 100
 STALL_S: Final = 1.0
 # Timers that declare a peer dead. While one is set, the core wakes every PULSE_S so that it can
 # measure its own stalls.
-JUDGED: Final = frozenset({"unreachable", "expected", "removal", "failover"})
+LIVENESS_TIMERS: Final = frozenset({"unreachable", "expected", "removal", "failover"})
 PULSE_S: Final = 1.0
 
 
@@ -109,7 +109,7 @@ class AllocationClock:
     seconds: float = 0.0
     longest_s: float = 0.0
 
-    def note(self, took_s: float) -> None:
+    def record(self, took_s: float) -> None:
         self.seconds += took_s
         self.longest_s = max(self.longest_s, took_s)
 
@@ -134,12 +134,12 @@ class Cluster:
         self.timers: Timers[tuple[str, str]] = Timers()
         # The durable role policies, and the latest ones including pending writes.
         self.policies: dict[str, RolePolicy] = {}
-        self.decided_policies: dict[str, RolePolicy] = {}
+        self.latest_policies: dict[str, RolePolicy] = {}
         # From --weights; used for roles whose weight no operator has set.
         self.flag_weights: dict[str, float] = {}
         self.agents: dict[str, Agent] = {}
         # Admitted agents that have not re-registered yet.
-        self.expected: dict[str, Expected] = {}
+        self.expected: dict[str, ExpectedAgent] = {}
         self.recovery = Recovery()
         # Registrations that wait for the registry, by agent.
         self.admissions: dict[str, Admission] = {}
@@ -148,8 +148,8 @@ class Cluster:
         self.unreachable: dict[str, None] = {}
         self.gone: dict[str, float] = {}
         # Covers both `agents` and `expected`.
-        self.places = Places()
-        self.removals = Limiter(options.removal_limit, options.removal_per_s)
+        self.addresses = AddressIndex()
+        self.removals = RemovalLimiter(options.removal_limit, options.removal_per_s)
         self.frameworks: dict[str, Framework] = {}
         self.ledger = TenantLedger(self.frameworks)
         # Agent ID -> unreachable (framework ID, task ID); keeps mass re-registration fast.
@@ -167,25 +167,25 @@ class Cluster:
         self.lingering: dict[tuple[str, str, str, str], Holder] = {}
         self._lingering_on: dict[str, set[tuple[str, str, str, str]]] = {}
         # The durable maintenance schedule, and the latest one including pending writes.
-        self.machines = self.planned = Machines()
-        self.inverse = Inverse()
-        self.needs, self.guarantees = NeedsBook(), Guarantees()
-        self.revoking = Revoking()
+        self.machines = self.latest_machines = Machines()
+        self.inverse = InverseOfferState()
+        self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
+        self.revocations = Revocations()
         # Pending registry writes for operator requests, by agent ID.
-        self.deciding: Counter[str] = Counter()
+        self.pending_agent_changes: Counter[str] = Counter()
         self.counters: Counter[str] = Counter()
         # By role, including offers to removed frameworks.
-        self.offer_numbers: dict[str, OfferNumbers] = {}
+        self.offer_stats: dict[str, OfferStats] = {}
         self.allocation = AllocationClock()
         # None while the event stream has no subscribers.
-        self.news: News | None = None
+        self.observer: Observer | None = None
 
     # --- Role policies ---------------------------------------------------------------------------
 
     def policy(self, role: str) -> RolePolicy:
         return self.policies.get(role, DEFAULT_POLICY)
 
-    def unspoken_policy(self, role: str) -> RolePolicy:
+    def default_policy(self, role: str) -> RolePolicy:
         """Return the policy that the flags give a role that operators have not configured."""
         weight = self.flag_weights.get(role)
         return DEFAULT_POLICY if weight is None else RolePolicy(weight=weight)
@@ -199,16 +199,16 @@ class Cluster:
 
     def new_framework_id(self) -> str:
         """Generate an unused ID; frameworks may choose their own IDs in the same format."""
-        made = self.ids.framework_id()
-        while made in self.frameworks or made in self.completed_frameworks:
-            made = self.ids.framework_id()
-        return made
+        new_id = self.ids.framework_id()
+        while new_id in self.frameworks or new_id in self.completed_frameworks:
+            new_id = self.ids.framework_id()
+        return new_id
 
     def new_agent_id(self) -> str:
-        made = self.ids.agent_id()
-        while made in self.agents or AGENT + made in self.registry:
-            made = self.ids.agent_id()
-        return made
+        new_id = self.ids.agent_id()
+        while new_id in self.agents or AGENT + new_id in self.registry:
+            new_id = self.ids.agent_id()
+        return new_id
 
     # --- Output ----------------------------------------------------------------------------------
 
@@ -273,44 +273,44 @@ class Cluster:
 
     # --- Liveness timers -------------------------------------------------------------------------
 
-    def judge(self, kind: str, name: str, at_s: float, now: Now) -> None:
+    def set_liveness_timer(self, kind: str, name: str, at_s: float, now: Now) -> None:
         """Set a liveness deadline for a peer, and start the pulse that detects master stalls."""
         self.timers.set((kind, name), at_s)
         if ("pulse", "") not in self.timers:
             self.timers.set(("pulse", ""), now.monotonic_s + PULSE_S)
 
-    def keep_pulse(self, now: Now) -> None:
-        if self.timers.any_of(JUDGED):
+    def renew_pulse(self, now: Now) -> None:
+        if self.timers.any_of(LIVENESS_TIMERS):
             self.timers.set(("pulse", ""), now.monotonic_s + PULSE_S)
 
     # --- Allocation ------------------------------------------------------------------------------
 
-    def want_allocation(self, now: Now) -> None:
+    def request_allocation(self, now: Now) -> None:
         """Request an allocation cycle at the end of the batching window."""
         if self.allocation.wanted_since_s is None:
             self.allocation.wanted_since_s = now.monotonic_s
 
     def freed(self, agent_id: str, now: Now) -> None:
         self.allocator.tell(alloc.Freed(agent_id))
-        if agent_id in self.revoking.agents:
-            self.revoking.touched.add(agent_id)
-        self.want_allocation(now)
+        if agent_id in self.revocations.agents:
+            self.revocations.touched.add(agent_id)
+        self.request_allocation(now)
 
-    def tell_agent(self, agent: Agent, now: Now, attributes_changed: bool = False) -> None:
+    def publish_agent(self, agent: Agent, now: Now, attributes_changed: bool = False) -> None:
         """Publish the agent's current state to the allocator and the observer."""
         why = agent.why_inactive
         reachable = agent.connected and not agent.leaving
         row = AgentRow(agent.agent_id, agent.host, agent.total, not why, why, reachable)
         self.allocator.tell(alloc.AgentChanged(row, attributes_changed))
-        if agent.agent_id in self.revoking.agents:
-            self.revoking.touched.add(agent.agent_id)
+        if agent.agent_id in self.revocations.agents:
+            self.revocations.touched.add(agent.agent_id)
         if agent.unavailability is not None:
             self.inverse.agents.add(agent.agent_id)
-        if self.news is not None:
-            self.news.agent_changed(agent)
-        self.want_allocation(now)
+        if self.observer is not None:
+            self.observer.agent_changed(agent)
+        self.request_allocation(now)
 
-    def tell_framework(self, framework: Framework, now: Now) -> None:
+    def publish_framework(self, framework: Framework, now: Now) -> None:
         """Publish the framework's current state to the allocator and the observer."""
         gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES
         row = FrameworkRow(
@@ -330,9 +330,9 @@ class Cluster:
         self.allocator.tell(alloc.FrameworkChanged(row))
         if self.machines:
             self.inverse.agents.update(self.agents)
-        if self.news is not None:
-            self.news.framework_changed(framework)
-        self.want_allocation(now)
+        if self.observer is not None:
+            self.observer.framework_changed(framework)
+        self.request_allocation(now)
 
     # --- Releasing resources and records ---------------------------------------------------------
 
@@ -355,16 +355,18 @@ class Cluster:
     def lingers(self, agent_id: str, framework_id: str, kind: str, name: str) -> bool:
         return (agent_id, framework_id, kind, name) in self.lingering
 
-    def settle(self, agent_id: str, framework_id: str, kind: str, name: str, now: Now) -> bool:
+    def release_lingering(
+        self, agent_id: str, framework_id: str, kind: str, name: str, now: Now
+    ) -> bool:
         """Release a lingering task or executor. Return False if there is none."""
         holder = self.lingering.pop((agent_id, framework_id, kind, name), None)
         if holder is not None:
             self._lingering_on[agent_id].discard((agent_id, framework_id, kind, name))
             self.release(agent_id, holder, now)
-            self.emptier(agent_id, now)
+            self.schedule_drain_check(agent_id, now)
         return holder is not None
 
-    def emptier(self, agent_id: str, now: Now) -> None:
+    def schedule_drain_check(self, agent_id: str, now: Now) -> None:
         """Schedule a check for drain completion if the agent is draining."""
         agent = self.agents.get(agent_id)
         if agent is not None and agent.draining:
@@ -375,20 +377,20 @@ class Cluster:
         if len(self.ended_offers) > MAX_ENDED_OFFERS:
             self.ended_offers.popitem(last=False)
 
-    def unreachable_task(self, framework: Framework, task: Task) -> None:
+    def add_unreachable_task(self, framework: Framework, task: Task) -> None:
         """Add a task to the indexes of unreachable tasks."""
         framework.unreachable_tasks[task.task_id] = task
-        there = self.unreachable_on.setdefault(task.agent_id, set())
-        there.add((framework.framework_id, task.task_id))
+        task_keys = self.unreachable_on.setdefault(task.agent_id, set())
+        task_keys.add((framework.framework_id, task.task_id))
 
-    def reachable(self, framework: Framework, task_id: str) -> None:
+    def clear_unreachable(self, framework: Framework, task_id: str) -> None:
         """Remove a task from the indexes of unreachable tasks, if present."""
         task = framework.unreachable_tasks.pop(task_id, None)
         if task is None:
             return
-        there = self.unreachable_on[task.agent_id]
-        there.discard((framework.framework_id, task_id))
-        if not there:
+        task_keys = self.unreachable_on[task.agent_id]
+        task_keys.discard((framework.framework_id, task_id))
+        if not task_keys:
             del self.unreachable_on[task.agent_id]
 
     def unreachable_tasks_on(self, agent_id: str) -> list[tuple[Framework, Task]]:
@@ -400,11 +402,11 @@ class Cluster:
     def complete(self, framework: Framework, task: Task, now: Now) -> None:
         """Move a task that has ended to the bounded history."""
         framework.tasks.pop(task.task_id, None)
-        self.reachable(framework, task.task_id)
+        self.clear_unreachable(framework, task.task_id)
         agent = self.agents.get(task.agent_id)
         if agent is not None:
             agent.tasks.discard((task.framework_id, task.task_id))
-            self.emptier(task.agent_id, now)
+            self.schedule_drain_check(task.agent_id, now)
         if task.ended_wall_s is None:
             task.ended_wall_s = now.wall_s
         framework.completed_tasks.append(task)
@@ -413,12 +415,12 @@ class Cluster:
         """Move a removed framework to the bounded history."""
         del self.frameworks[framework.framework_id]
         self.completed_frameworks[framework.framework_id] = framework
-        if self.news is not None:
-            self.news.framework_removed(framework)
+        if self.observer is not None:
+            self.observer.framework_removed(framework)
         while len(self.completed_frameworks) > self.options.max_completed_frameworks:
             self.completed_frameworks.popitem(last=False)
 
-    def recall(self, framework: Framework, agent_id: str, task_id: str) -> Task | None:
+    def restore_completed(self, framework: Framework, agent_id: str, task_id: str) -> Task | None:
         """Remove and return a completed task that its agent has reported again."""
         for task in reversed(framework.completed_tasks):
             if (task.agent_id, task.task_id) == (agent_id, task_id):

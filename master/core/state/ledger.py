@@ -139,12 +139,12 @@ class Ledger:
         row = self._rows.get(agent_id)
         found: dict[str, int] = {}
         if row is not None:
-            who = (framework_id, role)
+            owner = (framework_id, role)
             for offered in row.offered.values():
-                if offered[:2] == who:
+                if offered[:2] == owner:
                     _add(found, offered.resources)
             for holder, resources in row.allocated.items():
-                if holder[:2] == who:
+                if holder[:2] == owner:
                     _add(found, resources)
         return found
 
@@ -177,7 +177,7 @@ class Ledger:
             self._unhold(row, offered, offered.resources)
         for holder, resources in row.allocated.items():
             self._unhold(row, holder, resources)
-        _take(self._cluster, row.total.plain)
+        _subtract(self._cluster, row.total.plain)
         del self._rows[agent_id]
         self._first_version = max(self._first_version, row.version + 1)
 
@@ -329,27 +329,27 @@ class Ledger:
             raise NotFound("agent", agent_id)
         return row
 
-    def _hold(self, row: Row, who: Holder | Offered, resources: Resources) -> None:
+    def _hold(self, row: Row, owner: Holder | Offered, resources: Resources) -> None:
         if not resources.scalars:
             return
-        role, plain = who.role, resources.plain
-        _add(self._held.setdefault((who.framework_id, role), {}), plain)
+        role, plain = owner.role, resources.plain
+        _add(self._held.setdefault((owner.framework_id, role), {}), plain)
         _add(self._held_by_role.setdefault(role, {}), plain)
         for above in _ancestors(role):
             _add(self._held_under.setdefault(above, {}), plain)
-        if not who.short:
+        if not owner.short:
             _add(row.long, resources)
 
-    def _unhold(self, row: Row, who: Holder | Offered, resources: Resources) -> None:
+    def _unhold(self, row: Row, owner: Holder | Offered, resources: Resources) -> None:
         if not resources.scalars:
             return
-        role, plain = who.role, resources.plain
-        _give(self._held, (who.framework_id, role), plain)
-        _give(self._held_by_role, role, plain)
+        role, plain = owner.role, resources.plain
+        _debit(self._held, (owner.framework_id, role), plain)
+        _debit(self._held_by_role, role, plain)
         for above in _ancestors(role):
-            _give(self._held_under, above, plain)
-        if not who.short:
-            _take(row.long, resources)
+            _debit(self._held_under, above, plain)
+        if not owner.short:
+            _subtract(row.long, resources)
 
 
 def require_fit(
@@ -358,12 +358,12 @@ def require_fit(
     """Sum the allocations. Raises Conflict if they exceed `amount`."""
     used = total(allocated.values())
     if not amount.contains(used):
-        name, wanted, there = amount.shortfalls(used)[0]
+        name, wanted, available = amount.shortfalls(used)[0]
         raise Conflict(
-            f"tasks on the agent use {wanted} {name}, it has {there}",
+            f"tasks on the agent use {wanted} {name}, it has {available}",
             agent=agent_id,
             field=f"agent_info.resources.{name}",
-            value=there,
+            value=available,
         )
     return used
 
@@ -373,7 +373,7 @@ def _add(amounts: dict[str, int], resources: Resources) -> None:
         amounts[name] = amounts.get(name, 0) + milli
 
 
-def _take(amounts: dict[str, int], resources: Resources) -> None:
+def _subtract(amounts: dict[str, int], resources: Resources) -> None:
     for name, milli in resources.scalars.items():
         left = amounts[name] - milli
         if left:
@@ -382,9 +382,9 @@ def _take(amounts: dict[str, int], resources: Resources) -> None:
             del amounts[name]
 
 
-def _give(accounts: dict[K, dict[str, int]], key: K, resources: Resources) -> None:
+def _debit(accounts: dict[K, dict[str, int]], key: K, resources: Resources) -> None:
     """Subtract resources from an account, deleting it when it becomes empty."""
     amounts = accounts[key]
-    _take(amounts, resources)
+    _subtract(amounts, resources)
     if not amounts:
         del accounts[key]

@@ -39,7 +39,7 @@ def key_of(field: str, machine: pb.MachineID) -> Key:
     return machine.hostname.lower(), address
 
 
-def text_of(machine: pb.MachineID) -> str:
+def format_machine(machine: pb.MachineID) -> str:
     """Format a machine ID for messages."""
     return " ".join(part for part in (machine.hostname, machine.ip) if part)
 
@@ -50,7 +50,7 @@ def distinct(field: str, machines: Iterable[pb.MachineID]) -> dict[Key, pb.Machi
     for machine in machines:
         key = key_of(field, machine)
         if key in found:
-            raise InvalidValue(field, text_of(machine), "is named twice")
+            raise InvalidValue(field, format_machine(machine), "is named twice")
         found[key] = machine
     return found
 
@@ -75,7 +75,7 @@ class Machines:
         """Return the agent's machine, preferring one that is down, then the earliest window."""
         if not self._by_key:
             return None
-        host, address = info.hostname.lower(), _normal(info.ip)
+        host, address = info.hostname.lower(), _normalize_ip(info.ip)
         names = agent_names(host)
         keys = [(name, ip) for name in names for ip in (address, "")]
         # A host name may itself be an IP address.
@@ -93,7 +93,7 @@ class Machines:
         return machine.unavailability if machine is not None else None
 
 
-def _normal(address: str) -> str:
+def _normalize_ip(address: str) -> str:
     try:
         return str(ipaddress.ip_address(address))
     except ValueError:
@@ -107,13 +107,13 @@ def _urgency(machine: pb.MachineInfo) -> tuple[bool, int]:
 # --- New records ---------------------------------------------------------------------------------
 
 
-def scheduled(now: Machines, schedule: mt.Schedule) -> reg.Maintenance:
+def with_schedule(current: Machines, schedule: mt.Schedule) -> reg.Maintenance:
     """Return the maintenance record with its schedule replaced.
 
     Raises InvalidValue if a window has no machines or no start, a machine is repeated, or a machine
     that is down is missing.
     """
-    made = reg.Maintenance(schedule=schedule)
+    record = reg.Maintenance(schedule=schedule)
     seen: set[Key] = set()
     for window in schedule.windows:
         field = "schedule.windows"
@@ -123,24 +123,24 @@ def scheduled(now: Machines, schedule: mt.Schedule) -> reg.Maintenance:
         for key, machine in distinct(f"{field}.machine_ids", window.machine_ids).items():
             if key in seen:
                 raise InvalidValue(
-                    f"{field}.machine_ids", text_of(machine), "is in more than one window"
+                    f"{field}.machine_ids", format_machine(machine), "is in more than one window"
                 )
             seen.add(key)
-            known = now.get(key)
+            known = current.get(key)
             down = known is not None and known.mode == MODE.DOWN
-            made.machines.add(
+            record.machines.add(
                 id=machine,
                 mode=MODE.DOWN if down else MODE.DRAINING,
                 unavailability=window.unavailability,
             )
-    for each in now:
+    for each in current:
         if each.mode == MODE.DOWN and key_of("machines.id", each.id) not in seen:
             raise InvalidValue(
                 "schedule.windows.machine_ids",
-                text_of(each.id),
+                format_machine(each.id),
                 "is down, and must stay in the schedule until its maintenance is stopped",
             )
-    return made
+    return record
 
 
 def _check_times(field: str, times: pb.Unavailability) -> None:
@@ -151,42 +151,42 @@ def _check_times(field: str, times: pb.Unavailability) -> None:
         raise InvalidValue(f"{field}.duration", given, "must not be negative")
 
 
-def started(now: Machines, machines: Iterable[pb.MachineID]) -> reg.Maintenance:
+def with_machines_down(current: Machines, machines: Iterable[pb.MachineID]) -> reg.Maintenance:
     """Return the record with these machines down. Raises InvalidValue unless all are draining."""
-    keys = _named(machines)
+    keys = _require_machines(machines)
     for key, machine in keys.items():
-        known = now.get(key)
+        known = current.get(key)
         if known is None:
-            raise InvalidValue("machines", text_of(machine), "is not in the schedule")
+            raise InvalidValue("machines", format_machine(machine), "is not in the schedule")
         if known.mode == MODE.DOWN:
-            raise InvalidValue("machines", text_of(machine), "is already down")
-    made = reg.Maintenance()
-    made.CopyFrom(now.record)
-    for each in made.machines:
+            raise InvalidValue("machines", format_machine(machine), "is already down")
+    record = reg.Maintenance()
+    record.CopyFrom(current.record)
+    for each in record.machines:
         if key_of("machines.id", each.id) in keys:
             each.mode = MODE.DOWN
-    return made
+    return record
 
 
-def stopped(now: Machines, machines: Iterable[pb.MachineID]) -> reg.Maintenance:
+def with_machines_up(current: Machines, machines: Iterable[pb.MachineID]) -> reg.Maintenance:
     """Return the record without these machines. Raises InvalidValue unless all are down."""
-    keys = _named(machines)
+    keys = _require_machines(machines)
     for key, machine in keys.items():
-        known = now.get(key)
+        known = current.get(key)
         if known is None or known.mode != MODE.DOWN:
-            raise InvalidValue("machines", text_of(machine), "is not down")
-    made = reg.Maintenance()
-    for window in now.record.schedule.windows:
+            raise InvalidValue("machines", format_machine(machine), "is not down")
+    record = reg.Maintenance()
+    for window in current.record.schedule.windows:
         left = [each for each in window.machine_ids if key_of("machine_ids", each) not in keys]
         if left:
-            made.schedule.windows.add(machine_ids=left, unavailability=window.unavailability)
-    for each in now.record.machines:
+            record.schedule.windows.add(machine_ids=left, unavailability=window.unavailability)
+    for each in current.record.machines:
         if key_of("machines.id", each.id) not in keys:
-            made.machines.append(each)
-    return made
+            record.machines.append(each)
+    return record
 
 
-def _named(machines: Iterable[pb.MachineID]) -> dict[Key, pb.MachineID]:
+def _require_machines(machines: Iterable[pb.MachineID]) -> dict[Key, pb.MachineID]:
     keys = distinct("machines", machines)
     if not keys:
         raise InvalidValue("machines", "[]", "must name at least one machine")

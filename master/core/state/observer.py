@@ -8,7 +8,7 @@ from master.core.state.records import Agent, Framework, Task
 from mesos_py.v1 import types_pb2 as pb
 
 
-class News(Protocol):
+class Observer(Protocol):
     """Callbacks for cluster changes, which must not block, raise or modify state.
 
     They run in the middle of a core step, so records should be read after the step ends.

@@ -6,8 +6,8 @@ offer. Adjustments start from each offer's own timeout, so offers that end toget
 `offer_lifecycle` extends offers that no other framework wants.
 
 If an offer expires and the framework has answered none since it was made, its offers are paused for
-long enough that it holds resources at most `DUTY` of the time. If it has answered others, the offer
-counts as declined for at least twice its timeout.
+long enough that it holds resources at most `MAX_DUTY_CYCLE` of the time. If it has answered
+others, the offer counts as declined for at least twice its timeout.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ import math
 from typing import Final
 
 # Maximum fraction of time for which an unresponsive framework may hold offers.
-DUTY: Final = 0.04
+MAX_DUTY_CYCLE: Final = 0.04
 
 
-class Patience:
+class OfferTimeout:
     """One framework's adaptive offer timeout and pause state."""
 
-    __slots__ = ("_answered_s", "_first_s", "_most_s", "silent_until_s", "timeout_s")
+    __slots__ = ("_answered_s", "_first_s", "_max_s", "silent_until_s", "timeout_s")
 
-    def __init__(self, first_s: float, most_s: float) -> None:
-        """Start at `first_s` (0 disables adaptation), capped at `most_s` (0 disables expiry)."""
-        self._most_s = max(0.0, most_s)
-        self._first_s = min(first_s, self._most_s) if first_s > 0 else self._most_s
+    def __init__(self, first_s: float, max_s: float) -> None:
+        """Start at `first_s` (0 disables adaptation), capped at `max_s` (0 disables expiry)."""
+        self._max_s = max(0.0, max_s)
+        self._first_s = min(first_s, self._max_s) if first_s > 0 else self._max_s
         # Timeout for the next offer.
         self.timeout_s = self._first_s
         # Time of the last response to an offer.
@@ -48,10 +48,10 @@ class Patience:
 
         Returns None if the framework has answered another offer since `made_s`.
         """
-        self.timeout_s = max(self.timeout_s, min(self._most_s, 2 * given_s))
+        self.timeout_s = max(self.timeout_s, min(self._max_s, 2 * given_s))
         if self.answered_since(made_s):
             return None
-        until_s = now_s + self.timeout_s * (1 / DUTY - 1)
+        until_s = now_s + self.timeout_s * (1 / MAX_DUTY_CYCLE - 1)
         self.silent_until_s = max(until_s, self.silent_until_s or until_s)
         return self.silent_until_s
 
@@ -61,7 +61,7 @@ class Patience:
         if took_s <= given_s / 2:
             self.timeout_s = min(self.timeout_s, max(self._first_s, given_s / 2))
 
-    def heard(self) -> bool:
+    def resume(self) -> bool:
         """End the offer pause, and return whether there was one."""
         was = self.silent
         self.silent_until_s = None

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
 from master.core.state.ledger import Holder
-from master.core.state.offer_timeout import Patience
-from master.core.state.status_history import Statuses
+from master.core.state.offer_timeout import OfferTimeout
+from master.core.state.status_history import StatusHistory
 from mesos_py.allocation import Need
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
@@ -25,7 +25,7 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.maintenance_pb2 import InverseOfferStatus
 
-_SHOWN: Final = ("labels", "discovery", "container", "health_check", "kill_policy")
+_EXTRA_FIELDS: Final = ("labels", "discovery", "container", "health_check", "kill_policy")
 ExecutorKey: TypeAlias = tuple[str, str]  # (agent_id, executor_id)
 
 
@@ -52,7 +52,7 @@ class Task:
     resources: Resources
     executor_id: str | None = None
     state: TaskState.ValueType = TASK_STAGING
-    statuses: Statuses = field(default_factory=Statuses)
+    statuses: StatusHistory = field(default_factory=StatusHistory)
     update_state: TaskState.ValueType | None = None
     update_uuid: bytes = b""
     launched_wall_s: float | None = None
@@ -75,7 +75,7 @@ class Task:
         return Holder(self.framework_id, self.role, "task", self.task_id, self.short)
 
     @property
-    def told_state(self) -> TaskState.ValueType:
+    def reported_state(self) -> TaskState.ValueType:
         """The state to report out of band: the last one forwarded, otherwise the latest.
 
         This keeps reconciliation from overtaking updates that are still queued.
@@ -91,7 +91,7 @@ def cost_of(info: pb.TaskInfo | pb.Task) -> float | None:
 
 def extras_of(info: pb.TaskInfo | pb.Task, user: str) -> pb.Task | None:
     """Extract rarely set task fields, such as labels; return None if there are none."""
-    given = [name for name in _SHOWN if info.HasField(name)]
+    given = [name for name in _EXTRA_FIELDS if info.HasField(name)]
     if not given and not user and not info.limits:
         return None
     extras = pb.Task()
@@ -144,18 +144,18 @@ class Operation:
         return self.message.latest_status.state == pb.OPERATION_PENDING
 
 
-class Turn(NamedTuple):
+class StreamAttempt(NamedTuple):
     """A peer's process instance and attempt number, used to order its streams."""
 
     instance: str = ""
     attempt: int = 0
 
-    def is_late(self, last: Turn) -> bool:
+    def is_superseded_by(self, last: StreamAttempt) -> bool:
         """Return whether `last` is the same or a newer attempt by the same process."""
         return bool(self.instance) and self.instance == last.instance and self <= last
 
 
-NO_TURN: Final = Turn()
+NO_ATTEMPT: Final = StreamAttempt()
 
 
 @dataclass(slots=True)
@@ -195,7 +195,7 @@ InverseKey: TypeAlias = tuple[str, str]  # (agent_id, framework_id)
 
 
 @dataclass(slots=True)
-class Inverse:
+class InverseOfferState:
     """The state of maintenance inverse offers. `agents` are rechecked in the next cycle."""
 
     offers: dict[str, InverseOffer] = field(default_factory=dict)
@@ -221,7 +221,7 @@ class Tally:
 
 
 @dataclass(slots=True)
-class OfferNumbers:
+class OfferStats:
     """Offer counts by outcome; expired offers also count as rescinded.
 
     `answer_s` is the total response time of accepted and declined offers.
@@ -239,17 +239,17 @@ class OfferNumbers:
 class Needs:
     """A framework's declared needs and the part accepted under its need limits.
 
-    `rows` holds the accepted needs in allocator form; `cuts` describes each reduction.
+    `rows` holds the accepted needs in allocator form; `reductions` describes each reduction.
     """
 
-    stated: list[pb.Request] = field(default_factory=list)
+    declared: list[pb.Request] = field(default_factory=list)
     accepted: list[pb.Request] = field(default_factory=list)
     rows: tuple[Need, ...] = ()
-    cuts: list[str] = field(default_factory=list)
+    reductions: list[str] = field(default_factory=list)
 
 
 @dataclass(slots=True)
-class NeedsBook:
+class NeedsState:
     """Bookkeeping for NEEDS events.
 
     `unanswered` frameworks are due an event; `waiting` ones were last reported as not admitted.
@@ -260,7 +260,7 @@ class NeedsBook:
 
 
 @dataclass(slots=True)
-class Guarantees:
+class GuaranteeThrottle:
     """Rate-limit state for guarantees: the last broadcast time and the lookups since."""
 
     pushed_s: float = -math.inf
@@ -275,15 +275,15 @@ class Framework:
     registered: Now
     link: int | None = None
     # None before its first offer.
-    patience: Patience | None = None
+    offer_timeout: OfferTimeout | None = None
     reregistered: Now | None = None
     unregistered: Now | None = None
-    turn: Turn = NO_TURN
+    stream_attempt: StreamAttempt = NO_ATTEMPT
     # Known only from what agents reported; it has not subscribed to this master.
     recovered: bool = False
     # The ID predates this term, so the framework may have tasks on agents that have not
     # re-registered. Kills of such tasks wait in `early_kills`.
-    from_before: bool = False
+    predates_term: bool = False
     early_kills: dict[str, pb.KillPolicy | None] = field(default_factory=dict)
     partition_aware: bool = False
     suppressed: frozenset[str] = frozenset()
@@ -308,7 +308,7 @@ class Framework:
     last_offer_wall_s: float | None = None
     refusals: dict[tuple[str, str], Tally] = field(default_factory=dict)
     # By role.
-    numbers: dict[str, OfferNumbers] = field(default_factory=dict)
+    offer_stats: dict[str, OfferStats] = field(default_factory=dict)
 
     @property
     def connected(self) -> bool:
@@ -317,7 +317,7 @@ class Framework:
     @property
     def silent(self) -> bool:
         """Whether offers are paused because the framework left some unanswered."""
-        return self.patience is not None and self.patience.silent
+        return self.offer_timeout is not None and self.offer_timeout.silent
 
     def find(self, task_id: str) -> Task | None:
         """Return the active or unreachable task with this ID, if any."""
@@ -340,9 +340,9 @@ class Standby:
 
     link: int
     call: sched.Call
-    turn: Turn
+    stream_attempt: StreamAttempt
     # The queue position last sent to the standby; -1 if none was sent.
-    told_ahead: int = -1
+    reported_position: int = -1
 
     @property
     def name(self) -> str:
@@ -363,7 +363,7 @@ class Agent:
     registered: Now | None
     capabilities: tuple[pb.AgentInfo.Capability.Type.ValueType, ...] = ()
     link: int | None = None
-    turn: Turn = NO_TURN
+    stream_attempt: StreamAttempt = NO_ATTEMPT
     reregistered: Now | None = None
     # Unresponsive or unregistering, and therefore no longer offered.
     leaving: bool = False
@@ -374,7 +374,7 @@ class Agent:
     tasks: set[tuple[str, str]] = field(default_factory=set)
     # UUIDs of recently acknowledged terminal updates. A retry may arrive after the framework has
     # reused the task ID.
-    ended: dict[tuple[str, str], bytes] = field(default_factory=dict)
+    terminal_acks: dict[tuple[str, str], bytes] = field(default_factory=dict)
     executors: set[tuple[str, str]] = field(default_factory=set)
     offers: set[str] = field(default_factory=set)
     # By uuid.
@@ -387,7 +387,7 @@ class Agent:
     # The maintenance window of the agent's machine, if any.
     unavailability: pb.Unavailability | None = None
     # Whether the agent is known to be in drain mode, in which it drops new tasks.
-    told_to_drain: bool = False
+    drain_sent: bool = False
 
     @property
     def draining(self) -> bool:
@@ -412,7 +412,7 @@ class Agent:
 
 
 @dataclass(slots=True)
-class Expected:
+class ExpectedAgent:
     """An agent in the registry that has not re-registered with this master yet."""
 
     agent_id: str
@@ -423,15 +423,15 @@ class Expected:
 class Admission:
     """A registration that is waiting for its registry write.
 
-    `made` is true if this master generated the ID and has not sent it to the agent yet.
+    `id_generated` is true if this master generated the ID and has not sent it to the agent yet.
     """
 
     agent_id: str
     link: int
     info: pb.AgentInfo
     register: agent_pb2.Call.Register
-    turn: Turn
-    made: bool
+    stream_attempt: StreamAttempt
+    id_generated: bool
 
 
 @dataclass(slots=True)

@@ -43,7 +43,7 @@ def too_large(what: str, size: int, limit: int) -> TooLarge:
 
 
 @dataclass(frozen=True, slots=True)
-class _Waiting:
+class _PendingWrite:
     number: int
     keys: tuple[str, ...]
     then: Callable[[Now], None]
@@ -59,9 +59,9 @@ class Registry:
         self._outbox = outbox
         self._durable = durable
         self._records: dict[str, bytes] = {}
-        self._waiting: deque[_Waiting] = deque()
+        self._waiting: deque[_PendingWrite] = deque()
         # Key -> number of its latest write that is not durable yet.
-        self._unsettled: dict[str, int] = {}
+        self._pending_keys: dict[str, int] = {}
         self._number = 0
 
     def load(self, records: Mapping[str, bytes]) -> None:
@@ -82,23 +82,23 @@ class Registry:
     def __contains__(self, key: str) -> bool:
         return key in self._records
 
-    def settled(self, key: str) -> bool:
+    def is_durable(self, key: str) -> bool:
         """Return whether the key's current value is durable."""
-        return key not in self._unsettled
+        return key not in self._pending_keys
 
     def keys(self, prefix: str) -> Iterator[str]:
         """Iterate over a snapshot of the keys that start with `prefix`."""
         return iter([key for key in self._records if key.startswith(prefix)])
 
     @property
-    def waits(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether any write is not durable yet."""
         return bool(self._waiting)
 
     def write(
-        self, changes: Mapping[str, Message | None], then: Callable[[Now], None], now: Now
+        self, changes: Mapping[str, Message | None], on_durable: Callable[[Now], None], now: Now
     ) -> None:
-        """Write `changes` atomically (None deletes a key), and call `then` once they are durable.
+        """Write `changes` atomically (None deletes a key), and call `on_durable` when durable.
 
         Callbacks run in write order: immediately if nothing changes and nothing is pending, and
         never if the term ends first. They must recheck any state that they depend on. Raises
@@ -121,11 +121,11 @@ class Registry:
             else:
                 self._records[key] = value
         if not self._durable or not (different or self._waiting):
-            then(now)
+            on_durable(now)
             return
         self._number += 1
-        self._waiting.append(_Waiting(self._number, tuple(different), then))
-        self._unsettled.update(dict.fromkeys(different, self._number))
+        self._waiting.append(_PendingWrite(self._number, tuple(different), on_durable))
+        self._pending_keys.update(dict.fromkeys(different, self._number))
         self._outbox.store(self._number, different)
 
     def stored(self, number: int, now: Now) -> None:
@@ -136,6 +136,6 @@ class Registry:
         while self._waiting and self._waiting[0].number <= number:
             waiting = self._waiting.popleft()
             for key in waiting.keys:
-                if self._unsettled.get(key) == waiting.number:
-                    del self._unsettled[key]
+                if self._pending_keys.get(key) == waiting.number:
+                    del self._pending_keys[key]
             waiting.then(now)

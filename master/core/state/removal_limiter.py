@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-class Limiter:
+class RemovalLimiter:
     """A FIFO queue that releases at most `count` agents per `per_s` seconds, evenly spaced.
 
     It is a token bucket of size one. If a fault makes all agents look dead, they are released one

@@ -13,14 +13,14 @@ from typing import NamedTuple
 from mesos_py.allocation import Revocation
 
 
-class Place(NamedTuple):
+class AccountKey(NamedTuple):
     agent_id: str
     framework_id: str
     role: str
 
 
 @dataclass(slots=True)
-class Taking:
+class ActiveRevocation:
     """A revocation in progress.
 
     Attributes:
@@ -37,11 +37,11 @@ class Taking:
     offer_id: str = ""
     link: int | None = None
     answer: str = ""
-    over: bool = False
+    overdue: bool = False
 
     @property
-    def place(self) -> Place:
-        return Place(self.plan.agent_id, self.plan.framework_id, self.plan.role)
+    def key(self) -> AccountKey:
+        return AccountKey(self.plan.agent_id, self.plan.framework_id, self.plan.role)
 
     @property
     def wanted(self) -> Mapping[str, int]:
@@ -57,7 +57,7 @@ class Account:
     """
 
     base: dict[str, int]
-    takings: list[Taking] = field(default_factory=list)
+    revocations: list[ActiveRevocation] = field(default_factory=list)
 
     def freed(self, held: Mapping[str, int]) -> dict[str, int]:
         for name, milli in held.items():
@@ -72,44 +72,44 @@ class Account:
 
 
 @dataclass(slots=True)
-class Revoking:
+class Revocations:
     """All ongoing revocations. `touched` lists agents that changed since the last check."""
 
-    accounts: dict[Place, Account] = field(default_factory=dict)
-    agents: dict[str, dict[Place, None]] = field(default_factory=dict)
-    by_name: dict[str, Taking] = field(default_factory=dict)
-    by_offer: dict[str, Taking] = field(default_factory=dict)
+    accounts: dict[AccountKey, Account] = field(default_factory=dict)
+    agents: dict[str, dict[AccountKey, None]] = field(default_factory=dict)
+    by_name: dict[str, ActiveRevocation] = field(default_factory=dict)
+    by_offer: dict[str, ActiveRevocation] = field(default_factory=dict)
     touched: set[str] = field(default_factory=set)
 
-    def open(self, taking: Taking, held: Mapping[str, int]) -> None:
-        place = taking.place
-        account = self.accounts.get(place)
+    def open(self, revocation: ActiveRevocation, held: Mapping[str, int]) -> None:
+        key = revocation.key
+        account = self.accounts.get(key)
         if account is None:
-            account = self.accounts[place] = Account(dict(held))
-            self.agents.setdefault(place.agent_id, {})[place] = None
-        account.takings.append(taking)
-        self.by_name[taking.name] = taking
-        self.touched.add(place.agent_id)
+            account = self.accounts[key] = Account(dict(held))
+            self.agents.setdefault(key.agent_id, {})[key] = None
+        account.revocations.append(revocation)
+        self.by_name[revocation.name] = revocation
+        self.touched.add(key.agent_id)
 
-    def close(self, taking: Taking) -> None:
-        place = taking.place
-        account = self.accounts[place]
-        account.takings.remove(taking)
-        del self.by_name[taking.name]
-        self.by_offer.pop(taking.offer_id, None)
-        if not account.takings:
-            del self.accounts[place]
-            places = self.agents[place.agent_id]
-            del places[place]
-            if not places:
-                del self.agents[place.agent_id]
-                self.touched.discard(place.agent_id)
+    def close(self, revocation: ActiveRevocation) -> None:
+        key = revocation.key
+        account = self.accounts[key]
+        account.revocations.remove(revocation)
+        del self.by_name[revocation.name]
+        self.by_offer.pop(revocation.offer_id, None)
+        if not account.revocations:
+            del self.accounts[key]
+            keys = self.agents[key.agent_id]
+            del keys[key]
+            if not keys:
+                del self.agents[key.agent_id]
+                self.touched.discard(key.agent_id)
 
-    def granted(self, place: Place, amounts: Mapping[str, int]) -> None:
+    def granted(self, key: AccountKey, amounts: Mapping[str, int]) -> None:
         """Add a new offer to the baseline so that it does not mask freed resources."""
-        account = self.accounts.get(place)
+        account = self.accounts.get(key)
         if account is not None:
             account.settle({name: -milli for name, milli in amounts.items()})
 
-    def of_framework(self, framework_id: str) -> list[Taking]:
+    def of_framework(self, framework_id: str) -> list[ActiveRevocation]:
         return [each for each in self.by_name.values() if each.plan.framework_id == framework_id]

@@ -8,7 +8,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 MAX_STATUSES = 16
 # Check results get their own entry, so that they do not overwrite the state's first status.
-_OF_CHECKS = frozenset(
+_CHECK_REASONS = frozenset(
     {
         pb.TaskStatus.REASON_TASK_CHECK_STATUS_UPDATED,
         pb.TaskStatus.REASON_TASK_HEALTH_CHECK_STATUS_UPDATED,
@@ -16,7 +16,7 @@ _OF_CHECKS = frozenset(
 )
 
 
-class Statuses:
+class StatusHistory:
     """The latest status for each consecutive state of a task, oldest first.
 
     Statuses are stored serialized: a message object takes nine times the memory, and a submessage
@@ -40,7 +40,7 @@ class Statuses:
             shown.ClearField("data")
             status = shown
         raw, kind = status.SerializeToString(), int(status.state)
-        if status.reason in _OF_CHECKS:
+        if status.reason in _CHECK_REASONS:
             kind = ~kind
         if self._raw and self._last == kind:
             self._raw[-1] = raw

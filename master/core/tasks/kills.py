@@ -8,7 +8,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 
-def copied(policy: pb.KillPolicy | None) -> pb.KillPolicy | None:
+def copy_policy(policy: pb.KillPolicy | None) -> pb.KillPolicy | None:
     # Copy, because a submessage keeps its whole batch in memory.
     if policy is None:
         return None
@@ -17,7 +17,7 @@ def copied(policy: pb.KillPolicy | None) -> pb.KillPolicy | None:
     return copy
 
 
-def order_kill(
+def send_kill(
     c: Cluster, task: Task, policy: pb.KillPolicy | None, cause: KillCause | None = None
 ) -> None:
     """Ask the agent to kill a task, and mark the kill as pending.
@@ -26,18 +26,18 @@ def order_kill(
     alive. `cause` sets the reason of the terminal update and persists across repeated kills.
     """
     task.kill_pending = True
-    task.pending_kill = copied(policy)
+    task.pending_kill = copy_policy(policy)
     if cause is not None:
         task.kill_cause = cause
     agent = c.agents.get(task.agent_id)
     if agent is None:
         return
-    order = agent_pb2.Event.KillTask(
+    command = agent_pb2.Event.KillTask(
         framework_id=pb.FrameworkID(value=task.framework_id),
         task_id=pb.TaskID(value=task.task_id),
     )
     if policy is not None:
-        order.kill_policy.CopyFrom(policy)
+        command.kill_policy.CopyFrom(policy)
     if task.kill_cause is not None:
-        order.reason, order.message = task.kill_cause
-    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.KILL_TASK, kill_task=order))
+        command.reason, command.message = task.kill_cause
+    c.to_agent(agent, agent_pb2.Event(type=agent_pb2.Event.KILL_TASK, kill_task=command))

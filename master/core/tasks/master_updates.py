@@ -40,7 +40,7 @@ def master_status(
     return status
 
 
-def put_absence(status: pb.TaskStatus, agent: Agent) -> None:
+def set_unreachable_time(status: pb.TaskStatus, agent: Agent) -> None:
     """Set the status's `unreachable_time` if the agent is unreachable."""
     if agent.unreachable is not None:
         status.unreachable_time.nanoseconds = int(agent.unreachable.wall_s * 1e9)
@@ -53,14 +53,14 @@ def send(c: Cluster, framework: Framework, status: pb.TaskStatus) -> bool:
     return c.to_framework(framework, event)
 
 
-def keep(c: Cluster, task: Task, status: pb.TaskStatus) -> None:
+def add_to_history(c: Cluster, task: Task, status: pb.TaskStatus) -> None:
     """Add a status to the task's history, and notify the observer if the state changed."""
-    if task.statuses.keep(status) and c.news is not None:
-        c.news.task_updated(task, status)
+    if task.statuses.keep(status) and c.observer is not None:
+        c.observer.task_updated(task, status)
 
 
 def record(c: Cluster, task: Task, status: pb.TaskStatus, now: Now) -> None:
     """Add a status to the task's history, and set the end time if it is terminal."""
-    keep(c, task, status)
+    add_to_history(c, task, status)
     if is_terminal(status.state) and task.ended_wall_s is None:
         task.ended_wall_s = status.timestamp or now.wall_s

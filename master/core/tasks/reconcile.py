@@ -25,20 +25,20 @@ from mesos_py.v1 import types_pb2 as pb
 def reconcile(c: Cluster, framework: Framework, call: sched.Call.Reconcile, now: Now) -> None:
     if not call.tasks:
         for task in list(framework.tasks.values()):
-            answer_known(c, framework, task, now)
+            send_current_state(c, framework, task, now)
         return
     for item in call.tasks:
-        answer(c, framework, item.task_id.value, item.agent_id.value, now)
+        reconcile_task(c, framework, item.task_id.value, item.agent_id.value, now)
 
 
-def answer(c: Cluster, framework: Framework, task_id: str, agent_id: str, now: Now) -> None:
+def reconcile_task(c: Cluster, framework: Framework, task_id: str, agent_id: str, now: Now) -> None:
     """Send the reconciliation update for one task, unless its agent may still re-register."""
     task = framework.tasks.get(task_id)
     if task is not None:
-        answer_known(c, framework, task, now)
+        send_current_state(c, framework, task, now)
         return
     agent = c.agents.get(agent_id)
-    if may_come(c, framework, agent_id, now):
+    if may_reregister(c, framework, agent_id, now):
         # Send nothing; the client retries.
         c.drop("reconcile-too-early", framework=framework.framework_id, task=task_id)
     elif agent_id in c.gone:
@@ -54,7 +54,7 @@ def answer(c: Cluster, framework: Framework, task_id: str, agent_id: str, now: N
         _send(c, framework, task_id, agent_id, TASK_GONE, NOT_ON_AGENT, now)
 
 
-def may_come(c: Cluster, framework: Framework, agent_id: str, now: Now) -> bool:
+def may_reregister(c: Cluster, framework: Framework, agent_id: str, now: Now) -> bool:
     """Return whether the agent (any, if the ID is empty) may yet report unknown tasks."""
     if agent_id in c.agents or agent_id in c.gone:
         return False
@@ -65,17 +65,17 @@ def may_come(c: Cluster, framework: Framework, agent_id: str, now: Now) -> bool:
     # Without a registry, the previous leader's agents are unknown. Allow them the agent timeout if
     # the framework predates this term.
     since_s = now.monotonic_s - framework.registered.monotonic_s
-    return framework.from_before and since_s < c.options.agent_timeout_s
+    return framework.predates_term and since_s < c.options.agent_timeout_s
 
 
-def answer_known(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
-    _send_known(c, framework, task, task.told_state, now)
+def send_current_state(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
+    _send_known(c, framework, task, task.reported_state, now)
 
 
-def answer_ended(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
+def resend_terminal_state(c: Cluster, framework: Framework, task: Task, now: Now) -> None:
     """Resend a task's terminal state when its agent will no longer retry the update."""
-    told = _send_known(c, framework, task, task.state, now)
-    if told and (task.update_state is None or not is_terminal(task.update_state)):
+    sent = _send_known(c, framework, task, task.state, now)
+    if sent and (task.update_state is None or not is_terminal(task.update_state)):
         # If the agent returns, its older non-terminal updates must not be forwarded.
         task.update_state, task.update_uuid = task.state, b""
 
@@ -125,5 +125,5 @@ def _send(
         now,
     )
     if agent_id in c.agents:
-        master_updates.put_absence(status, c.agents[agent_id])
+        master_updates.set_unreachable_time(status, c.agents[agent_id])
     master_updates.send(c, framework, status)

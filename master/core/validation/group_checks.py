@@ -24,16 +24,18 @@ def sent_bytes(group: pb.Offer.Operation.LaunchGroup) -> int:
     return group.ByteSize() + len(group.task_group.tasks) * group.executor.ByteSize()
 
 
-def complete(group: pb.Offer.Operation.LaunchGroup, framework: Framework) -> list[pb.TaskInfo]:
+def validate_group(
+    group: pb.Offer.Operation.LaunchGroup, framework: Framework
+) -> list[pb.TaskInfo]:
     """Validate a group and return its tasks with the executor filled in. Raises InvalidValue."""
     infos = list(group.task_group.tasks)
     if not infos:
         raise InvalidValue("task_group.tasks", "[]", "a group must have at least one task")
     executor = group.executor
-    _own(executor, framework)
-    _executor(executor)
+    _default_framework_id(executor, framework)
+    _check_executor(executor)
     for info in infos:
-        _of_group(info, executor, framework)
+        _check_member(info, executor, framework)
         if _shares_cgroups(info) != _shares_cgroups(infos[0]):
             text = "share_cgroups must be the same for all tasks in the group"
             raise InvalidValue("task_group", info.task_id.value, text)
@@ -41,13 +43,13 @@ def complete(group: pb.Offer.Operation.LaunchGroup, framework: Framework) -> lis
     return infos
 
 
-def _own(executor: pb.ExecutorInfo, framework: Framework) -> None:
+def _default_framework_id(executor: pb.ExecutorInfo, framework: Framework) -> None:
     """Fill in a missing framework ID; a wrong one is rejected later."""
     if not executor.framework_id.value:
         executor.framework_id.value = framework.framework_id
 
 
-def _executor(executor: pb.ExecutorInfo) -> None:
+def _check_executor(executor: pb.ExecutorInfo) -> None:
     container = executor.container
     if executor.type == pb.ExecutorInfo.DEFAULT:
         if executor.HasField("command"):
@@ -60,21 +62,21 @@ def _executor(executor: pb.ExecutorInfo) -> None:
     elif executor.type != pb.ExecutorInfo.CUSTOM:
         given = name_of(pb.ExecutorInfo.Type, executor.type)
         raise InvalidValue("executor.type", given, "must be DEFAULT or CUSTOM for a group")
-    _no_docker("executor.container", container)
+    _reject_docker("executor.container", container)
     own = Resources.from_proto("executor.resources", executor.resources).plain
-    for name, least in (("cpus", _MIN_CPUS), ("mem", _MIN_MEM_MB)):
-        if own.scalar(name) < least:
-            text = f"must be at least {least:g} for the executor of a group"
+    for name, minimum in (("cpus", _MIN_CPUS), ("mem", _MIN_MEM_MB)):
+        if own.scalar(name) < minimum:
+            text = f"must be at least {minimum:g} for the executor of a group"
             raise InvalidValue(f"executor.resources.{name}", own.scalar(name), text)
     if not own.scalar("disk"):
         text = "is required for the executor of a group"
         raise InvalidValue("executor.resources.disk", 0, text)
 
 
-def _of_group(info: pb.TaskInfo, executor: pb.ExecutorInfo, framework: Framework) -> None:
+def _check_member(info: pb.TaskInfo, executor: pb.ExecutorInfo, framework: Framework) -> None:
     task_id = info.task_id.value
     if info.HasField("executor"):
-        _own(info.executor, framework)
+        _default_framework_id(info.executor, framework)
         if info.executor != executor:
             given = info.executor.executor_id.value
             raise InvalidValue(
@@ -82,7 +84,7 @@ def _of_group(info: pb.TaskInfo, executor: pb.ExecutorInfo, framework: Framework
             )
     if executor.type == pb.ExecutorInfo.DEFAULT and not info.HasField("command"):
         raise InvalidValue("task_group", task_id, "needs a command for the DEFAULT executor")
-    _no_docker(f"task {task_id}: container", info.container)
+    _reject_docker(f"task {task_id}: container", info.container)
     check = info.health_check
     if info.container.network_infos and (check.HasField("http") or check.HasField("tcp")):
         text = "HTTP and TCP health checks are not supported for a task with its own network"
@@ -97,6 +99,6 @@ def _shares_cgroups(info: pb.TaskInfo) -> bool:
     return linux.share_cgroups or not linux.HasField("share_cgroups")
 
 
-def _no_docker(field: str, container: pb.ContainerInfo) -> None:
+def _reject_docker(field: str, container: pb.ContainerInfo) -> None:
     if container.type == pb.ContainerInfo.DOCKER:
         raise InvalidValue(field, "DOCKER", "task groups do not support Docker containers")

@@ -14,7 +14,7 @@ from mesos_py.resources.vector import milli_text
 Policies = Mapping[str, RolePolicy]
 
 
-class Side(NamedTuple):
+class RoleViolation(NamedTuple):
     """A policy violation as reported for one of the roles involved."""
 
     role: str
@@ -23,26 +23,26 @@ class Side(NamedTuple):
     reason: str
 
 
-class Problem(NamedTuple):
+class Violation(NamedTuple):
     """A violated consistency rule.
 
     `rule` is a stable key and `excess` the size of the violation, so that old and new policies can
-    be compared. `forceable` means that adding agents could resolve it. `wanted` and `there` are
+    be compared. `forceable` means that adding agents could resolve it. `wanted` and `available` are
     quantities of the resource `name`.
     """
 
     rule: tuple[str, ...]
     excess: int
-    sides: tuple[Side, ...]
+    sides: tuple[RoleViolation, ...]
     name: str = ""
     wanted: int = 0
-    there: int = 0
+    available: int = 0
     forceable: bool = False
 
 
-def problems(
+def find_violations(
     policies: Policies, total: Mapping[str, int], hosts: Mapping[str, Collection[str]]
-) -> Iterator[Problem]:
+) -> Iterator[Violation]:
     """Yield all violations, given the cluster's `total` and its agent IDs by hostname."""
     names = sorted({name for policy in policies.values() for name in policy.guarantee})
     for name in names:
@@ -55,7 +55,7 @@ def _above(role: str) -> tuple[str, ...]:
     return ancestors(role)[1:]
 
 
-def _guarantees(policies: Policies, name: str, total: int) -> Iterator[Problem]:
+def _guarantees(policies: Policies, name: str, total: int) -> Iterator[Violation]:
     """Check that guarantees of a resource fit their ancestors' quota and the cluster."""
     # Role ("" for the cluster) -> its nearest descendants with a guarantee.
     below: dict[str, list[str]] = {}
@@ -71,51 +71,59 @@ def _guarantees(policies: Policies, name: str, total: int) -> Iterator[Problem]:
         come_to = f"come to {milli_text(wanted)} {name}"
         policy = policies.get(parent, DEFAULT_POLICY)
         if not parent:
-            what, there = "", total
-            reason = f"all guarantees {come_to}, the cluster has {milli_text(there)}"
+            what, available = "", total
+            reason = f"all guarantees {come_to}, the cluster has {milli_text(available)}"
         elif name in policy.guarantee:
-            what, there = "guarantees", policy.guarantee[name]
-            reason = f"the guarantees below {parent} {come_to}, {parent} has {milli_text(there)}"
+            what, available = "guarantees", policy.guarantee[name]
+            reason = (
+                f"the guarantees below {parent} {come_to}, {parent} has {milli_text(available)}"
+            )
         elif name in policy.limit:
-            what, there = "limits", policy.limit[name]
-            reason = f"the guarantees below {parent} {come_to}, its limit is {milli_text(there)}"
+            what, available = "limits", policy.limit[name]
+            reason = (
+                f"the guarantees below {parent} {come_to}, its limit is {milli_text(available)}"
+            )
         else:
             continue
-        if wanted <= there:
+        if wanted <= available:
             continue
-        sides = [_side(role, "guarantees", name, policies, reason) for role in roles]
+        sides = [_role_violation(role, "guarantees", name, policies, reason) for role in roles]
         if parent:
-            sides.append(_side(parent, what, name, policies, f"the guarantees below it {come_to}"))
+            sides.append(
+                _role_violation(parent, what, name, policies, f"the guarantees below it {come_to}")
+            )
         rule = ("guarantees", parent, what, name)
-        excess = wanted - there
-        yield Problem(rule, excess, tuple(sides), name, wanted, there, forceable=not parent)
+        excess = wanted - available
+        yield Violation(rule, excess, tuple(sides), name, wanted, available, forceable=not parent)
 
 
-def _limits(policies: Policies) -> Iterator[Problem]:
+def _limits(policies: Policies) -> Iterator[Violation]:
     for role, policy in sorted(policies.items()):
         for above in _above(role):
             theirs = policies[above].limit if above in policies else {}
             for name in sorted(policy.limit.keys() & theirs.keys()):
-                wanted, there = policy.limit[name], theirs[name]
-                if wanted <= there:
+                wanted, available = policy.limit[name], theirs[name]
+                if wanted <= available:
                     continue
-                high = f"is above the limit of {above}, {milli_text(there)}"
+                high = f"is above the limit of {above}, {milli_text(available)}"
                 low = f"is below the limit of {role}, {milli_text(wanted)}"
                 sides = (
-                    _side(role, "limits", name, policies, high),
-                    _side(above, "limits", name, policies, low),
+                    _role_violation(role, "limits", name, policies, high),
+                    _role_violation(above, "limits", name, policies, low),
                 )
                 rule = ("limits", role, above, name)
-                yield Problem(rule, wanted - there, sides, name, wanted, there)
+                yield Violation(rule, wanted - available, sides, name, wanted, available)
 
 
-def _side(role: str, what: str, name: str, policies: Policies, reason: str) -> Side:
+def _role_violation(
+    role: str, what: str, name: str, policies: Policies, reason: str
+) -> RoleViolation:
     policy = policies[role]
     amounts = policy.guarantee if what == "guarantees" else policy.limit
-    return Side(role, f"{what}.{name}", milli_text(amounts[name]), reason)
+    return RoleViolation(role, f"{what}.{name}", milli_text(amounts[name]), reason)
 
 
-def _reservations(policies: Policies, hosts: Mapping[str, Collection[str]]) -> Iterator[Problem]:
+def _reservations(policies: Policies, hosts: Mapping[str, Collection[str]]) -> Iterator[Violation]:
     """Find agents that are dedicated to unrelated roles, whether by ID or by hostname."""
     kept: dict[str, list[tuple[str, str]]] = {}
     for role, policy in sorted(policies.items()):
@@ -131,7 +139,7 @@ def _reservations(policies: Policies, hosts: Mapping[str, Collection[str]]) -> I
                     continue
                 seen.add(rule)
                 sides = (
-                    Side(role, "agents", text, f"is reserved for {other}"),
-                    Side(other, "agents", theirs, f"is reserved for {role}"),
+                    RoleViolation(role, "agents", text, f"is reserved for {other}"),
+                    RoleViolation(other, "agents", theirs, f"is reserved for {role}"),
                 )
-                yield Problem(rule, 1, sides)
+                yield Violation(rule, 1, sides)

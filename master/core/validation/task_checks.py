@@ -19,7 +19,7 @@ from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 
 _LIMITABLE = ("cpus", "mem")
-_OF_VOLUMES: Final[tuple[Literal["host_path", "image", "source"], ...]] = (
+_VOLUME_SOURCES: Final[tuple[Literal["host_path", "image", "source"], ...]] = (
     "host_path",
     "image",
     "source",
@@ -56,17 +56,17 @@ def task_resources(
     if not resources:
         raise InvalidValue("resources", "", "a task must ask for some resources")
     if has_command:
-        _command("command", task.command)
-    _volumes("container", task.container)
-    _durations(task)
-    _cost(task)
+        _check_command("command", task.command)
+    _check_volumes("container", task.container)
+    _check_durations(task)
+    _check_cost(task)
     if task.HasField("health_check"):
         health_plan("health_check", task.health_check)
     if task.HasField("check"):
         check_plan("check", task.check)
     if task.limits:
         for name, limit in task.limits.items():
-            _limit(name, limit.value, resources)
+            _check_limit(name, limit.value, resources)
     return resources
 
 
@@ -105,9 +105,9 @@ def executor_resources(
     if executor.type != pb.ExecutorInfo.DEFAULT:
         if not executor.HasField("command"):
             raise InvalidValue("executor.command", "", "is missing")
-        _command("executor.command", executor.command)
-    _volumes("executor.container", executor.container)
-    _grace("executor.shutdown_grace_period", executor, "shutdown_grace_period")
+        _check_command("executor.command", executor.command)
+    _check_volumes("executor.container", executor.container)
+    _check_grace_period("executor.shutdown_grace_period", executor, "shutdown_grace_period")
     if running is not None:
         executor.framework_id.value = framework.framework_id
         if not same_executor(running.info, executor):
@@ -122,7 +122,7 @@ def executor_resources(
     return Resources.from_proto("executor.resources", executor.resources)
 
 
-def _command(field: str, command: pb.CommandInfo) -> None:
+def _check_command(field: str, command: pb.CommandInfo) -> None:
     shell = command.shell if command.HasField("shell") else True
     if not command.value and (shell or not command.arguments):
         raise InvalidValue(f"{field}.value", command.value, "must not be empty")
@@ -142,13 +142,13 @@ def _command(field: str, command: pb.CommandInfo) -> None:
             raise InvalidValue(where, "", "the value is missing")
 
 
-def _volumes(field: str, container: pb.ContainerInfo) -> None:
+def _check_volumes(field: str, container: pb.ContainerInfo) -> None:
     """Validate the structure of container volumes; the agent checks the rest."""
     for number, volume in enumerate(container.volumes):
         where = f"{field}.volumes[{number}]"
-        given = [name for name in _OF_VOLUMES if volume.HasField(name)]
+        given = [name for name in _VOLUME_SOURCES if volume.HasField(name)]
         if len(given) != 1:
-            text = f"must have exactly one of {', '.join(_OF_VOLUMES)}"
+            text = f"must have exactly one of {', '.join(_VOLUME_SOURCES)}"
             raise InvalidValue(where, ", ".join(given), text)
         source = volume.source
         if given == ["source"] and source.type == pb.Volume.Source.UNKNOWN:
@@ -162,27 +162,27 @@ def _volumes(field: str, container: pb.ContainerInfo) -> None:
             raise InvalidValue(f"{where}.source.docker_volume.name", "", text)
 
 
-def _durations(task: pb.TaskInfo) -> None:
+def _check_durations(task: pb.TaskInfo) -> None:
     if task.HasField("kill_policy"):
-        _grace("kill_policy.grace_period", task.kill_policy, "grace_period")
+        _check_grace_period("kill_policy.grace_period", task.kill_policy, "grace_period")
     if task.HasField("max_completion_time") and task.max_completion_time.nanoseconds < 0:
         raise InvalidValue(
             "max_completion_time", task.max_completion_time.nanoseconds, "must not be negative"
         )
 
 
-def _cost(task: pb.TaskInfo) -> None:
+def _check_cost(task: pb.TaskInfo) -> None:
     if task.HasField("revocation_cost") and not task.revocation_cost >= 0:  # or NaN
         raise InvalidValue("revocation_cost", task.revocation_cost, "must be 0 or more")
 
 
-def _grace(field: str, message: pb.ExecutorInfo | pb.KillPolicy, name: str) -> None:
+def _check_grace_period(field: str, message: pb.ExecutorInfo | pb.KillPolicy, name: str) -> None:
     nanoseconds: int = getattr(message, name).nanoseconds
     if nanoseconds < 0:
         raise InvalidValue(field, nanoseconds, "must not be negative")
 
 
-def _limit(name: str, limit: float, resources: Resources) -> None:
+def _check_limit(name: str, limit: float, resources: Resources) -> None:
     if name not in _LIMITABLE:
         raise InvalidValue(f"limits.{name}", limit, "only cpus and mem can have a limit")
     if math.isnan(limit) or limit < resources.plain.scalar(name):

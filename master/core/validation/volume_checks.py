@@ -29,22 +29,24 @@ _ID: Final = "disk.persistence.id"
 # --- Operations ----------------------------------------------------------------------------------
 
 
-def require_sound(operation: pb.Offer.Operation, conversion: Conversion, there: Resources) -> None:
+def check_operation(
+    operation: pb.Offer.Operation, conversion: Conversion, agent_total: Resources
+) -> None:
     """Check that new volume IDs are unique and that other volumes exist at the given size."""
     if operation.type == Operation.CREATE:
-        require_new_volumes(there, conversion.converted, f"create.volumes.{_ID}")
+        require_new_volumes(agent_total, conversion.converted, f"create.volumes.{_ID}")
         return
     for key, milli in conversion.consumed.scalars.items():
         volume = reservation_keys.volume_of(key)
         if volume is None:
             continue
-        has = there.scalars.get(key)
+        has = agent_total.scalars.get(key)
         if has is None:
             reason = f"the agent has no such volume of the role {reservation_keys.role_of(key)}"
-            raise _missing(operation, _ID, volume.volume_id, reason)
+            raise _unavailable_error(operation, _ID, volume.volume_id, reason)
         if has != milli:
             reason = f"the volume {volume.volume_id} has {milli_text(has)} and cannot be split"
-            raise _missing(operation, "disk", milli_text(milli), reason)
+            raise _unavailable_error(operation, "disk", milli_text(milli), reason)
 
 
 def require_unused(
@@ -55,10 +57,14 @@ def require_unused(
         volume = reservation_keys.volume_of(key)
         if volume is None or key in unused.scalars:
             continue
-        raise _missing(operation, _ID, volume.volume_id, "is in use, or is offered to others")
+        raise _unavailable_error(
+            operation, _ID, volume.volume_id, "is in use, or is offered to others"
+        )
 
 
-def _missing(operation: pb.Offer.Operation, member: str, value: str, reason: str) -> MesosPyError:
+def _unavailable_error(
+    operation: pb.Offer.Operation, member: str, value: str, reason: str
+) -> MesosPyError:
     """Build the error for an unavailable volume: InvalidValue for DESTROY, else Conflict.
 
     The error types match Mesos.
@@ -82,7 +88,9 @@ def require_principal(volumes: Resources, own: str) -> None:
 # --- Tasks ---------------------------------------------------------------------------------------
 
 
-def uses(info: pb.TaskInfo, resources: Resources, there: Resources) -> Resources:
+def resolve_task_volumes(
+    info: pb.TaskInfo, resources: Resources, agent_total: Resources
+) -> Resources:
     """Validate a task's volumes and return its resources with the agent's volume keys.
 
     Raises InvalidResources for a duplicate volume, and InvalidValue for an unsupported mount.
@@ -91,23 +99,21 @@ def uses(info: pb.TaskInfo, resources: Resources, there: Resources) -> Resources
         return resources
     of_executor = info.HasField("executor") and info.executor.type != pb.ExecutorInfo.DEFAULT
     container = info.executor.container if of_executor else info.container
-    _require_visible("resources", info.resources, container)
-    return with_volumes_as(there, resources)
+    _check_mounts("resources", info.resources, container)
+    return with_volumes_as(agent_total, resources)
 
 
-def uses_of_executor(
-    executor: pb.ExecutorInfo, resources: Resources, there: Resources
+def resolve_executor_volumes(
+    executor: pb.ExecutorInfo, resources: Resources, agent_total: Resources
 ) -> Resources:
     """Validate an executor's volumes and return its resources with the agent's volume keys."""
     if not resources.has_volumes:
         return resources
-    _require_visible("executor.resources", executor.resources, executor.container)
-    return with_volumes_as(there, resources)
+    _check_mounts("executor.resources", executor.resources, executor.container)
+    return with_volumes_as(agent_total, resources)
 
 
-def _require_visible(
-    field: str, messages: Iterable[pb.Resource], container: pb.ContainerInfo
-) -> None:
+def _check_mounts(field: str, messages: Iterable[pb.Resource], container: pb.ContainerInfo) -> None:
     """Reject absolute or read-only mounts outside Docker, where a volume is a symlink."""
     if container.type == pb.ContainerInfo.DOCKER:
         return
@@ -121,7 +127,7 @@ def _require_visible(
             raise InvalidValue(f"{field}.disk.volume.mode", "RO", reason)
 
 
-def require_apart(task: Resources, executor: Resources) -> None:
+def require_disjoint(task: Resources, executor: Resources) -> None:
     """Raise InvalidValue if a task and its executor use the same volume."""
     for key in task.scalars.keys() & executor.scalars.keys():
         volume = reservation_keys.volume_of(key)

@@ -272,14 +272,14 @@ async def test_a_call_waits_for_its_turn_when_there_is_more_to_do(
         await welcomed(stream)
         shell = master.term.shell
         waited = []
-        take = shell.turns.take
+        take = shell.fair_queue.take
 
         async def taken(step: Callable[[], bool]) -> bool:
             waited.append(len(shell.core.cluster.frameworks))
             return await take(step)
 
-        monkeypatch.setattr(shell.turns, "free", lambda: False)
-        monkeypatch.setattr(shell.turns, "take", taken)
+        monkeypatch.setattr(shell.fair_queue, "can_run_now", lambda: False)
+        monkeypatch.setattr(shell.fair_queue, "take", taken)
         assert (await client.call(stream, "TEARDOWN"))[0] == 202
         assert await stream.next() is None
         assert waited == [1]

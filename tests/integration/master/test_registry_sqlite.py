@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from master.registry.base import fold
+from master.registry.base import coalesce
 from master.registry.sqlite import NAME, SqliteStorage
 from tests.kit.cluster import Daemon
 from tests.kit.waiting import until
@@ -64,7 +64,7 @@ def operations(count: int) -> list[dict[str, bytes | None]]:
 
 def records(count: int) -> dict[str, bytes]:
     """After so many operations."""
-    folded = fold(operations(count // 2 + 1)[:count])
+    folded = coalesce(operations(count // 2 + 1)[:count])
     return {key: value for key, value in folded.items() if value is not None}
 
 

@@ -72,7 +72,7 @@ class HttpMaster:
     async def gone(self) -> None:
         """Until no stream is left: who has closed one is known to have gone."""
         async with asyncio.timeout(PATIENCE_S):
-            await self.term.links.gone()
+            await self.term.links.wait_closed()
 
     @contextlib.asynccontextmanager
     async def client(self, media: Media = Media.JSON, **headers: str) -> AsyncIterator[Client]:
@@ -130,7 +130,7 @@ class PlayedAgent:
 
     def _tell(self, call: ACall) -> None:
         assert self.link is not None
-        assert self.master.term.streams.agents.hand_in_one(self.link.number, call)
+        assert self.master.term.streams.agents.handle_call(self.link.number, call)
         self.master.term.shell.rearm()
 
     def take(self, kind: int) -> list[agent_pb2.Event]:

@@ -7,13 +7,13 @@ import json
 from collections.abc import AsyncIterator
 from typing import Any
 
-from master.api.http.operator_routes import add_operators
-from master.api.http.server import HttpFront
+from master.api.http.operator_routes import add_operator_routes
+from master.api.http.server import MasterHttpServer
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import OperatorService, Tenure
+from master.api.operator.service import OperatorService, TermInfo
 from master.api.runtime.shell import Shell
-from master.api.server import Leading
+from master.api.server import LeaderState
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.log_file import OwnLog
 from mesos_py.http.server import Limits
@@ -36,15 +36,15 @@ class HttpMaster:
             LogRelay(self.channels),
             UsageRelay(self.channels),
             {"port": "5050"},
-            Tenure(4.0, 5.0, 3),
+            TermInfo(4.0, 5.0, 3),
         )
-        self.leading = Leading()
+        self.leading = LeaderState()
         self.leading.operator = self.operator
-        front = HttpFront(self.leading, Limits())
+        front = MasterHttpServer(self.leading, Limits())
         self.routes, self.server = front.routes, front.server
         flags = {"port": "5050"}
         body = self.server.body
-        add_operators(self.routes, self.leading, body, flags, lambda: b"metrics 1\n", log)
+        add_operator_routes(self.routes, self.leading, body, flags, lambda: b"metrics 1\n", log)
         self.client: Connection
 
     def elsewhere(self) -> None:

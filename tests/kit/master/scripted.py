@@ -84,7 +84,7 @@ class ScriptedWorld(World):
         """Have it offered that; the offer."""
         role = self.cluster.frameworks[framework.id].roles[0]
         self.script.grants.append(Grant(framework.id, role, agent.id, Resources.parse(text)))
-        self.core.cluster.want_allocation(self.clock.now())
+        self.core.cluster.request_allocation(self.clock.now())
         return framework.offers()[-1]
 
     def take_back(
@@ -96,11 +96,11 @@ class ScriptedWorld(World):
             framework.id, role, agent.id, Resources.parse(text), task_ids, "somebody", "for a test"
         )
         self.script.plans.append(plan)
-        self.core.cluster.want_allocation(self.clock.now())
+        self.core.cluster.request_allocation(self.clock.now())
         self.settle()
         return plan
 
     def call_off(self, plan: Revocation) -> None:
         self.script.needless.append(plan)
-        self.core.cluster.want_allocation(self.clock.now())
+        self.core.cluster.request_allocation(self.clock.now())
         self.settle()

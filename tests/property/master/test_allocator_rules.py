@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from master.allocator.admission import Packing
 from master.allocator.drf import DrfAllocator
-from master.allocator.headroom import Part, Room
+from master.allocator.headroom import Headroom, Part
 from master.allocator.lottery import LotteryAllocator
 from master.allocator.quota import Quota
 from master.allocator.reservations import Reservations
@@ -49,7 +49,7 @@ def test_regression_seeds(run, make, seed, steps):
     run(AllocatorHarness(make(options), options), dice, explain=run is RuledRun).go(steps)
 
 
-class PlainRoom(Room):
+class PlainRoom(Headroom):
     """Whoever comes first gets all that is free."""
 
     def part(self, contender, agent, free, stage="long", taken=None, *, enough=True):
@@ -112,7 +112,7 @@ def test_grants_told_one_by_one_come_to_the_same_as_a_new_cycle(policies, free, 
     told.begin(view, {"": {"cpus": free}})
     for role, wanted in takes:
         cap = told.caps(role, own=False).get("cpus")
-        amount = wanted if cap is None else min(wanted, cap.most)
+        amount = wanted if cap is None else min(wanted, cap.maximum)
         amount = min(amount, free)
         told.charge(role, {"cpus": amount}, "")
         view.take(role, amount)
@@ -134,7 +134,7 @@ def test_taking_all_that_may_be_had_breaks_no_limit_and_no_guarantee(policies, f
     for role in takes:
         quota.begin(view, {"": {"cpus": free}})
         cap = quota.caps(role, own=False).get("cpus")
-        amount = free if cap is None else min(free, cap.most)
+        amount = free if cap is None else min(free, cap.maximum)
         view.take(role, amount)
         free -= amount
     for role, policy in policies.items():

@@ -18,8 +18,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from master.registry import buckets
-from master.registry.base import Operation, Storage, fold
-from master.registry.buckets import Buckets, decoded
+from master.registry.base import Operation, Storage, coalesce
+from master.registry.buckets import Buckets, decode
 from master.registry.sqlite import NAME, SqliteStorage
 from mesos_py.errors import InternalError, Superseded
 from tests.kit.master.fake_tree import Died, Fault, World
@@ -51,7 +51,7 @@ class Model:
 
     def possible(self) -> Iterator[dict[str, bytes]]:
         for count in range(self.confirmed, len(self.asked) + 1):
-            merged = self.base | fold(self.asked[:count])
+            merged = self.base | coalesce(self.asked[:count])
             yield {key: value for key, value in merged.items() if value is not None}
 
     def claimed(self, epoch: int, records: dict[str, bytes]) -> None:
@@ -153,7 +153,7 @@ def test_buckets_hold_what_was_written_however_it_came(batches):
     tree = Buckets()
     records: dict[str, bytes | None] = {}
     for operations in batches:
-        records |= fold(operations)
+        records |= coalesce(operations)
         plan = tree.plan(operations)
         assert not plan.created.keys() & stored.keys()
         assert plan.replaced.keys() | plan.removed <= stored.keys()
@@ -161,7 +161,7 @@ def test_buckets_hold_what_was_written_however_it_came(batches):
         tree.adopt(plan)
         stored = {k: v for k, v in stored.items() if k not in plan.removed}
         stored |= {**plan.created, **plan.replaced}
-        again = decoded(stored.items())
+        again = decode(stored.items())
         left = {key: value for key, value in records.items() if value is not None}
         # Outside of the assertion: to tell the difference would take minutes.
         same = again.records() == tree.records() == left

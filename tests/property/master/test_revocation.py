@@ -79,7 +79,7 @@ class Campaign:
         for agent_id in {one.agent_id for one in found}:
             self.check_it_helps(agent_id, [one for one in found if one.agent_id == agent_id])
             usable = self.beside_headroom(before[agent_id])
-            assert not covers(usable, self.holds.kept(agent_id)), "for nothing"
+            assert not covers(usable, self.holds.total_held(agent_id)), "for nothing"
         wake_s = h.allocator.next_wake_s()
         assert wake_s is None or wake_s > h.now_s
         assert not h.allocator.failures()
@@ -119,7 +119,7 @@ class Campaign:
         h = self.h
         free = sum(h.cluster.free(agent_id).scalar("cpus") for agent_id in h.agents)
         going = sum(map(self.going, h.frameworks))
-        kept = sum(self.holds.kept(agent_id).get("cpus", 0) for agent_id in h.agents)
+        kept = sum(self.holds.total_held(agent_id).get("cpus", 0) for agent_id in h.agents)
         helped = {one.beneficiary for one in found}
         free += sum(one.resources.scalar("cpus") for one in h.held if one.framework_id in helped)
         return free + going - kept / 1000
@@ -127,7 +127,7 @@ class Campaign:
     def check_it_helps(self, agent_id, found):
         """All for whom something is kept there will have room, and without any one of
         the victims they would not (were it not for what others may hope for there)."""
-        kept = self.holds.kept(agent_id)
+        kept = self.holds.total_held(agent_id)
         coming = self.coming(agent_id)
         assert covers(self.with_own_offers(agent_id), kept), f"does not help: {found}"
         competing = set(self.h.competing())

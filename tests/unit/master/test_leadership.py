@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 import pytest
 
 from master.api.operator.agent_client import AgentChannels
-from master.api.server import Leading
+from master.api.server import LeaderState
 from master.flags import MasterFlags
 from master.leadership import Leadership
-from master.registry.memory import MemoryStorage, Shelf
-from master.term import Mandate, Term
+from master.registry.memory import MemoryState, MemoryStorage
+from master.term import Term, TermContext
 from mesos_py.election.base import Contender, Standing
 from mesos_py.errors import InvalidValue, NotLeader, Superseded, Unavailable
 from mesos_py.v1 import agent_pb2
@@ -78,8 +78,8 @@ class Failing(MemoryStorage):
 class Scene:
     """A master that stands; its candidacies in order."""
 
-    leading: Leading = field(default_factory=Leading)
-    shelf: Shelf = field(default_factory=Shelf)
+    leading: LeaderState = field(default_factory=LeaderState)
+    shelf: MemoryState = field(default_factory=MemoryState)
     errors: dict = field(default_factory=dict)
     elections: list = field(default_factory=list)
     storages: list = field(default_factory=list)
@@ -105,7 +105,7 @@ class Scene:
         self.storages.append(Failing(self.shelf, self.errors))
         return self.storages[-1]
 
-    def _term(self, mandate: Mandate):
+    def _term(self, mandate: TermContext):
         self.terms.append(Term(self.flags, mandate, self.channels, 0.0, durable=True))
         return self.terms[-1]
 
@@ -147,7 +147,7 @@ async def scene():
 async def test_nobody_is_served_before_the_election_is_won_and_the_registry_claimed(scene):
     election = await scene.candidacy(0)
     with pytest.raises(NotLeader):
-        scene.leading.streams_now()
+        scene.leading.require_streams()
     assert (scene.shelf.epoch, scene.leadership.epoch) == (0, 0)
     election.won.set()
     await until(lambda: scene.leading.streams is not None)
@@ -161,18 +161,18 @@ async def test_in_doubt_it_neither_acts_nor_steps_down(scene):
     term = scene.terms[0]
     election.say(Standing.LEADING)
     election.say(Standing.DOUBTFUL)
-    await until(lambda: not term.certainty.certain())
+    await until(lambda: not term.lease.is_valid())
     assert scene.leading.streams is term.streams
     election.say(Standing.LEADING)
-    await until(term.certainty.certain)
+    await until(term.lease.is_valid)
     assert scene.leadership.doubts == 1
 
 
 async def test_certainty_ends_by_itself_when_no_word_comes(scene):
     election = await scene.lead()
-    assert scene.terms[0].certainty.certain()
+    assert scene.terms[0].lease.is_valid()
     election.until_s = -math.inf
-    assert not scene.terms[0].certainty.certain()
+    assert not scene.terms[0].lease.is_valid()
 
 
 async def test_a_lost_leadership_ends_whole_and_the_next_one_begins_with_nothing(scene):
@@ -185,7 +185,7 @@ async def test_a_lost_leadership_ends_whole_and_the_next_one_begins_with_nothing
         assert core.cluster.counters == {}
         core.cluster.drop("something")
         election.say(Standing.LOST)
-        await until(lambda lost=term: lost.certainty.over.is_set())
+        await until(lambda lost=term: lost.lease.ended.is_set())
         await until(election.resigned.is_set)
         assert scene.leading.streams is None
         assert isinstance(term.links.ended, NotLeader)
@@ -217,7 +217,7 @@ async def test_what_fails_after_one_write_does_not_keep_the_others_waiting(scene
     registry.write({"weight/b": reg.Weight(weight=1.0)}, lambda now: done.set(), now)
     async with asyncio.timeout(5):
         await done.wait()
-    assert (term.shell.failures, registry.waits) == (1, False)
+    assert (term.shell.failures, registry.has_pending) == (1, False)
 
 
 async def test_a_leadership_that_another_has_superseded_ends_and_tells_nobody_that_it_was_stored(
@@ -227,7 +227,7 @@ async def test_a_leadership_that_another_has_superseded_ends_and_tells_nobody_th
     await MemoryStorage(scene.shelf).claim()
     term, told = scene.terms[0], []
     term.shell.core.set_weights({"web": 3.0}, term.shell.now(), lambda: told.append(1))
-    await until(term.certainty.over.is_set)
+    await until(term.lease.ended.is_set)
     assert (told, scene.shelf.records) == ([], {})
 
 
@@ -257,7 +257,7 @@ async def test_a_registry_that_was_lost_lets_the_leadership_pass_what_agents_hav
     assert (scene.shelf.epoch, scene.leadership.epoch) == (42, 42)
     assert term.shell.core.cluster.epoch == 42
     assert term.streams.agents.tail == agent_pb2.Events(epoch=42).SerializeToString()
-    assert term.operator.tenure.epoch == 42
+    assert term.operator.term_info.epoch == 42
     term.links.newer_epoch(41)
     await asyncio.sleep(0)
     assert scene.shelf.epoch == 42
@@ -267,7 +267,7 @@ async def test_a_later_leadership_that_an_agent_has_seen_ends_ours_when_it_is_tr
     await scene.lead()
     await MemoryStorage(scene.shelf).claim()
     scene.terms[0].links.newer_epoch(2)
-    await until(scene.terms[0].certainty.over.is_set)
+    await until(scene.terms[0].lease.ended.is_set)
     assert scene.shelf.epoch == 2
 
 
@@ -286,7 +286,7 @@ async def test_a_stop_while_it_leads_tells_the_peers_and_gives_the_leadership_ba
     async with asyncio.timeout(5):
         await scene.running
     assert isinstance(term.links.ended, Unavailable)
-    assert (term.certainty.over.is_set(), election.resigned.is_set()) == (True, True)
+    assert (term.lease.ended.is_set(), election.resigned.is_set()) == (True, True)
 
 
 async def test_an_operator_who_waits_is_told_when_the_leadership_ends(scene):

@@ -194,9 +194,9 @@ class OfferRules:
 
     def _is_left_alone(self, framework: Framework, now: Now) -> bool:
         """It left an offer unanswered, and has neither said anything since nor waited."""
-        if framework.patience is None or framework.patience.silent_until_s is None:
+        if framework.offer_timeout is None or framework.offer_timeout.silent_until_s is None:
             return False
-        if framework.patience.silent_until_s <= now.monotonic_s:
+        if framework.offer_timeout.silent_until_s <= now.monotonic_s:
             raise Broken(f"{framework.framework_id} is left alone for too long")
         return True
 

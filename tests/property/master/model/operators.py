@@ -18,7 +18,7 @@ from master.core.agents import decommission, draining, maintenance
 from master.core.offers import inverse_offers
 from master.core.roles import policies
 from master.core.state.machines import MODE
-from master.core.validation.policy_checks import problems
+from master.core.validation.policy_checks import find_violations
 from mesos_py.allocation import AllocatorOptions
 from mesos_py.base.clock import Now
 from mesos_py.errors import MesosPyError
@@ -109,14 +109,14 @@ class OperatorRun(LeaderRun):
 
     def _schedule(self, rng: random.Random) -> None:
         names = [agent.info.hostname for agent in self.agents]
-        down = [each.id.hostname for each in self.cluster.planned if each.mode == MODE.DOWN]
+        down = [each.id.hostname for each in self.cluster.latest_machines if each.mode == MODE.DOWN]
         chosen = sorted({*rng.sample(names, rng.randint(0, len(names))), *down})
         start_s = rng.choice((1.0, 2.0))
         made = mt.Schedule(windows=[window(each, start_s=start_s) for each in chosen])
         self._say("schedule", maintenance.update_schedule, made)
 
     def _start(self, rng: random.Random) -> None:
-        found = [each.id for each in self.cluster.planned if each.mode != MODE.DOWN]
+        found = [each.id for each in self.cluster.latest_machines if each.mode != MODE.DOWN]
         if not found:
             return
         chosen = rng.choice(found)
@@ -126,7 +126,7 @@ class OperatorRun(LeaderRun):
         self._say("start", maintenance.start, [chosen])
 
     def _stop(self, rng: random.Random) -> None:
-        found = [each.id for each in self.cluster.planned if each.mode == MODE.DOWN]
+        found = [each.id for each in self.cluster.latest_machines if each.mode == MODE.DOWN]
         if found:
             self._say("stop", maintenance.stop, [rng.choice(found)])
 
@@ -137,7 +137,7 @@ class OperatorRun(LeaderRun):
             for role in rng.sample(_ROLES, rng.randint(1, 3))
         ]
         force = rng.random() < 0.3
-        c, before = self.cluster, dict(self.cluster.decided_policies)
+        c, before = self.cluster, dict(self.cluster.latest_policies)
         expected: dict[str, RolePolicy] = {}
 
         def counts(now: Now) -> None:
@@ -151,13 +151,13 @@ class OperatorRun(LeaderRun):
         except MesosPyError as error:
             self.note("refused: roles: %s", error.message)
             self.counters["refused: roles"] += 1
-            if c.decided_policies != before:
+            if c.latest_policies != before:
                 raise Broken(f"refused, and it has changed something: {error.message}") from error
             return
         self.note("roles %s", [(each.role, each.policy, each.fields) for each in changes])
         self.counters["roles"] += 1
         expected.update(
-            (each.role, c.decided_policies.get(each.role, DEFAULT_POLICY)) for each in changes
+            (each.role, c.latest_policies.get(each.role, DEFAULT_POLICY)) for each in changes
         )
 
     def _answer(self, rng: random.Random) -> None:
@@ -189,7 +189,7 @@ class OperatorRun(LeaderRun):
             if agent.unavailability != c.machines.unavailability_of(agent.info):
                 raise Broken(f"{agent.agent_id} has another absence than its machine")
             # Taken away and back before either was stored: it stays, see maintenance.py.
-            if c.machines.is_down(agent.info) and c.planned.is_down(agent.info):
+            if c.machines.is_down(agent.info) and c.latest_machines.is_down(agent.info):
                 raise Broken(f"{agent.agent_id} is there, and its machine is down")
         for offer in c.inverse.offers.values():
             if c.agents[offer.agent_id].unavailability is None:
@@ -218,7 +218,7 @@ class OperatorRun(LeaderRun):
         if c.policies != found:
             raise Broken(f"in effect is {c.policies}, a successor would find {found}")
         endless = dict.fromkeys(_SCALARS, 10**15)
-        for problem in problems(c.decided_policies, endless, {}):
+        for problem in find_violations(c.latest_policies, endless, {}):
             raise Broken(f"cannot hold together: {problem}")
 
     def _sent(self, link: int, event: Any) -> None:
@@ -242,7 +242,7 @@ class OperatorRun(LeaderRun):
     def settle(self) -> None:
         """The machines are back, and who was drained is taken back when that is done."""
         self.deliver_all()
-        found = [each.id for each in self.cluster.planned if each.mode == MODE.DOWN]
+        found = [each.id for each in self.cluster.latest_machines if each.mode == MODE.DOWN]
         if found:
             self._say("stop", maintenance.stop, found)
         self._say("schedule", maintenance.update_schedule, mt.Schedule())

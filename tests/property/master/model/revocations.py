@@ -67,12 +67,12 @@ def take_back(run: Run, rng: random.Random) -> None:
     plan = Revocation(*whose, agent_id, resources, ids, "somebody", f"step {run.steps}")
     run.note("take back: %s", plan)
     allocator.plans.append(plan)
-    run.cluster.want_allocation(run.world.clock.now())
+    run.cluster.request_allocation(run.world.clock.now())
 
 
 def answer(run: Run, rng: random.Random) -> None:
     """The framework that is asked says something, or ends a task by itself."""
-    takings = [*run.cluster.revoking.by_offer.values()]
+    takings = [*run.cluster.revocations.by_offer.values()]
     if not takings:
         return
     taking = rng.choice(takings)
@@ -98,12 +98,12 @@ def check(run: Run) -> None:
     if not isinstance(allocator, TakingBack):
         return
     begun = +allocator.open
-    known = Counter(each.plan.reason for each in run.cluster.revoking.by_name.values())
+    known = Counter(each.plan.reason for each in run.cluster.revocations.by_name.values())
     if begun != known:
         raise Broken(f"of what is taken back {begun - known} is forgotten, {known - begun} is over")
 
 
 def check_end(run: Run) -> None:
     """Nothing is taken back for ever."""
-    if run.cluster.revoking.by_name:
-        raise Broken(f"never over: {list(run.cluster.revoking.by_name.values())}")
+    if run.cluster.revocations.by_name:
+        raise Broken(f"never over: {list(run.cluster.revocations.by_name.values())}")

@@ -10,8 +10,8 @@ class Mute(Exception):
 
 def test_counts_and_keeps_the_last_reason():
     failures = Failures()
-    failures.note("f", ValueError("first"))
-    failures.note("f", KeyError("second"))
+    failures.record("f", ValueError("first"))
+    failures.record("f", KeyError("second"))
     assert failures.all() == {"f": Failure(2, """KeyError: "'second'\"""")}
     failures.forget("f")
     assert failures.of("f") is None
@@ -19,13 +19,13 @@ def test_counts_and_keeps_the_last_reason():
 
 def test_an_exception_that_cannot_be_shown_is_counted_all_the_same():
     failures = Failures()
-    failures.note("f", Mute())
+    failures.record("f", Mute())
     assert failures.all()["f"].count == 1
 
 
 def test_long_reasons_are_cut():
     failures = Failures()
-    failures.note("f", ValueError("x" * 10_000))
+    failures.record("f", ValueError("x" * 10_000))
     assert len(failures.all()["f"].reason) < 300
 
 

@@ -443,7 +443,7 @@ def test_refusals_from_a_flood_of_agents_and_ends_stay_bounded_in_memory():
     # The bound is a promise, and shows nowhere else.
     assert len(allocator._filters) <= 8
     assert len(allocator._filters._heap) <= 300
-    assert len(allocator._loose) <= 1
+    assert len(allocator._unblocked) <= 1
 
 
 def test_an_urgent_task_waits_behind_fifty_thousand_others():

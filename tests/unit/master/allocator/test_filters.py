@@ -1,6 +1,6 @@
 from itertools import count
 
-from master.allocator.filters import MAX_PER_AGENT, Book, Filters, blocked_until
+from master.allocator.filters import MAX_PER_AGENT, Filters, FilterTable, blocked_until
 from mesos_py.allocation import Refusal
 from mesos_py.resources import Resources
 
@@ -11,12 +11,12 @@ def refusal(until_s: float, text: str = "cpus:4", agent_id: str = "a") -> Refusa
     return Refusal("f", "*", agent_id, Resources.parse(text), until_s)
 
 
-def until(book: Book, text: str, now_s: float = NOW) -> float | None:
+def until(book: FilterTable, text: str, now_s: float = NOW) -> float | None:
     return blocked_until(book.get("a", []), Resources.parse(text), now_s)
 
 
 def test_blocks_what_was_refused_and_less_but_not_more():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110))
     assert until(book, "cpus:4") == 110
     assert until(book, "cpus:1") == 110
@@ -30,7 +30,7 @@ def test_the_same_bundle_blocks_without_comparing():
 
 
 def test_blocks_until_the_last_refusal_that_covers_it_ends():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(115, "cpus:3"))
@@ -41,7 +41,7 @@ def test_blocks_until_the_last_refusal_that_covers_it_ends():
 
 
 def test_a_refusal_that_adds_nothing_is_not_kept():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     filters.add(book, refusal(120, "cpus:4"))
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(110, "cpus:2"))
@@ -52,7 +52,7 @@ def test_a_refusal_that_adds_nothing_is_not_kept():
 
 
 def test_a_shorter_refusal_of_more_is_kept_beside_a_longer_one_of_less():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(110, "cpus:4"))
     assert until(book, "cpus:4") == 110
@@ -60,7 +60,7 @@ def test_a_shorter_refusal_of_more_is_kept_beside_a_longer_one_of_less():
 
 
 def test_the_one_that_ends_first_goes_when_there_are_too_many():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     for number in range(MAX_PER_AGENT):
         assert not filters.add(book, refusal(110 + number, f"cpus:{100 - number}"))
     assert filters.add(book, refusal(500, "cpus:1"))
@@ -70,7 +70,7 @@ def test_the_one_that_ends_first_goes_when_there_are_too_many():
 
 
 def test_due_takes_out_what_has_ended_and_leaves_the_rest():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(115, "cpus:9", agent_id="b"))
@@ -85,7 +85,7 @@ def test_due_takes_out_what_has_ended_and_leaves_the_rest():
 
 
 def test_cleared_books_and_dropped_agents_announce_no_end():
-    filters, mine, yours = Filters(), Book(), Book()
+    filters, mine, yours = Filters(), FilterTable(), FilterTable()
     filters.add(mine, refusal(110))
     filters.add(mine, refusal(120, agent_id="b"))
     filters.add(yours, refusal(130))
@@ -98,7 +98,7 @@ def test_cleared_books_and_dropped_agents_announce_no_end():
 
 
 def test_a_refusal_that_is_told_again_after_a_clear_counts_once():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     same = refusal(110)
     filters.add(book, same)
     filters.clear(book)
@@ -108,7 +108,7 @@ def test_a_refusal_that_is_told_again_after_a_clear_counts_once():
 
 
 def test_the_heap_does_not_grow_with_refusals_that_are_gone():
-    filters, book = Filters(), Book()
+    filters, book = Filters(), FilterTable()
     moment = count(1000)
     for _ in range(5000):
         filters.add(book, refusal(next(moment)))

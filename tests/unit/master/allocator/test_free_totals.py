@@ -1,10 +1,10 @@
-from master.allocator.free_totals import SHARED, UNCOUNTED, FreeSums, ReservedSums
+from master.allocator.free_totals import SHARED, UNCOUNTED, FreeTotals, ReservedTotals
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 
 def test_each_agent_counts_to_its_pool_with_what_was_said_last():
-    sums = FreeSums()
+    sums = FreeTotals()
     sums.put("a", SHARED, {"cpus": 4000, "mem": 100})
     sums.put("b", SHARED, {"cpus": 1000})
     sums.put("c", "role", {"cpus": 500})
@@ -15,7 +15,7 @@ def test_each_agent_counts_to_its_pool_with_what_was_said_last():
 
 
 def test_what_is_gone_or_uncounted_is_in_no_sum():
-    sums = FreeSums()
+    sums = FreeTotals()
     sums.put("a", SHARED, {"cpus": 4000})
     sums.put("a", UNCOUNTED, {"cpus": 4000})
     assert sums.pools() == {}
@@ -27,7 +27,7 @@ def test_what_is_gone_or_uncounted_is_in_no_sum():
 
 
 def test_roles_for_which_nothing_is_reserved_any_more_are_in_no_sum():
-    sums = ReservedSums()
+    sums = ReservedTotals()
     sums.put("a", Resources.parse_reserved("cpus(x):2;mem(x):5;cpus(y):1"))
     sums.put("b", Resources.parse_reserved("cpus(x):1"))
     assert sums.by_role() == {"x": {"cpus": 3000, "mem": 5000}, "y": {"cpus": 1000}}

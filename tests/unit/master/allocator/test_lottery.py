@@ -5,8 +5,8 @@ from itertools import permutations
 import pytest
 
 from master.allocator.drf import DrfAllocator
-from master.allocator.lottery import Drum, Lottery, LotteryAllocator, filled
-from master.allocator.rng import Dice
+from master.allocator.lottery import Lottery, LotteryAllocator, TicketPool, build_pool
+from master.allocator.rng import SplitMix64
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AllocatorOptions, FrameworkRow
 from mesos_py.policy import RolePolicy
@@ -47,10 +47,10 @@ def drawn(h: AllocatorHarness, rounds: int) -> Counter:
 
 def orders(weights: list[float], rounds: int) -> Counter:
     entries = [Contender(str(number), "r") for number in range(len(weights))]
-    drum = Drum(list(entries), weights)
+    drum = TicketPool(list(entries), weights)
     counts: Counter = Counter()
     for number in range(rounds):
-        found = drum.draw(Dice(3, number))
+        found = drum.draw(SplitMix64(3, number))
         counts["".join(one.framework_id for one in found if isinstance(one, Contender))] += 1
     return counts
 
@@ -83,7 +83,7 @@ def test_weights_at_the_ends_of_what_there_is_leave_nobody_out(weights):
 
 
 def test_an_empty_drum_gives_nothing():
-    assert list(Drum([], []).draw(Dice(1))) == []
+    assert list(TicketPool([], []).draw(SplitMix64(1))) == []
 
 
 # ---- The tree -----------------------------------------------------------------
@@ -222,10 +222,10 @@ def test_the_order_of_a_set_plays_no_part():
     roster = Roster(AllocatorOptions())
     for number in range(30):
         roster.change(FrameworkRow(f"f{number}", "", (f"r{number % 4}",)))
-    everybody = list(roster.everybody())
+    everybody = list(roster.all_contenders())
     drawn = []
     for only in (everybody, everybody[::-1], frozenset(everybody)):
-        lottery = Lottery(roster, filled(roster), 1, 0)
+        lottery = Lottery(roster, build_pool(roster), 1, 0)
         drawn.append([one.framework_id for one in lottery.walk(only, "a")])
     assert drawn[0] == drawn[1] == drawn[2]
     assert len(set(drawn[0])) == 30
@@ -236,9 +236,9 @@ def test_only_those_who_are_asked_for_and_contend_are_drawn():
     wanted = {("f", "a/b"), ("g", "a")}
     for name, active in (("f", True), ("g", False), ("h", True)):
         roster.change(FrameworkRow(name, "", ("a/b", "a"), active=active))
-    only = [one for one in roster.everybody() if (one.framework_id, one.role) in wanted]
+    only = [one for one in roster.all_contenders() if (one.framework_id, one.role) in wanted]
     assert len(only) == 2
-    lottery = Lottery(roster, filled(roster), 1, 0)
+    lottery = Lottery(roster, build_pool(roster), 1, 0)
     assert [(one.framework_id, one.role) for one in lottery.walk(only, "a")] == [("f", "a/b")]
     found = sorted((one.framework_id, one.role) for one in lottery.walk(None, "a"))
     assert found == [("f", "a"), ("f", "a/b"), ("h", "a"), ("h", "a/b")]
@@ -248,7 +248,7 @@ def test_what_is_left_of_an_agent_is_drawn_anew():
     roster = Roster(AllocatorOptions())
     for number in range(50):
         roster.change(FrameworkRow(f"f{number}", "", ("r",)))
-    lottery = Lottery(roster, filled(roster), 1, 0)
+    lottery = Lottery(roster, build_pool(roster), 1, 0)
     orders = [[one.framework_id for one in lottery.walk(None, "a")] for _ in range(3)]
     assert orders[0] != orders[1] != orders[2]
     lottery.charge(roster.contender("f1", "r"), None)  # type: ignore[arg-type]

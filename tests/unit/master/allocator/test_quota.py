@@ -26,7 +26,7 @@ def test_nothing_is_capped_where_nothing_is_said():
     assert not made
     made.begin(View(), {})
     assert made.caps("r", own=False) == {}
-    assert not made.owes
+    assert not made.has_unmet_guarantee
 
 
 def test_a_role_may_have_what_is_guaranteed_to_it_and_the_surplus():
@@ -66,8 +66,8 @@ def test_a_limit_too_low_for_all_guarantees_below_it_still_lets_them_in():
     }
     made = quota(100, policies)
     assert made.surplus("cpus") == (100, 2)
-    assert made.caps("r/x", own=False)["cpus"].most == 2
-    assert made.caps("r/z", own=False)["cpus"].most == 0
+    assert made.caps("r/x", own=False)["cpus"].maximum == 2
+    assert made.caps("r/z", own=False)["cpus"].maximum == 0
 
 
 def test_free_agents_of_its_own_are_had_by_the_role_and_those_above_it():
@@ -88,5 +88,5 @@ def test_what_cannot_be_told_of_a_role_stops_those_under_it_and_nobody_else():
     made = quota(10, policies, r=OSError("not now"))
     with pytest.raises(OSError, match="not now"):
         made.caps("r/x", own=False)
-    assert made.caps("s", own=False)["cpus"].most == 4
-    assert made.caps("t", own=False)["cpus"].most == 6, "all of it is kept"
+    assert made.caps("s", own=False)["cpus"].maximum == 4
+    assert made.caps("t", own=False)["cpus"].maximum == 6, "all of it is kept"

@@ -3,7 +3,7 @@ from dataclasses import replace
 
 import pytest
 
-from master.allocator.roles import GRANTS_KEPT, Contender, Roster
+from master.allocator.roles import MAX_RECENT_GRANTS, Contender, Roster
 from mesos_py.allocation import AllocatorOptions, FrameworkRow
 from mesos_py.constraints import Constraint, Host
 from mesos_py.errors import InvalidValue
@@ -30,13 +30,13 @@ def test_a_new_framework_competes_in_each_role(roster):
 
 def test_a_role_that_is_named_twice_counts_once(roster):
     assert roles(roster.change(replace(ROW, roles=("r", "r"))).woken) == ["r"]
-    assert roles(roster.remove("f").silenced) == ["r"]
+    assert roles(roster.remove("f").deactivated) == ["r"]
 
 
 def test_the_same_row_again_wakes_nobody(roster):
     roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
     shift = roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
-    assert (shift.woken, shift.silenced) == ([], [])
+    assert (shift.woken, shift.deactivated) == ([], [])
 
 
 @pytest.mark.parametrize(
@@ -53,19 +53,19 @@ def test_a_changed_row_wakes_those_for_whom_more_may_be_usable(roster, changes, 
     roster.change(ROW)
     shift = roster.change(replace(ROW, **changes))
     assert roles(shift.woken) == woken
-    assert shift.silenced == []
+    assert shift.deactivated == []
 
 
 def test_changes_of_one_that_does_not_compete_wake_nobody(roster):
     roster.change(replace(ROW, active=False))
     shift = roster.change(replace(ROW, active=False, gpu_capable=True))
-    assert (shift.woken, shift.silenced) == ([], [])
+    assert (shift.woken, shift.deactivated) == ([], [])
     assert roles(roster.change(replace(ROW, gpu_capable=True)).woken) == ["r", "s"]
 
 
 def test_suppression_is_by_role(roster):
     roster.change(ROW)
-    assert roles(roster.change(replace(ROW, suppressed=frozenset({"s"}))).silenced) == ["s"]
+    assert roles(roster.change(replace(ROW, suppressed=frozenset({"s"}))).deactivated) == ["s"]
     assert list(roster.roles["r"].contending) == ["f"]
     assert list(roster.roles["s"].contending) == []
     assert roles(roster.change(ROW).woken) == ["s"]
@@ -84,13 +84,13 @@ def test_coming_back_forgets_the_decline_but_not_the_last_grant(roster):
 
 def test_dropped_roles_and_removed_frameworks_leave_nothing(roster):
     roster.change(ROW)
-    assert roles(roster.change(replace(ROW, roles=("s",))).silenced) == ["r"]
+    assert roles(roster.change(replace(ROW, roles=("s",))).deactivated) == ["r"]
     assert list(roster.roles) == ["s"]
-    assert roles(roster.remove("f").silenced) == ["s"]
+    assert roles(roster.remove("f").deactivated) == ["s"]
     assert roster.roles == {}
     assert roster.row("f") is None
-    assert list(roster.everybody()) == []
-    assert roster.remove("f").silenced == []
+    assert list(roster.all_contenders()) == []
+    assert roster.remove("f").deactivated == []
 
 
 def test_a_dropped_contender_competes_no_more(roster):
@@ -201,13 +201,13 @@ def test_a_role_that_goes_takes_the_unnamed_ones_above_it_along(roster):
 
 
 def test_a_policy_of_one_above_stays_and_is_no_framework(roster):
-    roster.rule("a", RolePolicy(weight=2.0))
+    roster.set_policy("a", RolePolicy(weight=2.0))
     roster.change(replace(ROW, roles=("a/b",)))
     assert roster.tree["a/b"].parent.weight == 2.0
-    roster.rule("a", RolePolicy())
+    roster.set_policy("a", RolePolicy())
     assert list(roster.roles) == ["a/b"]
     assert list(roster.tree) == ["a", "a/b"]
-    roster.rule("a", RolePolicy(weight=3.0))
+    roster.set_policy("a", RolePolicy(weight=3.0))
     roster.remove("f")
     assert list(roster.tree) == ["a"]
 
@@ -244,9 +244,9 @@ def test_a_name_of_a_thousand_levels_is_a_path_like_any_other(roster):
 def test_of_very_many_grants_the_latest_are_remembered():
     contender = Contender("f", "*")
     some = Resources.parse("cpus:1")
-    for number in range(GRANTS_KEPT + 500):
-        contender.was_granted(f"a{number}", some)
-        contender.was_granted("often", some)
-    assert len(contender.granted) == GRANTS_KEPT
-    assert {"often", f"a{GRANTS_KEPT + 499}"} < contender.granted.keys()
+    for number in range(MAX_RECENT_GRANTS + 500):
+        contender.record_grant(f"a{number}", some)
+        contender.record_grant("often", some)
+    assert len(contender.granted) == MAX_RECENT_GRANTS
+    assert {"often", f"a{MAX_RECENT_GRANTS + 499}"} < contender.granted.keys()
     assert contender.granted_short == {}

@@ -1,7 +1,7 @@
 import pytest
 
 from master.allocator.roles import Contender, Roster
-from master.allocator.sorter import Ranking, Shares, dominant
+from master.allocator.sorter import DrfSorter, Shares, dominant
 from mesos_py.allocation import AllocatorOptions, FrameworkRow, Grant
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
@@ -33,13 +33,13 @@ class Stage:
         assert found is not None
         return found
 
-    def ranking(self) -> Ranking:
+    def ranking(self) -> DrfSorter:
         shares = Shares(self.cluster.cluster_total(), self.unfair)
         on_failure = self.failed.__setitem__
-        return Ranking(self.roster.root, self.cluster, shares, 1000, on_failure)
+        return DrfSorter(self.roster.root, self.cluster, shares, 1000, on_failure)
 
 
-def order(ranking: Ranking, only: list[Contender] | None = None) -> list[str]:
+def order(ranking: DrfSorter, only: list[Contender] | None = None) -> list[str]:
     return [contender.framework_id for contender in ranking.walk(only)]
 
 
@@ -98,7 +98,7 @@ def test_weights_divide_the_shares_of_roles():
         stage.holds(name, text, role)
     ranking = stage.ranking()
     assert order(ranking) == ["f", "g"]
-    why = ranking.why_behind(stage.contender("g", "s"), stage.contender("f", "r"))
+    why = ranking.explain_rank(stage.contender("g", "s"), stage.contender("f", "r"))
     assert why == "share 0.050 against 0.060"
 
 
@@ -150,9 +150,9 @@ def test_a_charge_moves_the_framework_and_its_role_back():
     ranking.charge(stage.contender("h", "s"), Resources.of(cpus=5))
     ranking.charge(stage.contender("h", "s"), Resources.of(mem=200))
     assert order(ranking) == ["g", "f", "h"]
-    why = ranking.why_behind(stage.contender("h", "s"), stage.contender("f", "r"))
+    why = ranking.explain_rank(stage.contender("h", "s"), stage.contender("f", "r"))
     assert why == "share 0.100 against 0.200"
-    why = ranking.why_behind(stage.contender("f", "r"), stage.contender("g", "r"))
+    why = ranking.explain_rank(stage.contender("f", "r"), stage.contender("g", "r"))
     assert why == "share 0.000 against 0.100"
 
 
@@ -197,7 +197,7 @@ def tree(*members: str, **weights: float) -> Stage:
     with "_" for a slash."""
     stage = Stage()
     for role, weight in weights.items():
-        stage.roster.rule(role.replace("_", "/"), RolePolicy(weight=weight))
+        stage.roster.set_policy(role.replace("_", "/"), RolePolicy(weight=weight))
     for member in members:
         name, role, *held = member.split()
         stage.framework(name, role)
@@ -295,7 +295,7 @@ def test_only_some_of_a_tree_are_walked_in_the_same_order(others):
 def test_why_one_comes_first_is_told_where_their_paths_part(mine, theirs, why):
     members = ("f a/x cpus:10", "g a/y cpus:2", "h b/x cpus:5", "i b/y", "j a", "k b/x", "l b/y")
     stage = tree(*members)
-    assert stage.ranking().why_behind(stage.contender(*mine), stage.contender(*theirs)) == why
+    assert stage.ranking().explain_rank(stage.contender(*mine), stage.contender(*theirs)) == why
 
 
 def test_positions_are_among_siblings():
@@ -326,7 +326,7 @@ def test_a_role_in_the_tree_whose_holdings_cannot_be_told_takes_only_those_below
         ranking = stage.ranking()
         ranking.charge(stage.contender(*pair), Resources.of(cpus=1))
         assert order(ranking) == ["h", "i", "j"]
-        why = ranking.why_behind(stage.contender(*pair), stage.contender("h", "a"))
+        why = ranking.explain_rank(stage.contender(*pair), stage.contender("h", "a"))
         assert why == "its record is valid"
 
 

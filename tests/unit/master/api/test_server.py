@@ -5,7 +5,7 @@ import asyncio
 import grpc
 import pytest
 
-from master.api.server import Leading, OperatorFront
+from master.api.server import LeaderState, OperatorRouter
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import NotLeader
 from mesos_py.transport import rpc
@@ -41,13 +41,13 @@ class Operator:
 
 @pytest.fixture
 def leading():
-    return Leading()
+    return LeaderState()
 
 
 @pytest.fixture
 def front(leading):
     metrics = [pb.Metric(name="master/leading", value=0)]
-    return OperatorFront(leading, {"port": "5050"}, lambda: metrics)
+    return OperatorRouter(leading, {"port": "5050"}, lambda: metrics)
 
 
 async def ask(front, kind):
@@ -83,13 +83,13 @@ async def test_all_else_is_sent_to_the_leader_as_far_as_it_is_known(front, leadi
         assert caught.value.code == grpc.StatusCode.FAILED_PRECONDITION
         assert caught.value.metadata[rpc.LEADER_KEY] == ("10.0.0.1:5050" if known else "")
     with pytest.raises(NotLeader):
-        leading.streams_now()
+        leading.require_streams()
 
 
 async def test_a_leadership_answers_itself_until_it_ends(front, leading):
     streams = object()
     leading.begin(streams, Operator())
-    assert leading.streams_now() is streams
+    assert leading.require_streams() is streams
     assert (await ask(front, Call.GET_TASKS)).type == op.Response.DONE
     chunks = [c.data async for c in front.ReadLog(agent_pb2.ReadLogRequest(), Context())]
     assert chunks == [b"x"]
@@ -105,18 +105,18 @@ OWN, OTHER = Address("10.0.0.1", 5050), Address("10.0.0.2", 5050)
 @pytest.mark.parametrize("detected", [None, OWN])
 async def test_newcomers_wait_while_this_master_may_be_about_to_lead(leading, detected):
     leading.own, leading.detected = OWN, detected
-    waiting = asyncio.create_task(leading.streams_soon())
+    waiting = asyncio.create_task(leading.wait_for_streams())
     await asyncio.sleep(0)
     assert not waiting.done()
     streams = object()
     leading.begin(streams, Operator())
     assert await waiting is streams
-    assert await leading.streams_soon() is streams
+    assert await leading.wait_for_streams() is streams
 
 
 async def test_newcomers_are_sent_on_as_soon_as_another_one_leads(leading):
     leading.own = OWN
-    waiting = asyncio.create_task(leading.streams_soon())
+    waiting = asyncio.create_task(leading.wait_for_streams())
     await asyncio.sleep(0)
     leading.detected = OTHER
     with pytest.raises(NotLeader) as caught:
@@ -125,6 +125,6 @@ async def test_newcomers_are_sent_on_as_soon_as_another_one_leads(leading):
 
 
 async def test_newcomers_do_not_wait_for_ever(leading, monkeypatch):
-    monkeypatch.setattr("master.api.server.SOON_S", 0.01)
+    monkeypatch.setattr("master.api.server.TERM_WAIT_S", 0.01)
     with pytest.raises(NotLeader):
-        await leading.streams_soon()
+        await leading.wait_for_streams()

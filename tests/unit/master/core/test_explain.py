@@ -164,7 +164,7 @@ def test_what_it_declined_itself(world):
 
 def test_reasons_keep_the_allocators_words_and_are_not_endless():
     skips = [Skip("filtered", f"web{n}: declined", f"m-S{n}") for n in range(25)]
-    found = explain._passed_over(skips)
+    found = explain._skip_findings(skips)
     assert found[0] == "web0: declined (filtered)"
     assert found[-1] == "5 more similar reasons"
     assert len(found) == 21

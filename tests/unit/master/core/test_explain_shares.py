@@ -45,13 +45,13 @@ def test_a_framework_stands_below_its_role_and_the_roles_above_that(world, alloc
         standing("a/b", "somebody else"),
     )
     record = world.cluster.frameworks[framework.id]
-    listed = explain.of_framework(world.cluster, record)
+    listed = explain.framework_standings(world.cluster, record)
     assert [(each.role, each.framework_id) for each in listed] == [
         ("a", ""),
         ("a/b", ""),
         ("a/b", framework.id),
     ]
-    assert explain.framework_sentences(world.cluster, record) == [
+    assert explain.share_findings(world.cluster, record) == [
         "role 'a' holds a share of 0.250, rank 1 of 1 roles, priority 7",
         "role 'a/b' holds a share of 0.250, 0.125 at weight 2, rank 1 of 1 roles",
         "in role 'a/b' it holds a share of 0.250, rank 2 of 3 frameworks, "
@@ -69,7 +69,7 @@ def test_of_a_role_those_below_it_are_listed_in_their_order(world, allocator):
         standing("a", "h", 1, 2),
         standing("b"),
     )
-    listed = explain.of_role(world.cluster, "a")
+    listed = explain.role_standings(world.cluster, "a")
     assert [(each.role, each.framework_id) for each in listed] == [
         ("a", ""),
         ("a/b", ""),

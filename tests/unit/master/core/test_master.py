@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from master.core.master import BEHIND_MOST_S, BEHIND_S, MANY_OFFERS, Master
+from master.core.master import MANY_OFFERS, MAX_POSTPONE_S, POSTPONE_S, Master
 from master.core.state.cluster import Options
 from mesos_py.allocation import Allocator, Failure, PolicyChanged
 from mesos_py.base.ids import MasterIds
@@ -211,7 +211,7 @@ def test_while_the_shell_is_behind_a_cycle_waits_but_not_for_ever():
         waited_s += due_s - world.clock.monotonic_s
         world.clock.advance(due_s - world.clock.monotonic_s)
         world.core.tick(world.clock.now(), behind=True)
-    assert BEHIND_S <= waited_s <= BEHIND_S + 0.03
+    assert POSTPONE_S <= waited_s <= POSTPONE_S + 0.03
     # The next one waits as long again.
     world.agent()
     world.clock.advance(0.01)
@@ -230,7 +230,7 @@ def test_it_waits_longer_while_many_answers_are_on_their_way():
     while not world.script.cycles:
         world.clock.advance(world.core.next_deadline_s() - world.clock.monotonic_s)
         world.core.tick(world.clock.now(), behind=True)
-    assert BEHIND_MOST_S <= world.clock.monotonic_s - begun_s <= BEHIND_MOST_S + 0.03
+    assert MAX_POSTPONE_S <= world.clock.monotonic_s - begun_s <= MAX_POSTPONE_S + 0.03
 
 
 def test_an_offer_whose_answer_may_be_unread_does_not_expire_but_not_for_ever():
@@ -301,7 +301,7 @@ def test_a_record_that_the_allocator_could_not_use_is_said_once_for_each_time():
     world = counting()
     world.script.failures = lambda: {"m-0000": Failure(world.failed, "RuntimeError: odd")}
     for world.failed in (1, 1, 2):
-        world.cluster.want_allocation(world.clock.now())
+        world.cluster.request_allocation(world.clock.now())
         world.settle()
     said = ("allocator-record-failed", {"record": "m-0000", "why": "RuntimeError: odd"})
     assert world.outbox.drops == [said, said]
@@ -446,7 +446,7 @@ def test_one_frameworks_broken_record_does_not_starve_the_others(world):
     broken, sound = world.framework("broken"), world.framework("sound")
     world.cluster.frameworks[broken.id].constraints = Broken()
     record = world.cluster.frameworks[broken.id]
-    world.cluster.tell_framework(record, world.clock.now())
+    world.cluster.publish_framework(record, world.clock.now())
     for _ in range(5):
         world.agent()
     world.settle()

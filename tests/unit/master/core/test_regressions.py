@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core.frameworks.status_updates import MAX_ENDED
+from master.core.frameworks.status_updates import MAX_TERMINAL_ACKS
 from master.core.state.cluster import Options
 from mesos_py.model.task_states import (
     TASK_FAILED,
@@ -227,12 +227,12 @@ def test_a_task_whose_order_was_lost_with_the_acknowledgement_of_its_namesake_is
 def test_the_acknowledged_ends_that_are_remembered_of_an_agent_are_bounded(world):
     agent = world.agent()
     framework = world.framework()
-    for number in range(MAX_ENDED + 1):
+    for number in range(MAX_TERMINAL_ACKS + 1):
         framework.start(f"t{number}")
         uuid = agent.report(f"t{number}", TASK_FINISHED, framework)
         framework.acknowledge(agent, f"t{number}", uuid)
-    ended = world.cluster.agents[agent.id].ended
-    assert len(ended) == MAX_ENDED
+    ended = world.cluster.agents[agent.id].terminal_acks
+    assert len(ended) == MAX_TERMINAL_ACKS
     assert (framework.id, "t0") not in ended
 
 

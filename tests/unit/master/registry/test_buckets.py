@@ -6,7 +6,7 @@ import pytest
 import zstandard
 
 from master.registry import buckets
-from master.registry.buckets import MAX_TRANSACTION, SPLIT_BYTES, Buckets, decoded
+from master.registry.buckets import MAX_TRANSACTION, SPLIT_BYTES, Buckets, decode
 from mesos_py.errors import InvalidValue, TooLarge
 from tests.kit.master.agents_records import agent_records
 
@@ -39,7 +39,7 @@ class Nodes:
             assert len(self.data) == len(self.buckets) == after
 
     def read(self) -> dict[str, bytes]:
-        again = decoded(self.data.items())
+        again = decode(self.data.items())
         assert again.sizes == self.buckets.sizes
         assert again.records() == self.buckets.records()
         return again.records()
@@ -176,7 +176,7 @@ def test_operations_that_fit_only_by_compression_still_go(nodes):
 
 
 def test_a_guess_that_was_too_low_is_halved(nodes, monkeypatch):
-    monkeypatch.setattr(Buckets, "_fitting", lambda self, operations: len(operations))
+    monkeypatch.setattr(Buckets, "_estimate_fitting", lambda self, operations: len(operations))
     nodes.write(*({f"agent/{n}": noise(200_000, n)} for n in range(10)))
     assert len(nodes.plans) > 2
     assert len(nodes.read()) == 10
@@ -207,7 +207,7 @@ def test_six_thousand_agents(nodes):
 
 
 def packed(begin: str, *keys: str) -> bytes:
-    return buckets._encoded(begin, dict.fromkeys(keys, b"x"))
+    return buckets._encode(begin, dict.fromkeys(keys, b"x"))
 
 
 @pytest.mark.parametrize(
@@ -217,17 +217,17 @@ def packed(begin: str, *keys: str) -> bytes:
 )
 def test_a_node_that_is_damaged_is_named(data):
     with pytest.raises(InvalidValue, match="registry: '000001': is damaged"):
-        decoded([("000000", packed("", "a")), ("000001", data)])
+        decode([("000000", packed("", "a")), ("000001", data)])
 
 
 def test_a_node_that_holds_something_else_is_named():
     with pytest.raises(InvalidValue, match="registry: '000000': is damaged"):
-        decoded([("000000", zstandard.compress(b"\xff\xff\xff"))])
+        decode([("000000", zstandard.compress(b"\xff\xff\xff"))])
 
 
 def test_a_node_with_another_name_is_damage():
     with pytest.raises(InvalidValue, match="registry: 'other': is damaged"):
-        decoded([("other", packed("", "a"))])
+        decode([("other", packed("", "a"))])
 
 
 @pytest.mark.parametrize(
@@ -245,8 +245,8 @@ def test_a_node_with_another_name_is_damage():
 )
 def test_buckets_that_do_not_join_are_damage(first, second, what):
     with pytest.raises(InvalidValue, match=what):
-        decoded([("000000", first), ("000001", second)])
+        decode([("000000", first), ("000001", second)])
 
 
 def test_no_buckets_are_no_records():
-    assert decoded([]).records() == {}
+    assert decode([]).records() == {}

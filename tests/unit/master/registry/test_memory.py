@@ -2,14 +2,14 @@
 
 import pytest
 
-from master.registry.memory import MemoryStorage, Shelf
+from master.registry.memory import MemoryState, MemoryStorage
 from tests.kit.master.storage_contract import StorageContract
 
 
 class TestMemory(StorageContract):
     @pytest.fixture
     def opening(self):
-        shelf = Shelf()
+        shelf = MemoryState()
         return lambda: MemoryStorage(shelf)
 
 

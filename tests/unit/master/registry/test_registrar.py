@@ -7,7 +7,7 @@ import pytest
 
 from master.registry import registrar
 from master.registry.base import Claimed, Storage
-from master.registry.memory import MemoryStorage, Shelf
+from master.registry.memory import MemoryState, MemoryStorage
 from master.registry.registrar import Registrar
 from mesos_py.base.clock import ManualClock
 from mesos_py.errors import InternalError, MesosPyError, Superseded, TooLarge, Unavailable
@@ -16,7 +16,7 @@ from mesos_py.errors import InternalError, MesosPyError, Superseded, TooLarge, U
 class Gated(Storage):
     """A storage in memory whose writes wait to be let through, or to fail."""
 
-    def __init__(self, shelf: Shelf, clock: ManualClock) -> None:
+    def __init__(self, shelf: MemoryState, clock: ManualClock) -> None:
         self.inner = MemoryStorage(shelf)
         self.clock = clock
         self.begun: asyncio.Queue[list] = asyncio.Queue()
@@ -50,7 +50,7 @@ class Desk:
     """A registrar with its queue, and what it has told its owner."""
 
     def __init__(self) -> None:
-        self.shelf = Shelf()
+        self.shelf = MemoryState()
         self.clock = ManualClock()
         self.storage = Gated(self.shelf, self.clock)
         self.writes: deque = deque()
@@ -211,7 +211,7 @@ async def test_figures(desk):
     await desk.settle()
     desk.ask({})
     await desk.settle()
-    figures = desk.registrar.figures
+    figures = desk.registrar.stats
     assert (figures.batches, figures.operations, figures.bytes) == (1, 2, 6)
     assert (figures.seconds, figures.last_seconds) == (0.25, 0.25)
 

@@ -107,7 +107,7 @@ def test_what_is_free_where_something_is_taken_back_is_kept_with_it():
     (found,) = h.round()
     assert len(found.task_ids) == 1
     assert isinstance(h.allocator, DrfAllocator)
-    assert h.allocator.revoker.progress.holds.kept("a")["cpus"] == 2000
+    assert h.allocator.revoker.progress.holds.total_held("a")["cpus"] == 2000
 
 
 def test_what_it_is_granted_of_what_is_reserved_for_it_is_not_lacking_on_the_next_agent():

@@ -17,4 +17,4 @@ def test_what_its_victim_could_have_of_what_is_free_is_not_used_for_the_next_bun
     (found,) = h.round()
     assert found.framework_id == "low"
     assert isinstance(h.allocator, DrfAllocator)
-    assert h.allocator.revoker.progress.holds.kept("a")["cpus"] == 500
+    assert h.allocator.revoker.progress.holds.total_held("a")["cpus"] == 500

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from master.api.http.coalescing import Batches
+from master.api.http.coalescing import Coalescer
 
 
 class Work:
@@ -33,7 +33,7 @@ async def asked(batches, key, make):
 
 
 async def test_who_comes_when_it_has_begun_gets_the_next_with_all_others():
-    batches, work = Batches(), Work()
+    batches, work = Coalescer(), Work()
     first = await asked(batches, "state", work.make)
     others = [await asked(batches, "state", work.make) for _ in range(10)]
     another = await asked(batches, "tasks", work.make)
@@ -46,7 +46,7 @@ async def test_who_comes_when_it_has_begun_gets_the_next_with_all_others():
 
 
 async def test_who_goes_takes_nothing_from_the_others():
-    batches, work = Batches(), Work()
+    batches, work = Coalescer(), Work()
     first = await asked(batches, "state", work.make)
     second = await asked(batches, "state", work.make)
     third = await asked(batches, "state", work.make)
@@ -57,7 +57,7 @@ async def test_who_goes_takes_nothing_from_the_others():
 
 
 async def test_what_fails_fails_for_those_who_waited_for_it_only():
-    batches, work = Batches(), Work()
+    batches, work = Coalescer(), Work()
 
     async def fail():
         await work.let.wait()

@@ -1,6 +1,6 @@
 """What clients of Mesos find in events beside what the core says."""
 
-from master.api.http.compat_fields import dressed, refined
+from master.api.http.compat_fields import supports_refinement, with_compat_fields
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
@@ -20,10 +20,12 @@ def dress(
     event: sched.Event,
     agent: pb.AgentInfo | None = AGENT,
     *,
-    newer_resources: bool = False,
-    ours: bool = False,
+    refined_resources: bool = False,
+    extensions: bool = False,
 ) -> sched.Event | None:
-    return dressed(event, {"a": agent}.get, newer_resources=newer_resources, ours=ours)
+    return with_compat_fields(
+        event, {"a": agent}.get, refined_resources=refined_resources, extensions=extensions
+    )
 
 
 def test_an_offer_says_where_the_agents_http_is() -> None:
@@ -53,15 +55,15 @@ def test_resources_that_are_not_reserved_have_the_role_star() -> None:
 
 
 def test_for_who_knows_refined_reservations_they_have_none() -> None:
-    told = dress(offers(), newer_resources=True)
+    told = dress(offers(), refined_resources=True)
     assert told is not None
     assert not any(r.HasField("role") for r in told.offers.offers[0].resources)
 
 
 def test_who_knows_refined_reservations() -> None:
-    assert not refined(pb.FrameworkInfo())
+    assert not supports_refinement(pb.FrameworkInfo())
     capability = Capability(type=Capability.RESERVATION_REFINEMENT)
-    assert refined(pb.FrameworkInfo(capabilities=[capability]))
+    assert supports_refinement(pb.FrameworkInfo(capabilities=[capability]))
 
 
 def inverse(*, leaves: bool) -> sched.Event:
@@ -84,7 +86,7 @@ def test_a_request_to_leave_an_agent_is_told_to_all() -> None:
 
 def test_a_revocation_is_told_to_those_who_know_of_it() -> None:
     assert dress(inverse(leaves=False)) is None
-    assert dress(inverse(leaves=False), ours=True) is not None
+    assert dress(inverse(leaves=False), extensions=True) is not None
 
 
 def test_all_else_is_as_it_is() -> None:

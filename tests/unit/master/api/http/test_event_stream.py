@@ -68,7 +68,7 @@ async def test_the_state_comes_first_and_then_what_happens(master):
         # Who leads no more ends the stream.
         master.operator.end()
         assert await client.chunk() == b""
-    assert master.world.cluster.news is None
+    assert master.world.cluster.observer is None
 
 
 def test_an_event_says_all_moments_of_a_framework_and_nothing_that_it_has():
@@ -111,7 +111,7 @@ async def test_the_core_tells_nothing_any_more_when_the_last_one_has_gone(master
         while len(master.operator.events):
             # Each request gives the server a chance to see who has gone.
             await master.call("GET_HEALTH")
-    assert master.world.cluster.news is None
+    assert master.world.cluster.observer is None
 
 
 @pytest.mark.parametrize(

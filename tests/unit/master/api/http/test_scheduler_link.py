@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from master.api.http.scheduler_link import Form, SchedulerLink
+from master.api.http.scheduler_link import EventFormat, SchedulerLink
 from master.api.runtime.links import Links
 from mesos_py.http.media import Media
 from mesos_py.http.recordio import Reader
@@ -16,8 +16,12 @@ from mesos_py.v1 import types_pb2 as pb
 Event = sched.Event
 
 
-def link(media: Media = Media.JSON, *, ours: bool = False, echoed: bool = False) -> SchedulerLink:
-    form = Form(media, ours=ours, newer_resources=False, echoed=echoed)
+def link(
+    media: Media = Media.JSON, *, extensions: bool = False, echoed: bool = False
+) -> SchedulerLink:
+    form = EventFormat(
+        media, extensions=extensions, refined_resources=False, heartbeat_after_event=echoed
+    )
     return SchedulerLink(1, "peer", Outbox(), form, "id", lambda agent_id: None)
 
 
@@ -40,10 +44,10 @@ def test_each_event_is_a_record() -> None:
 
 @pytest.mark.parametrize("kind", [Event.REFUSED, Event.STANDBY, Event.NEEDS, Event.GUARANTEE])
 def test_events_of_our_own_are_for_those_who_know_them(kind: Event.Type.ValueType) -> None:
-    for ours in (False, True):
-        to = link(ours=ours)
+    for extensions in (False, True):
+        to = link(extensions=extensions)
         to.put(Event(type=kind))
-        assert len(to.queue) == ours
+        assert len(to.queue) == extensions
 
 
 def test_a_heartbeat_follows_each_event_that_is_none() -> None:
@@ -72,7 +76,9 @@ def test_in_protobuf_what_is_zero_is_there_if_it_is_required() -> None:
 
 async def test_it_is_a_link_of_the_core_like_any_other() -> None:
     links = Links(10, 1000)
-    form = Form(Media.JSON, ours=False, newer_resources=False, echoed=False)
+    form = EventFormat(
+        Media.JSON, extensions=False, refined_resources=False, heartbeat_after_event=False
+    )
 
     def make(number: int, peer: str, queue: Outbox[bytes]) -> SchedulerLink:
         return SchedulerLink(number, peer, queue, form, "id", lambda agent_id: None)

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from master.api.http.server import HttpFront
-from master.api.server import Leading
+from master.api.http.server import MasterHttpServer
+from master.api.server import LeaderState
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.http.auth import Credentials
 from mesos_py.http.server import Limits
@@ -30,10 +30,10 @@ def other() -> MasterAddress:
 async def front(
     leader: Address | None, credentials: Credentials | None = None
 ) -> AsyncIterator[Connection]:
-    leading = Leading()
+    leading = LeaderState()
     leading.own, leading.own_http = OWN, Address("one", 5050)
     leading.detected = leader
-    made = HttpFront(leading, Limits(), credentials)
+    made = MasterHttpServer(leading, Limits(), credentials)
     await made.server.start("127.0.0.1", 0)
     try:
         async with connected(made.server.port) as client:

@@ -11,7 +11,7 @@ from master.api.http2.connection import CONNECTION_WINDOW, Connection
 from master.api.http2.flusher import Flusher
 from master.api.http2.frames import Code, frame
 from master.api.http2.stream import STREAM_WINDOW
-from master.api.runtime.fair_queue import Turns
+from master.api.runtime.fair_queue import FairQueue
 from mesos_py.transport import rpc
 
 METHOD = "/service/Method"
@@ -74,12 +74,12 @@ class Peer:
     """A connection as its client sees it, and who was told of its streams."""
 
     def __init__(self, budget_s=60):
-        self.turns = Turns(budget_s)
+        self.fair_queue = FairQueue(budget_s)
         self.receivers = {}
         self.paths = []
         self.lost_ones = []
         self.transport = Transport()
-        self.connection = Connection(self, Flusher(), self.turns)
+        self.connection = Connection(self, Flusher(), self.fair_queue)
         self.connection.connection_made(self.transport)
 
     def opened(self, stream, path, headers):
@@ -163,7 +163,7 @@ async def test_an_answer_begins_with_headers_and_ends_with_a_status(peer):
     stream.send(b"answer")
     stream.finish(frames.trailer(5, "not 100 %"))
     first, body, last, reset = peer.heard()
-    assert first == (frames.HEADERS, frames.END_HEADERS, 1, frames.ANSWER)
+    assert first == (frames.HEADERS, frames.END_HEADERS, 1, frames.RESPONSE_HEADERS)
     assert body == (frames.DATA, 0, 1, message(b"answer"))
     assert last[:3] == (frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, 1)
     assert b"grpc-status\x015" in last[3]
@@ -179,7 +179,7 @@ async def test_nothing_is_sent_beyond_the_windows(peer):
     stream.send(body)
     stream.finish(frames.trailer(0))
     sent = [f for f in peer.heard() if f[0] == frames.DATA]
-    assert sum(len(f[3]) for f in sent) == frames.FIRST_WINDOW
+    assert sum(len(f[3]) for f in sent) == frames.DEFAULT_WINDOW
     assert max(len(f[3]) for f in sent) <= frames.FRAME_BYTES
     assert not stream.ready
     peer.say(frame(frames.WINDOW_UPDATE, 0, 1, struct.pack(">I", 1_000_000)))
@@ -320,7 +320,7 @@ async def test_who_asks_on_and_reads_no_answer_is_cut_off(peer, monkeypatch):
 
 async def test_who_opens_a_stream_after_our_farewell_may_ask_another(peer):
     first = peer.open(1)
-    peer.connection.leave()
+    peer.connection.go_away()
     peer.say(headers(3), data(1, message(b"x")))
     assert list(peer.receivers) == [1]
     assert first.messages == [b"x"]
@@ -388,7 +388,7 @@ BROKEN = {
     "promise": (frame(frames.PUSH_PROMISE, 0, 1, bytes(4)), Code.PROTOCOL_ERROR),
     "settings cut": (frame(frames.SETTINGS, 0, 0, b"12345"), Code.FRAME_SIZE_ERROR),
     "window too wide": (
-        frame(frames.WINDOW_UPDATE, 0, 0, struct.pack(">I", frames.MOST)),
+        frame(frames.WINDOW_UPDATE, 0, 0, struct.pack(">I", frames.MAX_WINDOW)),
         Code.FLOW_CONTROL_ERROR,
     ),
     "endless headers": (
@@ -424,7 +424,7 @@ async def test_what_is_too_much_for_one_round_waits_unread(monkeypatch):
     receiver.received = received
     peer.say(*(data(1, message(bytes([n]))) for n in range(6)))
     assert len(receiver.messages) == 2
-    assert peer.turns.behind
+    assert peer.fair_queue.has_backlog
     peer.say(data(1, message(b"more")))
     assert not peer.transport.reading
     for _ in range(10):
@@ -434,12 +434,12 @@ async def test_what_is_too_much_for_one_round_waits_unread(monkeypatch):
 
 
 async def test_a_peer_that_does_not_answer_is_given_up(peer):
-    peer.connection.look()  # it has just said something
-    peer.connection.look()
+    peer.connection.check_keepalive()  # it has just said something
+    peer.connection.check_keepalive()
     assert [f[0] for f in peer.heard()] == [frames.PING]
     peer.say(frame(frames.PING, frames.ACK, 0, bytes(8)))
-    peer.connection.look()
+    peer.connection.check_keepalive()
     assert not peer.transport.aborted
-    peer.connection.look()
-    peer.connection.look()
+    peer.connection.check_keepalive()
+    peer.connection.check_keepalive()
     assert peer.transport.aborted

@@ -180,7 +180,7 @@ async def test_a_peer_that_reads_too_slowly_is_cut_off(master, client):
 
 
 async def test_who_comes_to_one_that_does_not_lead_is_sent_on(master, client):
-    leading = master._leading
+    leading = master._leader_state
     leading.end()
     leading.detected = parse_address("10.0.0.7:5050", "leader")
     call = agent_pb2_grpc.AgentServiceStub(client.channel).Connect()
@@ -193,7 +193,7 @@ async def test_who_comes_to_one_that_does_not_lead_is_sent_on(master, client):
 
 
 async def test_who_comes_a_little_too_early_is_waited_for(master, client):
-    leading = master._leading
+    leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()
     call = agent_pb2_grpc.AgentServiceStub(client.channel).Connect()
@@ -207,15 +207,15 @@ async def test_who_comes_a_little_too_early_is_waited_for(master, client):
 
 
 async def test_while_it_is_not_certain_nothing_is_taken_and_nothing_lost(master, client):
-    certainty = master._leadership.shell.certainty
-    certainty.doubt()
+    certainty = master._leadership.shell.lease
+    certainty.suspend()
     call = agent_pb2_grpc.AgentServiceStub(client.channel).Connect()
     await call.write(registration())
     reading = asyncio.create_task(call.read())
     done, _ = await asyncio.wait({reading}, timeout=0.05)
     assert not done
     assert not master._leadership.shell.core.cluster.agents
-    certainty.trust()
+    certainty.resume()
     assert (await reading).events[0].type == agent_pb2.Event.REGISTERED
     call.cancel()
 
@@ -227,7 +227,7 @@ async def test_last_words_count_although_the_peer_has_ended_its_side_in_a_time_o
     await call.write(subscription(failover_timeout=1000.0))
     first = await call.read()
     shell = master._leadership.shell
-    shell.certainty.doubt()
+    shell.lease.suspend()
     last = scheduler_pb2.Call(
         type=scheduler_pb2.Call.TEARDOWN,
         framework_id=first.events[0].subscribed.framework_id,
@@ -237,13 +237,13 @@ async def test_last_words_count_although_the_peer_has_ended_its_side_in_a_time_o
     reading = asyncio.create_task(read_to_the_end(call))
     done, _ = await asyncio.wait({reading}, timeout=0.05)
     assert not done
-    shell.certainty.trust()
+    shell.lease.resume()
     await reading
     assert not shell.core.cluster.frameworks
 
 
 async def test_who_has_said_all_before_it_is_known_who_leads_is_heard_as_well(master, client):
-    leading = master._leading
+    leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()
     call = agent_pb2_grpc.AgentServiceStub(client.channel).Connect()

@@ -3,7 +3,7 @@
 from prometheus_client.parser import text_string_to_metric_families
 
 from master.api.metrics.exporter import families, gauges, registry_families
-from master.registry.registrar import Figures
+from master.registry.registrar import RegistrarStats
 from mesos_py.telemetry.metrics import rendered
 from tests.kit.master.core import World
 
@@ -31,7 +31,7 @@ def test_gauges_and_counters_with_states_and_reasons_as_labels():
 
 
 def test_the_registry_has_numbers_of_its_own():
-    figures = Figures(batches=2, operations=5, bytes=70, seconds=0.5, last_seconds=0.125)
+    figures = RegistrarStats(batches=2, operations=5, bytes=70, seconds=0.5, last_seconds=0.125)
     text = rendered(registry_families(figures, 3)).decode()
     found = {
         sample.name.removeprefix("mesos_py_master_registry_"): sample.value

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from master.api.operator.events import MAX_SUBSCRIBERS, Events, Subscriber
+from master.api.operator.events import MAX_SUBSCRIBERS, EventPublisher, Subscriber
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
@@ -32,14 +32,14 @@ class Listener:
 class Scene:
     def __init__(self):
         self.world = World()
-        self.events = Events(lambda: self.world.cluster)
+        self.events = EventPublisher(lambda: self.world.cluster)
 
     def listener(self, **kind):
         return Listener(self.events, **kind)
 
     def watched(self):
         """Whether the core tells anything."""
-        return self.world.cluster.news is self.events
+        return self.world.cluster.observer is self.events
 
     def heard(self, listener):
         """What it was told since it was asked last: the kinds, and the events."""
@@ -162,8 +162,8 @@ async def test_what_was_there_before_is_not_told_as_new(scene):
     agent = world.agent()
     framework = world.framework()
     listener = scene.listener()
-    world.cluster.tell_agent(world.cluster.agents[agent.id], world.clock.now())
-    world.cluster.tell_framework(world.cluster.frameworks[framework.id], world.clock.now())
+    world.cluster.publish_agent(world.cluster.agents[agent.id], world.clock.now())
+    world.cluster.publish_framework(world.cluster.frameworks[framework.id], world.clock.now())
     assert scene.heard(listener)[0] == []
 
 

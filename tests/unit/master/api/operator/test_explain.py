@@ -17,7 +17,7 @@ def world():
 def told(framework) -> op.Response.Explain.Framework:
     world = framework.world
     record = world.cluster.frameworks[framework.id]
-    return explain.framework_answer(world.cluster, record, world.clock.now())
+    return explain.explain_framework(world.cluster, record, world.clock.now())
 
 
 def test_where_a_framework_stands_is_told_with_its_role_before_it(world):
@@ -47,7 +47,7 @@ def test_how_often_and_when_it_was_passed_over_is_told_by_reason(world):
 def test_a_role_is_told_with_what_is_below_it(world):
     framework = world.framework("f", role="web")
     world.settle()
-    answer = explain.role_answer(world.cluster, "web", world.clock.now())
+    answer = explain.explain_role(world.cluster, "web", world.clock.now())
     assert [(each.role, each.framework_id.value) for each in answer.standings] == [
         ("web", ""),
         ("web", framework.id),

@@ -8,7 +8,7 @@ from google.protobuf.duration_pb2 import Duration
 
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import OperatorService, Tenure
+from master.api.operator.service import OperatorService, TermInfo
 from master.api.runtime.shell import Shell
 from master.core.state.cluster import Options
 from mesos_py.v1 import operator_pb2 as op
@@ -29,7 +29,7 @@ class Scene:
         self.channels = AgentChannels()
         relay = LogRelay(self.channels)
         self.service = OperatorService(
-            self.shell, relay, UsageRelay(self.channels), {"port": "5050"}, Tenure(4.0, 5.0, 3)
+            self.shell, relay, UsageRelay(self.channels), {"port": "5050"}, TermInfo(4.0, 5.0, 3)
         )
 
     def agent_id(self):

@@ -8,7 +8,7 @@ import pytest
 
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import HANDLERS, OperatorService, Tenure
+from master.api.operator.service import HANDLERS, OperatorService, TermInfo
 from master.api.runtime.shell import Shell
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
 from mesos_py.resources import Resources
@@ -48,7 +48,7 @@ class Scene:
         self.channels = AgentChannels()
         self.usage = UsageRelay(self.channels)
         self.service = OperatorService(
-            self.shell, LogRelay(self.channels), self.usage, {"port": "5050"}, Tenure(4.0, 5.0, 3)
+            self.shell, LogRelay(self.channels), self.usage, {"port": "5050"}, TermInfo(4.0, 5.0, 3)
         )
 
     async def ask(self, kind, **fields):
@@ -455,7 +455,7 @@ async def test_a_log_comes_from_the_tasks_agent(scene):
     framework = scene.world.framework()
     framework.start("t1")
     scene.service = OperatorService(
-        scene.shell, Relay([b"a", b"b"]), scene.usage, {}, Tenure(0, 0, 1)
+        scene.shell, Relay([b"a", b"b"]), scene.usage, {}, TermInfo(0, 0, 1)
     )
     assert [chunk.data for chunk in await chunks(scene, "t1")] == [b"a", b"b"]
 
@@ -468,7 +468,7 @@ async def test_a_log_of_nothing_or_of_an_agent_that_is_away(scene):
     framework = scene.world.framework()
     framework.start("t1")
     scene.service = OperatorService(
-        scene.shell, Relay(Unavailable("agent is away")), scene.usage, {}, Tenure(0, 0, 1)
+        scene.shell, Relay(Unavailable("agent is away")), scene.usage, {}, TermInfo(0, 0, 1)
     )
     with pytest.raises(Aborted) as caught:
         await chunks(scene, "t1")

@@ -85,9 +85,9 @@ async def test_all_links_end_with_the_same_error_after_what_is_queued_or_at_once
 
 
 async def test_who_waits_for_the_last_link_is_told_when_it_is_gone(links):
-    await links.gone()
+    await links.wait_closed()
     first, second = links.open("a", never), links.open("b", never)
-    waiting = asyncio.create_task(links.gone())
+    waiting = asyncio.create_task(links.wait_closed())
     links.forget(first)
     await asyncio.sleep(0)
     assert not waiting.done()

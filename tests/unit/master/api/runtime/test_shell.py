@@ -5,7 +5,7 @@ from typing import Any, cast
 
 import pytest
 
-from master.api.runtime.leader_lease import Certainty
+from master.api.runtime.leader_lease import LeaderLease
 from master.api.runtime.shell import Shell
 from mesos_py.base.clock import Now
 
@@ -133,22 +133,22 @@ async def test_a_stopped_shell_wakes_nobody(shell):
 
 
 async def test_while_the_leadership_is_in_doubt_the_core_is_not_woken_and_what_is_due_stays_due():
-    certainty = Certainty()
+    certainty = LeaderLease()
     shell: Any = Shell(cast("Any", Core()), LoopClock(), certainty)
     due_s = shell.now().monotonic_s
-    certainty.doubt()
+    certainty.suspend()
     shell.core.deadlines = [due_s]
     shell.rearm()
     await rounds_until(lambda: armed_s(shell) > due_s)  # it has come, and looks again later
     assert shell.core.ticks == []
-    certainty.trust()
+    certainty.resume()
     await woken(shell)
     assert shell.core.ticks[0] >= due_s
     shell.stop()
 
 
 async def test_after_the_leadership_the_core_is_never_woken_again():
-    certainty = Certainty()
+    certainty = LeaderLease()
     shell: Any = Shell(cast("Any", Core()), LoopClock(), certainty)
     certainty.end()
     shell.core.deadlines = [shell.now().monotonic_s]

@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 
 from master.api.v0 import json_models
-from master.api.v0.pages import About, Pages, Wanted
+from master.api.v0.pages import MasterSummary, Pages, TaskQuery
 from master.core.agents import decommission
 from mesos_py.http.json_models import amounts
 from mesos_py.resources import Resources
@@ -18,7 +18,7 @@ from tests.kit.master.core import World
 from tests.kit.master.reserving import create, volume
 
 AS_JSON = partial(MessageToDict, preserving_proto_field_name=True)
-ABOUT = About(
+ABOUT = MasterSummary(
     version="1.2.3",
     id="m",
     hostname="head",
@@ -169,27 +169,27 @@ async def test_the_summary_counts_states_by_framework_and_agent(world, agent, fr
     assert summary["hostname"] == "head"
     [of_agent], [of_framework] = summary["slaves"], summary["frameworks"]
     for each in (of_agent, of_framework):
-        counted = {name: each[name] for name in json_models.COUNTED}
-        assert counted == dict.fromkeys(json_models.COUNTED, 0) | {
+        counted = {name: each[name] for name in json_models.SUMMARY_STATES}
+        assert counted == dict.fromkeys(json_models.SUMMARY_STATES, 0) | {
             "TASK_RUNNING": 1,
             "TASK_STAGING": 1,
         }
     assert of_agent["framework_ids"] == [framework.id]
     assert of_framework["slave_ids"] == [agent.id]
-    assert set(of_framework) == keys(SUMMARY_KEYS) | {*json_models.COUNTED, "slave_ids"}
+    assert set(of_framework) == keys(SUMMARY_KEYS) | {*json_models.SUMMARY_STATES, "slave_ids"}
 
 
 @pytest.mark.parametrize(
     ("wanted", "found"),
     [
-        (Wanted(), ["t3", "t2", "t1"]),
-        (Wanted(newest=False), ["t1", "t2", "t3"]),
-        (Wanted(limit=1), ["t3"]),
-        (Wanted(limit=0), []),
-        (Wanted(offset=1, limit=1), ["t2"]),
-        (Wanted(offset=9), []),
-        (Wanted(task_id="t2"), ["t2"]),
-        (Wanted(framework_id="nobody"), []),
+        (TaskQuery(), ["t3", "t2", "t1"]),
+        (TaskQuery(newest=False), ["t1", "t2", "t3"]),
+        (TaskQuery(limit=1), ["t3"]),
+        (TaskQuery(limit=0), []),
+        (TaskQuery(offset=1, limit=1), ["t2"]),
+        (TaskQuery(offset=9), []),
+        (TaskQuery(task_id="t2"), ["t2"]),
+        (TaskQuery(framework_id="nobody"), []),
     ],
 )
 async def test_tasks_come_in_the_order_of_their_first_statuses(

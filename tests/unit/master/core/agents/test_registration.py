@@ -87,9 +87,7 @@ def test_a_change_of_a_known_agent_keeps_what_others_put_into_the_record(world):
         found.deactivated = True
 
     now = world.clock.now()
-    registry_record.change(
-        world.cluster, agent.id, deactivate, registry_record.nothing_follows, now
-    )
+    registry_record.change(world.cluster, agent.id, deactivate, registry_record.noop, now)
     agent.info.port += 1
     world.stored()
     agent.register()
@@ -365,7 +363,7 @@ def mark_gone(world, agent_id, since_wall_s):
         found.gone_time.nanoseconds = int(since_wall_s * 1e9)
 
     now = world.clock.now()
-    registry_record.change(world.cluster, agent_id, alter, registry_record.nothing_follows, now)
+    registry_record.change(world.cluster, agent_id, alter, registry_record.noop, now)
     registry_record.remember_gone(world.cluster, agent_id, since_wall_s, now)
 
 

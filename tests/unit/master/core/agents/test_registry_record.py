@@ -24,7 +24,7 @@ def test_a_change_keeps_the_other_fields_and_is_read_at_once():
     def put_info(record):
         record.info.hostname = "web1"
 
-    registry_record.change(world.cluster, "a1", put_info, registry_record.nothing_follows, now)
+    registry_record.change(world.cluster, "a1", put_info, registry_record.noop, now)
     registry_record.change(world.cluster, "a1", altered(deactivated=True), done.append, now)
     found = registry_record.record_of(world.cluster, "a1")
     assert found is not None
@@ -39,7 +39,7 @@ def test_what_is_read_is_a_copy():
     world = World(Options(durable=True))
     now = world.clock.now()
     registry_record.change(
-        world.cluster, "a1", altered(deactivated=True), registry_record.nothing_follows, now
+        world.cluster, "a1", altered(deactivated=True), registry_record.noop, now
     )
     found = registry_record.record_of(world.cluster, "a1")
     assert found is not None
@@ -54,7 +54,7 @@ def test_a_record_that_is_removed_is_gone_for_later_decisions_before_it_is_store
     done: list[Any] = []
     now = world.clock.now()
     registry_record.change(
-        world.cluster, "a1", altered(deactivated=True), registry_record.nothing_follows, now
+        world.cluster, "a1", altered(deactivated=True), registry_record.noop, now
     )
     world.stored()
     registry_record.remove(world.cluster, "a1", done.append, now)

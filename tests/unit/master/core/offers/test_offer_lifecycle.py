@@ -36,7 +36,7 @@ def scripted():
 
 def grant(world, framework, agent, text, role="*"):
     world.script.grants.append(Grant(framework.id, role, agent.id, Resources.parse(text)))
-    world.cluster.want_allocation(world.clock.now())
+    world.cluster.request_allocation(world.clock.now())
 
 
 # ---- What an offer says ----------------------------------------------------------
@@ -132,7 +132,7 @@ def test_a_grant_to_somebody_who_is_not_there_is_dropped_and_the_agent_looked_at
         case "role":
             to = Grant(framework.id, "web", agent.id, to.resources)
     scripted.script.grants.append(to)
-    scripted.cluster.want_allocation(scripted.clock.now())
+    scripted.cluster.request_allocation(scripted.clock.now())
     assert framework.offers() == []
     assert scripted.outbox.drops[-1][0] == "grant-stale"
     assert scripted.cluster.offers == {}

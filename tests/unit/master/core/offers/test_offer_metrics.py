@@ -4,7 +4,7 @@ import pytest
 
 from master.core.offers import offer_metrics
 from master.core.state.cluster import Options
-from master.core.state.records import OfferNumbers
+from master.core.state.records import OfferStats
 from mesos_py.v1 import scheduler_pb2 as sched
 from tests.kit.master.core import World
 
@@ -27,8 +27,8 @@ def test_each_end_of_an_offer_is_counted_with_the_time_of_its_answer(world):
     (offer,) = framework.offers()
     world.advance(0.25)
     framework.launch(offer, world.task("t", text="cpus:1;mem:100"))
-    numbers = world.cluster.offer_numbers["web"]
-    assert numbers == record(framework).numbers["web"]
+    numbers = world.cluster.offer_stats["web"]
+    assert numbers == record(framework).offer_stats["web"]
     assert (numbers.sent, numbers.declined, numbers.accepted) == (2, 1, 1)
     # Offers wait until the window of allocation has passed, and so are younger by it.
     assert numbers.answer_s == pytest.approx(0.75, abs=0.05)
@@ -40,7 +40,7 @@ def test_an_offer_that_expires_is_rescinded_too_and_is_no_answer(world):
     framework = world.framework("a", role="web")
     framework.offers()
     world.advance(10.5)
-    numbers = record(framework).numbers["web"]
+    numbers = record(framework).offer_stats["web"]
     assert (numbers.expired, numbers.rescinded, numbers.answer_s) == (1, 1, 0.0)
 
 
@@ -50,12 +50,12 @@ def test_what_a_role_has_seen_outlives_its_frameworks(world):
     framework.offers()
     framework.call(type=sched.Call.TEARDOWN)
     assert not world.cluster.frameworks
-    assert world.cluster.offer_numbers["web"].sent == 1
+    assert world.cluster.offer_stats["web"].sent == 1
 
 
 def test_roles_that_nobody_has_any_more_are_forgotten_before_there_are_too_many(world):
-    old = {f"r{number}": OfferNumbers(sent=1) for number in range(offer_metrics.MAX_ROLES)}
-    world.cluster.offer_numbers.update(old)
+    old = {f"r{number}": OfferStats(sent=1) for number in range(offer_metrics.MAX_ROLES)}
+    world.cluster.offer_stats.update(old)
     world.agent(resources="cpus:1;mem:100")
     world.framework("a", role="web").offers()
-    assert list(world.cluster.offer_numbers) == ["web"]
+    assert list(world.cluster.offer_stats) == ["web"]

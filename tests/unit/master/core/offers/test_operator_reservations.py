@@ -91,7 +91,7 @@ def test_what_runs_is_not_touched(world, agent):
 
 
 def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, world, agent):
-    monkeypatch.setattr(resource_operations, "MAX_NAMES", 3)
+    monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 3)
     monkeypatch.setattr(resource_operations, "conversion_of", None)
     large = reserve(TWO, source=TWO)
     large.reserve.source.extend(3 * TWO.to_proto())

@@ -293,7 +293,7 @@ def test_what_is_left_is_refused_but_for_the_amounts_that_were_made(world, agent
     ],
 )
 def test_what_was_offered_and_is_left_is_refused(left, offered, refused):
-    made = resource_operations.without_fresh(free_total(left), free_total(offered))
+    made = resource_operations.originally_offered(free_total(left), free_total(offered))
     assert made == free_total(refused)
 
 
@@ -334,7 +334,7 @@ def read(monkeypatch):
 
 
 def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, agent, framework, read):
-    monkeypatch.setattr(resource_operations, "MAX_NAMES", 3)
+    monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 3)
     (offer,) = framework.offers()
     large = reserve(TWO)
     large.reserve.resources.extend(3 * TWO.to_proto())
@@ -346,7 +346,7 @@ def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, agent, f
 
 
 def test_the_operations_of_a_call_name_so_many_together(monkeypatch, agent, framework, read):
-    monkeypatch.setattr(resource_operations, "MAX_NAMED", 3)
+    monkeypatch.setattr(resource_operations, "MAX_RESOURCES_PER_CALL", 3)
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO), unreserve(TWO), reserve(TWO), unreserve(TWO)])
     (refusal,) = framework.refusals()
@@ -361,7 +361,7 @@ def labelled(number, **scalars):
 def test_an_agent_has_so_many_amounts_that_are_reserved_in_different_ways(
     monkeypatch, agent, framework
 ):
-    monkeypatch.setattr(resource_operations, "MAX_NAMES", 2)
+    monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 2)
     (offer,) = framework.offers()
     operations = [reserve(labelled(number, cpus=1)) for number in (1, 2, 3, 2)]
     operations += [unreserve(labelled(1, cpus=1)), reserve(labelled(3, cpus=1))]
@@ -375,7 +375,7 @@ def test_an_agent_has_so_many_amounts_that_are_reserved_in_different_ways(
 def test_a_part_of_a_refined_reservation_that_is_unreserved_is_one_more_amount(
     monkeypatch, world, agent
 ):
-    monkeypatch.setattr(resource_operations, "MAX_NAMES", 1)
+    monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 1)
     framework = world.framework("r", role="ads/x", capabilities=REFINES)
     stack = (*by("ads"), *by("ads/x"))
     refined = amount(stack, cpus=2)

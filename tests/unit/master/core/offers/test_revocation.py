@@ -128,14 +128,14 @@ def test_maintenance_and_revocation_are_answered_apart(scene):
     cluster = scene.world.cluster
     record = cluster.agents[scene.agent.id]
     record.unavailability = pb.Unavailability(start=pb.TimeInfo(nanoseconds=10**18))
-    cluster.tell_agent(record, scene.world.clock.now())
+    cluster.publish_agent(record, scene.world.clock.now())
     scene.take_back("cpus:1", "t1")
     offers = scene.asked()
     (leave,) = [offer for offer in offers if offer.HasField("unavailability")]
     (give,) = [offer for offer in offers if offer.HasField("revocation")]
     assert not leave.HasField("revocation")
     scene.accept(leave)
-    assert cluster.revoking.by_offer.keys() == {give.id.value}
+    assert cluster.revocations.by_offer.keys() == {give.id.value}
     scene.accept(give)
     assert cluster.inverse.statuses[scene.agent.id, scene.framework.id].status == 2
 
@@ -160,7 +160,7 @@ def test_at_the_deadline_chosen_tasks_are_killed_with_the_reason(scene):
     scene.end("t1")
     scene.end("t2")
     assert scene.ends() == [(("t1", "t2"), True)]
-    assert offer.id.value not in scene.world.cluster.revoking.by_offer
+    assert offer.id.value not in scene.world.cluster.revocations.by_offer
     assert scene.counters["tasks_preempted"] == 2
 
 

@@ -40,7 +40,7 @@ def test_it_is_void_at_once_for_a_framework_that_has_ended(scene):
     scene.ends()
     scene.framework.call(type=Call.TEARDOWN)
     scene.world.script.plans.append(plan)
-    scene.world.cluster.want_allocation(scene.world.clock.now())
+    scene.world.cluster.request_allocation(scene.world.clock.now())
     scene.world.settle()
     assert scene.ends() == [(("t1",), False)]
     assert scene.counters["dropped/revocation-stale"] == 1
@@ -54,7 +54,7 @@ def test_an_agent_that_is_lost_gives_nothing_back(scene, when):
     scene.agent.disconnect()
     scene.world.advance(80)
     assert scene.ends() == [(("t1",), False)]
-    assert not scene.world.cluster.revoking.by_name
+    assert not scene.world.cluster.revocations.by_name
     assert ("revoke", "m-O1") not in scene.world.cluster.timers
 
 

@@ -268,7 +268,7 @@ def test_an_agent_that_knows_no_volumes_is_not_sent_any(world):
 
 
 def test_what_an_agent_has_to_say_of_volumes_is_bounded(monkeypatch, agent, framework):
-    monkeypatch.setattr(resource_operations, "MAX_NAMES", 3)
+    monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 3)
     volumes = [create(mine(10, f"v{number}")) for number in range(3)]
     framework.accept([offered(framework)], [reserve(DISK), *volumes], refuse_s=0)
     (refusal,) = framework.refusals()
@@ -304,7 +304,7 @@ def test_a_call_of_many_volumes_looks_at_few_closely(monkeypatch, world, agent, 
     ],
 )
 def test_a_volume_of_another_size_is_fresh(left, was, refused):
-    assert resource_operations.without_fresh(left, was) == refused
+    assert resource_operations.originally_offered(left, was) == refused
 
 
 # ---- Tasks -----------------------------------------------------------------------------
@@ -479,7 +479,7 @@ def test_of_each_operation_that_was_not_done_its_own_reason_is_told(
     agent.register(not_done=[first, second], reserved=there.to_proto())
     (told,) = statuses(framework)
     assert (told.operation_id.value, told.state) == ("c1", pb.OPERATION_DROPPED)
-    assert told.message == "there matches"
+    assert told.message == "there is one"
 
 
 def test_tasks_on_a_volume_that_never_arrived_are_dropped(world, agent):

@@ -25,7 +25,7 @@ def told(framework):
 
 def change(world):
     """Something happens that lets the master allocate."""
-    world.cluster.want_allocation(world.clock.now())
+    world.cluster.request_allocation(world.clock.now())
     world.settle()
 
 
@@ -93,11 +93,11 @@ def test_of_many_that_subscribe_at_once_the_later_ones_are_told_a_moment_after(w
             return {"cpus": 1000}
 
     world.script.guaranteed = Known()
-    frameworks = [world.framework(str(n)) for n in range(guarantees.AT_ONCE + 5)]
-    assert world.script.asked_guarantees == guarantees.AT_ONCE
+    frameworks = [world.framework(str(n)) for n in range(guarantees.MAX_LOOKUPS + 5)]
+    assert world.script.asked_guarantees == guarantees.MAX_LOOKUPS
     world.advance(3)
     heard = [told(framework) for framework in frameworks]
-    assert heard == [[]] * guarantees.AT_ONCE + [["cpus:1"]] * 5
+    assert heard == [[]] * guarantees.MAX_LOOKUPS + [["cpus:1"]] * 5
 
 
 def test_an_allocator_that_fails_to_say_costs_nobody_his_subscription(world):

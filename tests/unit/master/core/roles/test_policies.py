@@ -55,10 +55,10 @@ class Scene:
 
     def refused(self, *changes, error=InvalidValue, **how):
         """The text of the refusal, after which nothing has changed."""
-        before = dict(self.c.policies), dict(self.c.decided_policies)
+        before = dict(self.c.policies), dict(self.c.latest_policies)
         with pytest.raises(error) as caught:
             self.say(*changes, **how)
-        assert (self.c.policies, self.c.decided_policies) == before
+        assert (self.c.policies, self.c.latest_policies) == before
         assert self.world.outbox.writes == []
         assert caught.value.fields["field"] in caught.value.message
         return caught.value.message
@@ -90,7 +90,7 @@ def test_fields_that_are_named_are_replaced_and_the_others_stay(scene):
         need_limit={"mem": 1000},
         agents=frozenset({"h0"}),
     )
-    assert scene.c.policies == scene.c.decided_policies == {"web": expected}
+    assert scene.c.policies == scene.c.latest_policies == {"web": expected}
 
 
 def test_without_fields_all_of_it_is_replaced(scene):
@@ -104,7 +104,7 @@ def test_a_policy_that_says_nothing_has_no_records(scene):
     scene.say(change("web", weight=2.0, guarantee={"cpus": 1}))
     assert sorted(scene.records()) == ["role/web", "weight/web"]
     scene.say(change("web"))
-    assert scene.c.policies == scene.c.decided_policies == scene.records() == {}
+    assert scene.c.policies == scene.c.latest_policies == scene.records() == {}
 
 
 def test_a_guarantee_of_nothing_says_nothing_and_a_limit_of_nothing_does(scene):
@@ -307,7 +307,7 @@ def test_a_master_that_dies_in_the_middle_leaves_all_of_it_or_nothing(scene, arr
         if arrived
         else {"a": RolePolicy(weight=2.0), "b": RolePolicy(priority=1)}
     )
-    assert successor.cluster.policies == successor.cluster.decided_policies == expected
+    assert successor.cluster.policies == successor.cluster.latest_policies == expected
 
 
 def test_all_that_can_be_said_is_recovered(scene):

@@ -1,6 +1,6 @@
 """Which agents are at an address."""
 
-from master.core.state.address_index import Places
+from master.core.state.address_index import AddressIndex
 from mesos_py.v1 import types_pb2 as pb
 
 
@@ -9,7 +9,7 @@ def info(port=1, ip="127.0.0.1", hostname="web1"):
 
 
 def test_agents_are_found_at_their_address_and_nowhere_else():
-    places = Places()
+    places = AddressIndex()
     places.put("a", info())
     places.put("b", info())
     places.put("c", info(port=2))
@@ -20,7 +20,7 @@ def test_agents_are_found_at_their_address_and_nowhere_else():
 
 
 def test_an_agent_that_moves_or_ends_leaves_nothing_behind():
-    places = Places()
+    places = AddressIndex()
     places.put("a", info())
     places.put("a", info(port=2))
     places.put("a", info(port=2))
@@ -28,10 +28,10 @@ def test_an_agent_that_moves_or_ends_leaves_nothing_behind():
     places.forget("a")
     places.forget("a")
     assert places.at(info(port=2)) == []
-    assert (places._at, places._place_of) == ({}, {})
+    assert (places._at, places._address_of) == ({}, {})
 
 
 def test_an_address_without_a_port_is_nobodys():
-    places = Places()
+    places = AddressIndex()
     places.put("a", info(port=0))
     assert places.at(info(port=0)) == []

@@ -42,8 +42,8 @@ def test_a_holder_settles_once():
     framework.call(type=sched.Call.TEARDOWN)
     c, now = world.cluster, world.clock.now()
     assert c.lingers(agent.id, framework.id, "task", "t1")
-    assert c.settle(agent.id, framework.id, "task", "t1", now)
-    assert not c.settle(agent.id, framework.id, "task", "t1", now)
+    assert c.release_lingering(agent.id, framework.id, "task", "t1", now)
+    assert not c.release_lingering(agent.id, framework.id, "task", "t1", now)
     assert not c.lingers(agent.id, framework.id, "task", "t1")
     assert c.ledger.allocated(agent.id) == EMPTY
     world.check()
@@ -56,9 +56,9 @@ def test_only_what_is_in_the_history_is_recalled():
     framework.start("t1")
     uuid = agent.report("t1", pb.TASK_FINISHED, framework)
     framework.acknowledge(agent, "t1", uuid)
-    assert world.cluster.recall(record, "elsewhere", "t1") is None
-    assert world.cluster.recall(record, agent.id, "t2") is None
-    task = world.cluster.recall(record, agent.id, "t1")
+    assert world.cluster.restore_completed(record, "elsewhere", "t1") is None
+    assert world.cluster.restore_completed(record, agent.id, "t2") is None
+    task = world.cluster.restore_completed(record, agent.id, "t1")
     assert task is not None
     assert not record.completed_tasks
     ended_s = task.ended_wall_s

@@ -15,12 +15,12 @@ def agent(hostname="web1", ip="10.0.0.1"):
 
 
 def scheduled(*windows, now=None):
-    return Machines(machines.scheduled(now or Machines(), mt.Schedule(windows=windows)))
+    return Machines(machines.with_schedule(now or Machines(), mt.Schedule(windows=windows)))
 
 
 def down(*entries, rest=()):
     found = scheduled(window(*entries, *rest))
-    return Machines(machines.started(found, entries))
+    return Machines(machines.with_machines_down(found, entries))
 
 
 # ---- Which agents ----------------------------------------------------------------------------
@@ -70,7 +70,7 @@ def test_of_several_entries_the_earliest_counts():
 
 def test_of_several_entries_one_that_is_down_counts():
     found = scheduled(window("web1", start_s=50), window(machine("", "10.0.0.1"), start_s=40))
-    found = Machines(machines.started(found, [machine("web1")]))
+    found = Machines(machines.with_machines_down(found, [machine("web1")]))
     assert found.is_down(agent())
 
 
@@ -126,33 +126,33 @@ def test_a_machine_that_is_down_must_stay_in_the_schedule():
 def test_only_scheduled_machines_can_be_taken_down_and_once():
     found = scheduled(window("a", "b"))
     with pytest.raises(InvalidValue, match="'c': is not in the schedule"):
-        machines.started(found, [machine("c")])
+        machines.with_machines_down(found, [machine("c")])
     with pytest.raises(InvalidValue, match="machines: 'a': is named twice"):
-        machines.started(found, [machine("a"), machine("a")])
+        machines.with_machines_down(found, [machine("a"), machine("a")])
     with pytest.raises(InvalidValue, match="at least one machine"):
-        machines.started(found, [])
-    found = Machines(machines.started(found, [machine("a")]))
+        machines.with_machines_down(found, [])
+    found = Machines(machines.with_machines_down(found, [machine("a")]))
     assert [each.mode for each in found] == [MODE.DOWN, MODE.DRAINING]
     with pytest.raises(InvalidValue, match="'a': is already down"):
-        machines.started(found, [machine("a")])
+        machines.with_machines_down(found, [machine("a")])
 
 
 def test_a_machine_that_is_back_is_in_no_window():
     now = down(machine("a"), rest=[machine("b")])
-    found = Machines(machines.stopped(now, [machine("A")]))
+    found = Machines(machines.with_machines_up(now, [machine("A")]))
     assert [each.id.hostname for each in found] == ["b"]
     assert [list(each.machine_ids) for each in found.record.schedule.windows] == [[machine("b")]]
 
 
 def test_a_window_without_machines_goes():
-    now = Machines(machines.started(scheduled(window("a"), window("b")), [machine("a")]))
-    found = Machines(machines.stopped(now, [machine("a")]))
+    now = Machines(machines.with_machines_down(scheduled(window("a"), window("b")), [machine("a")]))
+    found = Machines(machines.with_machines_up(now, [machine("a")]))
     assert len(found.record.schedule.windows) == 1
-    assert not Machines(machines.stopped(down(machine("a")), [machine("a")]))
+    assert not Machines(machines.with_machines_up(down(machine("a")), [machine("a")]))
 
 
 def test_only_machines_that_are_down_can_be_back():
     with pytest.raises(InvalidValue, match="'a': is not down"):
-        machines.stopped(scheduled(window("a")), [machine("a")])
+        machines.with_machines_up(scheduled(window("a")), [machine("a")])
     with pytest.raises(InvalidValue, match=r"'c 10\.0\.0\.1': is not down"):
-        machines.stopped(Machines(), [machine("c", "10.0.0.1")])
+        machines.with_machines_up(Machines(), [machine("c", "10.0.0.1")])

@@ -4,7 +4,7 @@ import pytest
 
 from master.allocator.drf import DrfAllocator
 from master.core.state.cluster import Options
-from master.core.state.offer_timeout import DUTY, Patience
+from master.core.state.offer_timeout import MAX_DUTY_CYCLE, OfferTimeout
 from mesos_py.allocation import FrameworkChanged
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.policy import RolePolicy
@@ -21,7 +21,7 @@ def rescinded(framework):
 
 
 def test_the_time_doubles_up_to_the_most():
-    patience = Patience(2.0, 30.0)
+    patience = OfferTimeout(2.0, 30.0)
     given = []
     for _ in range(6):
         given.append(patience.timeout_s)
@@ -30,7 +30,7 @@ def test_the_time_doubles_up_to_the_most():
 
 
 def test_many_offers_that_end_together_count_once():
-    patience = Patience(2.0, 30.0)
+    patience = OfferTimeout(2.0, 30.0)
     for _ in range(100):
         patience.expired(2.0, 1.0, 50.0)
     assert patience.timeout_s == 4
@@ -38,7 +38,7 @@ def test_many_offers_that_end_together_count_once():
 
 
 def test_quick_answers_halve_it_down_to_the_first_and_many_at_once_count_once():
-    patience = Patience(2.0, 30.0)
+    patience = OfferTimeout(2.0, 30.0)
     for given in (2.0, 4.0, 8.0):
         patience.expired(given, 1.0, 0.0)
     for _ in range(100):
@@ -51,7 +51,7 @@ def test_quick_answers_halve_it_down_to_the_first_and_many_at_once_count_once():
 
 
 def test_who_always_needs_three_seconds_loses_one_offer_only():
-    patience = Patience(2.0, 30.0)
+    patience = OfferTimeout(2.0, 30.0)
     lost = 0
     for _ in range(50):
         given = patience.timeout_s
@@ -68,28 +68,28 @@ def test_who_always_needs_three_seconds_loses_one_offer_only():
     [(2.0, 0.5, 0.5, 0.5), (0.0, 30.0, 30.0, 30.0), (2.0, 0.0, 0.0, 0.0), (2.0, 3.0, 2.0, 3.0)],
 )
 def test_the_time_is_never_above_the_most(first, most, begins, later):
-    patience = Patience(first, most)
+    patience = OfferTimeout(first, most)
     assert patience.timeout_s == begins
     patience.expired(begins, 1.0, 0.0)
     assert patience.timeout_s == later
 
 
 def test_who_never_answers_has_at_no_time_held_offers_for_more_than_a_small_part():
-    patience = Patience(2.0, 30.0)
+    patience = OfferTimeout(2.0, 30.0)
     now = patience.expired(2.0, 1.0, 2.0)
     assert now is not None
     began, held = 2.0, 0.0
     for _ in range(20):
         given = patience.timeout_s
         held, now = held + given, now + given
-        assert held / (now - began) <= DUTY + 1e-9
+        assert held / (now - began) <= MAX_DUTY_CYCLE + 1e-9
         until = patience.expired(given, 1.0, now)
         assert until is not None
         now = until
 
 
 def test_who_answered_another_offer_since_is_there_and_not_silent():
-    patience = Patience(2.0, 30.0)
+    patience = OfferTimeout(2.0, 30.0)
     patience.answered(2.0, 0.5, 10.0)
     assert patience.expired(2.0, 9.5, 11.5) is None
     assert not patience.silent

@@ -24,9 +24,9 @@ def test_holders_are_named_by_framework_role_kind_and_id():
 
 
 def test_the_framework_may_be_told_what_was_last_forwarded_else_the_newest():
-    assert task(state=pb.TASK_RUNNING).told_state == pb.TASK_RUNNING
+    assert task(state=pb.TASK_RUNNING).reported_state == pb.TASK_RUNNING
     waiting = task(state=pb.TASK_FINISHED, update_state=pb.TASK_STARTING)
-    assert waiting.told_state == pb.TASK_STARTING
+    assert waiting.reported_state == pb.TASK_STARTING
 
 
 def test_who_has_a_link_is_connected():

@@ -24,11 +24,11 @@ def weight(value: float) -> reg.Weight:
 def test_nothing_follows_from_a_write_before_it_is_stored():
     outbox, registry, done = durable()
     registry.write({"weight/a": weight(2)}, lambda now: done.append("a"), NOW)
-    assert (done, registry.waits) == ([], True)
+    assert (done, registry.has_pending) == ([], True)
     ((number, changes),) = outbox.writes
     assert changes == {"weight/a": weight(2).SerializeToString()}
     registry.stored(number, NOW)
-    assert (done, registry.waits) == (["a"], False)
+    assert (done, registry.has_pending) == (["a"], False)
     registry.stored(number, NOW)
     assert done == ["a"]
 
@@ -87,7 +87,7 @@ def test_a_record_that_no_storage_is_sure_to_take_is_refused_and_changes_nothing
     much.info.hostname = "h" * (MAX_RECORD_BYTES + 1)
     with pytest.raises(TooLarge, match=r"agent/a.*the registry limit is 524288"):
         registry.write({"weight/a": weight(1), "agent/a": much}, lambda now: done.append("a"), NOW)
-    assert (done, outbox.writes, registry.waits) == ([], [], False)
+    assert (done, outbox.writes, registry.has_pending) == ([], [], False)
     assert registry.read("weight/a", reg.Weight()) is None
 
 

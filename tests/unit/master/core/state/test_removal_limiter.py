@@ -1,10 +1,10 @@
 """How fast agents may be taken for lost."""
 
-from master.core.state.removal_limiter import Limiter
+from master.core.state.removal_limiter import RemovalLimiter
 
 
 def filled(count, per_s, *names):
-    limiter = Limiter(count, per_s)
+    limiter = RemovalLimiter(count, per_s)
     for name in names:
         limiter.add(name, f"why {name}")
     return limiter

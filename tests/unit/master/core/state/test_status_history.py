@@ -1,6 +1,6 @@
 """The statuses that are kept of a task."""
 
-from master.core.state.status_history import MAX_STATUSES, Statuses
+from master.core.state.status_history import MAX_STATUSES, StatusHistory
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TASK_UNREACHABLE
 from mesos_py.v1 import types_pb2 as pb
 
@@ -8,7 +8,7 @@ HEALTH = pb.TaskStatus.REASON_TASK_HEALTH_CHECK_STATUS_UPDATED
 
 
 def kept(*statuses: pb.TaskStatus) -> list[pb.TaskStatus]:
-    made = Statuses()
+    made = StatusHistory()
     for each in statuses:
         made.keep(each)
     return list(made)

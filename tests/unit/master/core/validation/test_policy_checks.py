@@ -2,7 +2,7 @@
 
 import pytest
 
-from master.core.validation.policy_checks import problems
+from master.core.validation.policy_checks import find_violations
 from mesos_py.policy import RolePolicy
 
 
@@ -20,7 +20,7 @@ def kept(*agents):
 
 def found(policies, total=0, hosts=None):
     """Each problem as it looks from each role."""
-    listed = problems(policies, {"cpus": total * 1000}, hosts or {})
+    listed = find_violations(policies, {"cpus": total * 1000}, hosts or {})
     return [f"{s.role} {s.field} {s.value}: {s.reason}" for p in listed for s in p.sides]
 
 
@@ -81,17 +81,17 @@ def test_guarantees_below_a_role_with_a_limit_and_no_guarantee():
 
 
 def test_guarantees_beyond_the_cluster_may_be_forced_and_the_others_not():
-    (problem,) = problems({"a": guaranteed(6), "b": guaranteed(5)}, {"cpus": 10_000}, {})
-    assert (problem.name, problem.wanted, problem.there) == ("cpus", 11_000, 10_000)
+    (problem,) = find_violations({"a": guaranteed(6), "b": guaranteed(5)}, {"cpus": 10_000}, {})
+    assert (problem.name, problem.wanted, problem.available) == ("cpus", 11_000, 10_000)
     assert problem.forceable
     assert problem.excess == 1000
     assert problem.sides[1].reason == "all guarantees come to 11 cpus, the cluster has 10"
     policies = {"a": guaranteed(1), "a/b": guaranteed(2)}
-    assert not any(each.forceable for each in problems(policies, {"cpus": 10_000}, {}))
+    assert not any(each.forceable for each in find_violations(policies, {"cpus": 10_000}, {}))
 
 
 def test_what_the_cluster_does_not_have_at_all_cannot_be_guaranteed():
-    (problem,) = problems({"a": RolePolicy(guarantee={"tapes": 1500})}, {"cpus": 10_000}, {})
+    (problem,) = find_violations({"a": RolePolicy(guarantee={"tapes": 1500})}, {"cpus": 10_000}, {})
     assert problem.sides[0].reason == "all guarantees come to 1.5 tapes, the cluster has 0"
 
 
@@ -118,4 +118,4 @@ def test_an_agent_is_the_same_by_its_id_and_by_its_host():
 
 def test_two_roles_with_a_whole_host_of_agents_in_common_have_one_problem():
     policies = {"a": kept("h1"), "b": kept("h1")}
-    assert len(list(problems(policies, {}, {"h1": ["S1", "S2", "S3"]}))) == 1
+    assert len(list(find_violations(policies, {}, {"h1": ["S1", "S2", "S3"]}))) == 1
