@@ -1,4 +1,4 @@
-"""docs/configuration.md says what the daemons really take."""
+"""docs/reference/configuration.md matches the flag declarations."""
 
 from __future__ import annotations
 
@@ -10,4 +10,4 @@ ROOT = Path(__file__).parents[2]
 
 def test_the_page_is_what_the_declarations_give() -> None:
     page = runpy.run_path(str(ROOT / "tools" / "flags_reference.py"))["page"]()
-    assert (ROOT / "docs" / "configuration.md").read_text() == page, "run `make docs`"
+    assert (ROOT / "docs/reference/configuration.md").read_text() == page, "run `make docs`"

@@ -1,4 +1,4 @@
-"""The operator's guide is true: what it names is there."""
+"""The commands, flags, metrics and log messages in the operations pages exist."""
 
 import re
 import shlex
@@ -14,7 +14,8 @@ from mesos_py.cli.main import GROUP
 from mesos_py.config.flags import flags_of
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "operations.md").read_text()
+NAMES = ("install", "upgrade", "backup", "maintenance", "troubleshooting")
+PAGE = "".join((ROOT / f"docs/operations/{name}.md").read_text() for name in NAMES)
 SPANS = re.findall(r"`([^`\n]+)`", PAGE)
 BLOCKS = re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
@@ -27,16 +28,21 @@ def code() -> str:
 
 
 def uses() -> list[list[str]]:
-    """The words of each `mesos-py COMMAND ...` on the page, without comments."""
+    """Return the arguments of each `mesos-py` invocation on the pages."""
     lines = [*SPANS, *"".join(BLOCKS).splitlines()]
     found = [re.sub(r"^.*run --rm client ", "mesos-py ", line) for line in lines]
     return [shlex.split(line, comments=True) for line in found if line.startswith("mesos-py ")]
 
 
-def command(name: str) -> click.Command:
-    (found,) = entry_points(group=GROUP, name=name)
+def options(words: list[str]) -> set[str]:
+    """Return the options of the command or subcommand that `words` invokes."""
+    (found,) = entry_points(group=GROUP, name=words[1])
     loaded: click.Command = found.load()
-    return loaded
+    if isinstance(loaded, click.Group) and words[2:] and not words[2].startswith("-"):
+        subcommand = loaded.get_command(click.Context(loaded), words[2])
+        assert subcommand is not None, words
+        loaded = subcommand
+    return {text for each in loaded.params for text in (*each.opts, *each.secondary_opts)}
 
 
 def test_its_log_messages_are_said(code):
@@ -57,8 +63,7 @@ def test_its_commands_and_their_options_are_there():
     for words in uses():
         if words[1].startswith("--"):
             continue
-        known = {text for each in command(words[1]).params for text in each.opts}
-        # What follows `--`, or the first word of what is run, is not ours.
+        known = options(words)
         asked = {word for word in words[2:] if word.startswith("--")}
         assert asked <= known, words
 
@@ -66,12 +71,8 @@ def test_its_commands_and_their_options_are_there():
 def test_its_flags_are_declared():
     known = {f"--{flag.name}" for cls in (MasterFlags, AgentFlags) for flag in flags_of(cls)}
     commands = {
-        text
-        for words in uses()
-        if not words[1].startswith("--")
-        for each in command(words[1]).params
-        for text in each.opts
+        text for words in uses() if not words[1].startswith("--") for text in options(words)
     }
-    # Of a line that is somebody else's program all is theirs.
+    # Only spans that start with a flag; others may belong to another program.
     asked = {span.split()[0].split("=")[0] for span in SPANS if span.startswith("--")}
     assert asked <= known | commands

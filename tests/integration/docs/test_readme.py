@@ -1,4 +1,4 @@
-"""The README is true: its commands are run, and print what it says they print."""
+"""Run the examples in the README, the quick start and the SDK guides."""
 
 import os
 import re
@@ -13,12 +13,13 @@ from tests.kit.local import LIMIT_S, Local, environment
 
 ROOT = Path(__file__).parents[3]
 README = (ROOT / "README.md").read_text()
-# These change the shell, or are the cluster itself, which a test has in its own way.
+# The fixtures provide the environment and the cluster.
 NOT_RUN = (". .venv/bin/activate", "mesos-py local --agents 3 --port 5060")
 
 
-def blocks(language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
+def blocks(language: str, page: str = "docs/quickstart.md") -> list[str]:
+    text = (ROOT / page).read_text()
+    return re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
 def session() -> tuple[str, str]:
@@ -33,7 +34,7 @@ def session() -> tuple[str, str]:
             if not skipped:
                 script.append(command)
             if command.endswith("&"):
-                # Whoever types takes this long.
+                # Wait for the background task, as a reader would.
                 script.append("until mesos-py tasks 2>&1 | grep -q RUNNING; do sleep 0.1; done")
         elif not skipped:
             wanted.append(line)
@@ -95,14 +96,37 @@ def test_the_framework_runs(cluster, env, tmp_path):
     assert re.search(r"^hello-\d FINISHED Command exited with status 0$", ended.stdout, re.M)
 
 
+def test_the_first_command_of_the_readme_runs(env, tmp_path):
+    (script,) = [each for each in blocks("sh", "README.md") if each.startswith("mesos-py ")]
+    output = subprocess.check_output(
+        ["bash", "-c", script], cwd=tmp_path, env=env, text=True, timeout=2 * LIMIT_S
+    )
+    assert sorted(re.findall(r"hello from task (\d)", output)) == ["0", "1", "2"]
+
+
+def test_the_tests_in_the_sdk_guides_pass(tmp_path):
+    (tmp_path / "hello.py").write_text(blocks("python")[0])
+    (tmp_path / "upper.py").write_text(blocks("python", "docs/sdk/executors.md")[0])
+    tests = blocks("python", "docs/sdk/testing.md") + blocks("python", "docs/sdk/plugins.md")
+    for number, code in enumerate(tests):
+        (tmp_path / f"test_{number}.py").write_text(code)
+    subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload"],
+        cwd=tmp_path,
+        check=True,
+        timeout=2 * LIMIT_S,
+    )
+
+
 def test_what_it_links_to_is_there():
-    for page in (ROOT / "README.md", ROOT / "docs" / "command-line.md"):
-        for target in re.findall(r"\]\(([^)#:]+)\)", page.read_text()):
+    patterns = ("*.md", "docs/**/*.md", "frameworks/*/README.md", "examples/*/README.md")
+    for page in (path for pattern in patterns for path in ROOT.glob(pattern)):
+        for target in re.findall(r"\]\(([^)#:]+)[)#]", page.read_text()):
             assert (page.parent / target).exists(), f"{page.name}: {target}"
 
 
 def test_its_make_targets_are_there():
-    targets = set(re.findall(r"^    make ([a-z-]+) ", README, re.MULTILINE))
+    targets = set(re.findall(r"^make ([a-z-]+) ", README, re.MULTILINE))
     assert targets == {"demo", "test"}
     for target in targets:
         assert f"\n{target}:" in (ROOT / "Makefile").read_text()

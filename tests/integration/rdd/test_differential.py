@@ -1,4 +1,4 @@
-"""Compare this engine with the recorded answers of PySpark 4.0 (see docs/rdd.md)."""
+"""Compare this engine with the recorded answers of PySpark 4.0 (see docs/frameworks/rdd.md)."""
 
 import json
 import subprocess
@@ -9,7 +9,7 @@ from tests.kit.local import environment
 from tests.kit.rdd.differential import cases
 
 RAW_LINES = [b"caf\xe9", b"\xff\xfe", b"\xe2\x82", b"\xf0\x9f\x98x", b"\xc0\x80"]
-# Our answers where they differ; docs/rdd.md lists each difference.
+# Our answers where they differ; docs/frameworks/rdd.md lists each difference.
 DIFFERENT = {
     # Bytes are not altered.
     'sc.textFile("invalid", use_unicode=False)': ascii(RAW_LINES),

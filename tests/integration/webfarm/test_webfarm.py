@@ -273,7 +273,7 @@ def test_a_port_in_use_and_a_site_that_is_not_there_are_said_and_cost_nobody(far
 
 
 async def test_another_server_behind_another_balancer(ground, tmp_path):
-    """As docs/webfarm.md says: two small classes."""
+    """As docs/frameworks/webfarm.md says: two small classes."""
     site = tmp_path / "www"
     site.mkdir()
     (site / "index.html").write_text("here")

@@ -56,11 +56,11 @@ VALUES: Final = (
     *WORDS,
     *("-1", "1e9", "9" * 30, "NaN", "%", "/" * 300, "5secs", "-5secs", "f(", "asc", "json"),
 )
-# All that is said with a status below 500, and 501 where docs/mesos-compatibility.md has it.
+# All that is said with a status below 500, and 501 where docs/reference/http-api.md has it.
 ALLOWED: Final = frozenset(
     {200, 202, 206, 304, 307, 400, 401, 403, 404, 405, 406, 409, 413, 415, 416, 417, 501}
 )
-_DOCS: Final = Path(__file__).parents[3] / "docs/mesos-compatibility.md"
+_DOCS: Final = Path(__file__).parents[3] / "docs/reference/http-api.md"
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
 """Evaluate the cases in cases.txt on whichever engine `import pyspark` provides.
 
 Usage: cases.py OUTPUT.json [PATTERN].  With a pattern, only the matching cases are updated.
-docs/rdd.md says how to record answers.json with real PySpark.
+docs/internals/testing.md says how to record answers.json with real PySpark.
 """
 
 import bz2

@@ -197,7 +197,7 @@ def test_an_id_that_two_roles_use_is_that_of_the_narrower_one():
 
 
 def test_a_task_rests_on_what_is_reserved_and_made_by_the_same_call():
-    """As docs/schedulers.md shows it, the first time and the next."""
+    """As docs/sdk/schedulers.md shows it, the first time and the next."""
     need, labels = Resources.of(cpus=1, mem=64, disk=512), {"for": "orders"}
     place = reserved_for(Resources.of(cpus=1, mem=64), "db", labels=labels)
     disk = reserved_for(Resources.of(disk=512), "db", labels=labels)

@@ -72,7 +72,7 @@ def test_help_names_every_command_and_every_exit_code(cli):
 
 
 def test_the_page_lists_the_same_exit_codes():
-    page = (Path(__file__).parents[4] / "docs" / "command-line.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/reference/cli.md").read_text()
     listed = re.findall(r"^\| (\d+) \|", page, re.MULTILINE)
     assert listed == [str(int(code)) for code in exit_codes.Exit]
 

@@ -1,0 +1,116 @@
+site_name: mesos-py
+site_dir: build/site
+strict: true
+use_directory_urls: false  # Links also work without a web server.
+
+theme:
+  name: readthedocs
+  highlightjs: false  # It would be loaded from a CDN.
+extra_css: [style.css]
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [.]
+          options:
+            docstring_style: null
+            filters: ["!^_"]
+            inherited_members: true
+            merge_init_into_class: true
+            show_bases: false
+            show_if_no_docstring: true
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+
+nav:
+  - Home: index.md
+  - quickstart.md
+  - Concepts:
+      - concepts/overview.md
+      - concepts/allocation.md
+      - concepts/revocation.md
+      - concepts/high-availability.md
+      - concepts/glossary.md
+  - Operations:
+      - operations/install.md
+      - operations/upgrade.md
+      - operations/backup.md
+      - operations/maintenance.md
+      - operations/monitoring.md
+      - operations/troubleshooting.md
+      - operations/isolation.md
+      - operations/limits.md
+      - operations/networks.md
+      - operations/docker.md
+      - operations/migrating-from-mesos.md
+  - Tasks:
+      - tasks/sandboxes.md
+      - tasks/fetcher.md
+      - tasks/health-checks.md
+      - tasks/task-groups.md
+      - tasks/nested-containers.md
+      - tasks/volumes.md
+  - Frameworks:
+      - frameworks/mapreduce.md
+      - frameworks/mapreduce-data.md
+      - frameworks/rdd.md
+      - frameworks/mpi.md
+      - frameworks/torque.md
+      - frameworks/webfarm.md
+  - SDK:
+      - sdk/schedulers.md
+      - sdk/executors.md
+      - sdk/testing.md
+      - sdk/plugins.md
+  - Reference:
+      - reference/cli.md
+      - reference/configuration.md
+      - reference/http-api.md
+      - reference/mesos-differences.md
+      - reference/stability.md
+  - Python API:
+      - reference/python-api.md
+      - reference/api/sdk.md
+      - reference/api/operator.md
+      - reference/api/plugins.md
+      - reference/api/testing.md
+      - reference/api/mapreduce.md
+      - reference/api/rdd.md
+  - Internals:
+      - internals/architecture.md
+      - internals/election.md
+      - internals/frameworks.md
+      - internals/testing.md
+      - internals/style.md
+      - Design decisions:
+          - internals/decisions/index.md
+          - internals/decisions/0001-dependencies.md
+          - internals/decisions/0002-warden.md
+          - internals/decisions/0003-checkpoint.md
+          - internals/decisions/0004-registry.md
+          - internals/decisions/0005-revocation.md
+          - internals/decisions/0006-lean-front.md
+          - internals/decisions/0007-mapreduce.md
+          - internals/decisions/0008-rdd.md
+          - internals/decisions/0009-clients-in-the-tests.md
+          - internals/decisions/0010-master-performance.md
+  - Benchmarks:
+      - benchmarks/index.md
+      - benchmarks/tasks.md
+      - benchmarks/isolation.md
+      - benchmarks/allocation.md
+      - benchmarks/scale.md
+      - benchmarks/failover.md
+      - benchmarks/http.md
+      - benchmarks/mapreduce.md
+      - benchmarks/rdd.md
+      - benchmarks/frameworks.md
