@@ -22,7 +22,8 @@ plugins:
           paths: [.]
           options:
             docstring_style: null
-            filters: ["!^_"]
+            # Omit private names and protobuf boilerplate.
+            filters: ["!^_", "!_FIELD_NUMBER$", "!^(DESCRIPTOR|HasField|ClearField|WhichOneof)$"]
             inherited_members: true
             merge_init_into_class: true
             show_bases: false
