@@ -21,9 +21,8 @@ from typing import TYPE_CHECKING, Any
 from mesos_py import moved, version
 
 if TYPE_CHECKING:
-    from mesos_py.builders.containers import docker_container
+    from mesos_py.builders.containers import docker_container, plain_container
     from mesos_py.builders.offer_matching import Room, match_offers, resources_of
-    from mesos_py.builders.plain_containers import plain_container
     from mesos_py.builders.reservations import reserve, reserved_for, reserved_in, unreserve
     from mesos_py.builders.tasks import (
         command_info,
@@ -131,7 +130,7 @@ moved.install()
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 _HOMES = {
-    "builders.containers": "docker_container",
+    "builders.containers": "docker_container plain_container",
     "errors": (
         "AlreadyExists Conflict InsufficientResources InternalError InvalidResources "
         "InvalidValue MasterUnreachable MesosPyError NotFound NotLeader PortInUse Refused "
@@ -142,7 +141,6 @@ _HOMES = {
     "executor.driver": "ExecutorDriver",
     "executor.environment": "ExecutorEnvironment",
     "builders.offer_matching": "Room match_offers resources_of",
-    "builders.plain_containers": "plain_container",
     "builders.reservations": "reserve reserved_for reserved_in unreserve",
     "resources": "Resources",
     "scheduler.aio": "SchedulerClient",

@@ -83,7 +83,7 @@ MOVED: Final = {
     "mesos_py.operations": "mesos_py.model.operation_listing",
     "mesos_py.outbox": "mesos_py.transport.outbox",
     "mesos_py.persistent": "mesos_py.resources.volume_info",
-    "mesos_py.plain_containers": "mesos_py.builders.plain_containers",
+    "mesos_py.plain_containers": "mesos_py.builders.containers",
     "mesos_py.plugins": "mesos_py.base.plugins",
     "mesos_py.ranges": "mesos_py.resources.ranges",
     "mesos_py.recent": "mesos_py.base.bounded_set",

@@ -41,7 +41,7 @@ def main() -> None:
     from pyroute2 import IPRoute
 
     from bench.isolation.startup import start_ours
-    from mesos_py.builders.plain_containers import plain_container
+    from mesos_py.builders.containers import plain_container
 
     root, runs, launches = sys.argv[1:]
     with IPRoute() as route:

@@ -262,8 +262,12 @@ def spec_of(options: dict[str, Any]) -> Spec:
 
 def container_of(options: dict[str, Any]) -> ContainerInfo | None:
     """What to run it in; None: nothing special.  Raises InvalidValue naming the option."""
-    from mesos_py.builders.containers import docker_container
-    from mesos_py.builders.plain_containers import parse_rlimit, plain_container, rlimit_info
+    from mesos_py.builders.containers import (
+        docker_container,
+        parse_rlimit,
+        plain_container,
+        rlimit_info,
+    )
 
     image = options["image"]
     if image is None:

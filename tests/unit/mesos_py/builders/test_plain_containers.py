@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.isolation.network.requests import Asked, Kind, PortMapping, parse
-from mesos_py.builders.plain_containers import parse_rlimit, plain_container, rlimit_info
+from mesos_py.builders.containers import parse_rlimit, plain_container, rlimit_info
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import ContainerInfo, RLimitInfo
 
