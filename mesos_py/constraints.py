@@ -87,8 +87,8 @@ class Term:
 
     def __str__(self) -> str:
         subject = self.attribute if self.attribute is not None else self.pseudo
-        words = self.predicate.removeprefix("text_").replace("_", " ")
-        return f"{subject} {words} {self.operand}".rstrip()
+        operator = self.predicate.removeprefix("text_").replace("_", " ")
+        return f"{subject} {operator} {self.operand}".rstrip()
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,21 +136,21 @@ def from_proto(
     """
     result: dict[str, Constraint] = {}
     for role, constraints in message.role_constraints.items():
-        where = f"{field}.role_constraints[{role}]"
+        path = f"{field}.role_constraints[{role}]"
         if role not in roles:
-            raise InvalidValue(where, role, "the framework has no such role")
+            raise InvalidValue(path, role, "the framework has no such role")
         if not constraints.groups:
-            raise InvalidValue(f"{where}.groups", "[]", "must have at least one group")
+            raise InvalidValue(f"{path}.groups", "[]", "must have at least one group")
         groups = []
         for group in constraints.groups:
             if not group.attribute_constraints:
-                raise InvalidValue(f"{where}.groups", "[]", "a group must not be empty")
-            groups.append(tuple(_term(where, item) for item in group.attribute_constraints))
+                raise InvalidValue(f"{path}.groups", "[]", "a group must not be empty")
+            groups.append(tuple(_parse_term(path, item) for item in group.attribute_constraints))
         result[role] = Constraint(tuple(groups))
     return result
 
 
-def _term(where: str, item: pb.AttributeConstraint) -> Term:
+def _parse_term(path: str, item: pb.AttributeConstraint) -> Term:
     pseudo: str | None = None
     attribute: str | None = None
     if item.selector.WhichOneof("selector") == "attribute_name":
@@ -158,22 +158,22 @@ def _term(where: str, item: pb.AttributeConstraint) -> Term:
     else:
         pseudo = _PSEUDO.get(item.selector.pseudoattribute_type)
     if pseudo is None and not attribute:
-        raise InvalidValue(f"{where}.selector", "", "must name an attribute or pseudo-attribute")
+        raise InvalidValue(f"{path}.selector", "", "must name an attribute or pseudo-attribute")
     predicate = item.predicate.WhichOneof("predicate")
     if predicate is None:
-        raise InvalidValue(f"{where}.predicate", "", "is missing")
+        raise InvalidValue(f"{path}.predicate", "", "is missing")
     chosen = getattr(item.predicate, predicate)
     operand = getattr(chosen, "value", getattr(chosen, "regex", ""))
     pattern = None
     if predicate in ("text_matches", "text_not_matches"):
-        pattern = _compiled(where, operand)
+        pattern = _compile_pattern(path, operand)
     return Term(pseudo, attribute, predicate, operand, pattern)
 
 
-def _compiled(where: str, text: str) -> re2._Regexp:
+def _compile_pattern(path: str, text: str) -> re2._Regexp:
     if len(text) > MAX_PATTERN_CHARS:
         raise InvalidValue(
-            where, text, f"a pattern must have at most {MAX_PATTERN_CHARS} characters"
+            path, text, f"a pattern must have at most {MAX_PATTERN_CHARS} characters"
         )
     options = re2.Options()
     options.log_errors = False
@@ -181,7 +181,7 @@ def _compiled(where: str, text: str) -> re2._Regexp:
     try:
         return re2.compile(text, options)
     except re2.error as error:
-        raise InvalidValue(where, text, f"is not a valid pattern: {error}") from None
+        raise InvalidValue(path, text, f"is not a valid pattern: {error}") from None
 
 
 def host_of(info: types_pb2.AgentInfo) -> Host:

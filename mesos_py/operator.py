@@ -77,7 +77,7 @@ class OperatorClient:
         timeout_s: float = 10.0,
         election_timeout_s: float = 0.0,
     ) -> None:
-        self._where = parse_where(master)
+        self._masters = parse_where(master)
         self.timeout_s = timeout_s
         self.election_timeout_s = election_timeout_s
         # Whether the last search found signs of an election.
@@ -125,8 +125,8 @@ class OperatorClient:
             call.get_tasks.framework_id.value = framework_id
         if task_id is not None:
             call.get_tasks.task_id.value = task_id
-        answer = self.execute(call).get_tasks
-        return [*answer.tasks, *answer.unreachable_tasks, *answer.completed_tasks]
+        response = self.execute(call).get_tasks
+        return [*response.tasks, *response.unreachable_tasks, *response.completed_tasks]
 
     def roles(self) -> list[types_pb2.Role]:
         """Return the roles known to the master."""
@@ -248,11 +248,11 @@ class OperatorClient:
 
         Raises the same errors as `reserve_resources`.
         """
-        asked = volumes.grow_volume(volume, addition).grow_volume
+        operation = volumes.grow_volume(volume, addition).grow_volume
         call = pb.Call(type=pb.Call.GROW_VOLUME)
         call.grow_volume.agent_id.value = agent_id
-        call.grow_volume.volume.CopyFrom(asked.volume)
-        call.grow_volume.addition.CopyFrom(asked.addition)
+        call.grow_volume.volume.CopyFrom(operation.volume)
+        call.grow_volume.addition.CopyFrom(operation.addition)
         self.execute(call)
 
     def shrink_volume(self, agent_id: str, volume: Resources, subtract_mb: float) -> None:
@@ -260,11 +260,11 @@ class OperatorClient:
 
         Raises the same errors as `reserve_resources`.
         """
-        asked = volumes.shrink_volume(volume, subtract_mb).shrink_volume
+        operation = volumes.shrink_volume(volume, subtract_mb).shrink_volume
         call = pb.Call(type=pb.Call.SHRINK_VOLUME)
         call.shrink_volume.agent_id.value = agent_id
-        call.shrink_volume.volume.CopyFrom(asked.volume)
-        call.shrink_volume.subtract.CopyFrom(asked.subtract)
+        call.shrink_volume.volume.CopyFrom(operation.volume)
+        call.shrink_volume.subtract.CopyFrom(operation.subtract)
         self.execute(call)
 
     def update_role(
@@ -333,13 +333,13 @@ class OperatorClient:
 
     def maintenance_schedule(self) -> maintenance_pb2.Schedule:
         """Return the cluster's maintenance schedule."""
-        answer = self.execute(pb.Call(type=pb.Call.GET_MAINTENANCE_SCHEDULE))
-        return answer.get_maintenance_schedule.schedule
+        response = self.execute(pb.Call(type=pb.Call.GET_MAINTENANCE_SCHEDULE))
+        return response.get_maintenance_schedule.schedule
 
     def maintenance_status(self) -> maintenance_pb2.ClusterStatus:
         """Return the draining machines, with inverse offer responses, and the down machines."""
-        answer = self.execute(pb.Call(type=pb.Call.GET_MAINTENANCE_STATUS))
-        return answer.get_maintenance_status.status
+        response = self.execute(pb.Call(type=pb.Call.GET_MAINTENANCE_STATUS))
+        return response.get_maintenance_status.status
 
     def update_maintenance_schedule(self, schedule: maintenance_pb2.Schedule) -> None:
         """Replace the entire maintenance schedule."""
@@ -390,14 +390,14 @@ class OperatorClient:
         request.task_id.value = task_id
         retry = _Retry(FOLLOW_PATIENCE_S if follow else self.timeout_s)
         # Without `follow`, fail immediately unless some data has been read.
-        again = follow
+        may_retry = follow
         # After a failover, NotFound is temporary until the task's agent re-registers.
-        known = False
+        retry_not_found = False
         while True:
             began_s = time.monotonic()
             try:
                 for chunk in self._chunks(request):
-                    again = known = True
+                    may_retry = retry_not_found = True
                     retry.reset()
                     yield LogPart(chunk.offset, chunk.data)
                     if not advance(request, chunk):
@@ -407,9 +407,9 @@ class OperatorClient:
                 lost = not isinstance(error, NotFound)
                 if self._leader is not None and time.monotonic() - began_s > _QUIET_STREAM_S:
                     retry.reset()
-                if not again or not (lost or known) or not retry.pause():
+                if not may_retry or not (lost or retry_not_found) or not retry.pause():
                     raise error
-                known = known or lost
+                retry_not_found = retry_not_found or lost
                 self._leader = None
 
     def _chunks(self, request: agent_pb2.ReadLogRequest) -> Iterator[agent_pb2.LogChunk]:
@@ -422,7 +422,7 @@ class OperatorClient:
         try:
             yield from stream
         except grpc.RpcError as error:
-            raise _converted(error, leader) from error
+            raise _convert_error(error, leader) from error
         finally:
             stream.cancel()
 
@@ -430,16 +430,16 @@ class OperatorClient:
 
     def execute(self, call: pb.Call) -> pb.Response:
         """Send a raw operator `Call` to the leader and return its response."""
-        return self._at_leader(lambda stub, within_s: stub.Execute(call, timeout=within_s))
+        return self._call_leader(lambda stub, within_s: stub.Execute(call, timeout=within_s))
 
-    def _at_leader(self, use: Callable[[OperatorServiceStub, float], T]) -> T:
+    def _call_leader(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
         try:
-            return self._search(use)
+            return self._search(send)
         except MasterUnreachable:
             if not (self._electing and self.election_timeout_s):
                 raise
         self._wait_for_election()
-        return self._search(use)
+        return self._search(send)
 
     def _wait_for_election(self) -> None:
         """Poll with a read-only call, because the caller's may not be safe to repeat."""
@@ -453,28 +453,28 @@ class OperatorClient:
                 if not (self._electing and retry.pause()):
                     raise
 
-    def _search(self, use: Callable[[OperatorServiceStub, float], T]) -> T:
+    def _search(self, send: Callable[[OperatorServiceStub, float], T]) -> T:
         self._electing = False
         deadline = time.monotonic() + min(self.timeout_s, _MAX_TIMEOUT_S)
-        search = new_search(self._where, self._leader, deadline)
+        search = new_search(self._masters, self._leader, deadline)
         failures: list[str] = []
         while (address := search.next()) is not None:
             # An unresponsive address must leave time to try the others.
             share_s = max(deadline - time.monotonic(), 0.0) / (search.others + 1)
             try:
-                answer = use(self._stub(address), share_s)
+                response = send(self._stub(address), share_s)
             except grpc.RpcError as raw:
-                error = _converted(raw, address)
+                error = _convert_error(raw, address)
                 if not isinstance(error, (MasterUnreachable, NotLeader)):
                     raise error from raw
                 failures.append(str(error))
-                if isinstance(error, NotLeader) or not isinstance(self._where, list):
+                if isinstance(error, NotLeader) or not isinstance(self._masters, list):
                     self._electing = True
                 if isinstance(error, NotLeader) and error.leader:
                     search.redirected(parse_address(error.leader))
             else:
                 self._leader = address
-                return answer
+                return response
         self._leader = None
         raise MasterUnreachable("; ".join(dict.fromkeys([*failures, *search.failures])))
 
@@ -490,7 +490,7 @@ class _Retry:
     """Exponential backoff with a timeout that starts at the first failure after a reset."""
 
     def __init__(self, patience_s: float) -> None:
-        self._patience_s = patience_s
+        self._timeout_s = patience_s
         self.reset()
 
     def reset(self) -> None:
@@ -500,7 +500,7 @@ class _Retry:
     def pause(self) -> bool:
         """Sleep before the next attempt, or return False if that would exceed the timeout."""
         if self._until is None:
-            self._until = time.monotonic() + self._patience_s
+            self._until = time.monotonic() + self._timeout_s
         if time.monotonic() + self._pause_s > self._until:
             return False
         time.sleep(self._pause_s)
@@ -523,11 +523,11 @@ def _nanoseconds(field: str, seconds: float) -> int:
     return round(seconds * 1e9)
 
 
-def _converted(raw: grpc.RpcError, peer: Address) -> MesosPyError:
+def _convert_error(raw: grpc.RpcError, peer: Address) -> MesosPyError:
     # The synchronous errors have the methods of the asynchronous ones.
     call = cast(grpc.aio.AioRpcError, raw)
     error = rpc.from_rpc_error(call, peer)
-    told = any(key == rpc.ERROR_KEY for key, _ in call.trailing_metadata() or ())
-    if isinstance(error, Unavailable) and not told:
+    from_master = any(key == rpc.ERROR_KEY for key, _ in call.trailing_metadata() or ())
+    if isinstance(error, Unavailable) and not from_master:
         return MasterUnreachable(error.message, **error.fields)
     return error

@@ -44,16 +44,16 @@ class RolePolicy:
         check_weight(role, self.weight)
         if not -(2**31) <= self.priority < 2**31:
             raise InvalidValue(f"roles[{role}].priority", self.priority, "must be a 32-bit integer")
-        for what in ("guarantee", "limit", "need_limit"):
-            for name, milli in getattr(self, what).items():
+        for attribute in ("guarantee", "limit", "need_limit"):
+            for name, milli in getattr(self, attribute).items():
                 if not 0 <= milli <= MAX_SCALAR * MILLI:
-                    text = f"roles[{role}].{what}.{name}"
+                    text = f"roles[{role}].{attribute}.{name}"
                     raise InvalidValue(text, milli / MILLI, f"must be from 0 to {MAX_SCALAR}")
         for name, milli in self.guarantee.items():
-            most = self.limit.get(name)
-            if most is not None and most < milli:
+            limit = self.limit.get(name)
+            if limit is not None and limit < milli:
                 text = f"roles[{role}].guarantee.{name}"
-                raise InvalidValue(text, milli / MILLI, f"is above the limit, {most / MILLI:g}")
+                raise InvalidValue(text, milli / MILLI, f"is above the limit, {limit / MILLI:g}")
 
     @property
     def is_default(self) -> bool:
@@ -72,11 +72,11 @@ def check_weight(role: str, weight: float) -> None:
 
 def ancestors(role: str) -> tuple[str, ...]:
     """Return the role and its ancestors, nearest first: a/b/c, a/b, a."""
-    found = [role]
+    result = [role]
     while "/" in role:
         role = role.rpartition("/")[0]
-        found.append(role)
-    return tuple(found)
+        result.append(role)
+    return tuple(result)
 
 
 def is_under(role: str, above: str) -> bool:
@@ -93,8 +93,8 @@ def policy_from_proto(field: str, message: pb.RolePolicy) -> RolePolicy:
     Call `RolePolicy.check` on the result to verify that its fields are consistent.
     """
     for host in message.agents:
-        odd = any(char.isspace() or not char.isprintable() for char in host)
-        if not host or odd or len(host) > _MAX_HOST_CHARS:
+        has_invalid_char = any(char.isspace() or not char.isprintable() for char in host)
+        if not host or has_invalid_char or len(host) > _MAX_HOST_CHARS:
             raise InvalidValue(f"{field}.agents", host, "must be a host name or an agent id")
     return RolePolicy(
         weight=message.weight if message.HasField("weight") else DEFAULT_POLICY.weight,
@@ -112,7 +112,7 @@ def policy_from_proto(field: str, message: pb.RolePolicy) -> RolePolicy:
 
 
 def _amounts(field: str, scalars: Mapping[str, pb.Value.Scalar]) -> dict[str, int]:
-    found: dict[str, int] = {}
+    result: dict[str, int] = {}
     for name in sorted(scalars):
         value = scalars[name].value
         # Reuse the validation in `Resources`. It drops zeros, so substitute 1 for them.
@@ -121,8 +121,8 @@ def _amounts(field: str, scalars: Mapping[str, pb.Value.Scalar]) -> dict[str, in
         milli = Resources.from_proto(field, [item]).scalars.get(name, 0)
         if value and not milli:
             raise InvalidResources(f"{field}.{name}", value, "is below 0.001, the smallest amount")
-        found[name] = milli if value else 0
-    return found
+        result[name] = milli if value else 0
+    return result
 
 
 def policy_to_proto(policy: RolePolicy) -> pb.RolePolicy:
@@ -145,16 +145,16 @@ def parse_amounts(field: str, text: str) -> dict[str, int]:
 
     Raises InvalidResources naming the invalid item.
     """
-    found: dict[str, int] = {}
+    result: dict[str, int] = {}
     for item in filter(None, (part.strip() for part in text.split(";"))):
         name, _, value = (part.strip() for part in item.partition(":"))
         zero = _ZERO.fullmatch(value) is not None
-        made = Resources.parse(f"{name}:1" if zero else item, field)
-        if name not in made.scalars:
+        parsed = Resources.parse(f"{name}:1" if zero else item, field)
+        if name not in parsed.scalars:
             raise InvalidResources(f"{field}.{name}", value, "must be a number")
-        if name in found:
+        if name in result:
             raise InvalidResources(field, name, "is given twice")
-        found[name] = 0 if zero else made.scalars[name]
-    if not found:
+        result[name] = 0 if zero else parsed.scalars[name]
+    if not result:
         raise InvalidResources(field, text, "names no resource")
-    return found
+    return result

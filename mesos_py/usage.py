@@ -97,7 +97,7 @@ def _row(
     names: Names,
 ) -> Row:
     after = container.resource_statistics
-    given = Resources.from_proto("resources", container.resources).plain
+    allocated = Resources.from_proto("resources", container.resources).plain
     framework_id = container.framework_id.value
     row: Row = {
         "name": container.executor_id.value,
@@ -110,8 +110,8 @@ def _row(
         "hostname": agent.hostname,
         "containers": 1,
         # Allocated cores and MB.
-        "cpus": given.scalar("cpus"),
-        "mem": given.scalar("mem"),
+        "cpus": allocated.scalar("cpus"),
+        "mem": allocated.scalar("mem"),
         "cpu": rate(before, after, _CPU),
         "cpu_seconds": _total(after, _CPU),
         **{name: rate(before, after, fields) for name, fields in _RATES.items()},
@@ -175,17 +175,17 @@ def summed(listed: Iterable[Row], group: str) -> list[Row]:
     members: dict[str, list[Row]] = {}
     for row in listed:
         members.setdefault(row[f"{group}_id"], []).append(row)
-    return [_sum(found, group) for found in members.values()]
+    return [_sum(group_rows, group) for group_rows in members.values()]
 
 
-def _sum(found: Sequence[Row], group: str) -> Row:
-    first = found[0]
-    named = {"framework": ("framework_id", "framework"), "agent": ("agent_id", "hostname")}[group]
-    row: Row = {name: first[name] for name in named}
-    row["name"] = first[named[1]] or first[named[0]]
-    row["containers"] = sum(each["containers"] for each in found)
+def _sum(group_rows: Sequence[Row], group: str) -> Row:
+    first = group_rows[0]
+    keys = {"framework": ("framework_id", "framework"), "agent": ("agent_id", "hostname")}[group]
+    row: Row = {name: first[name] for name in keys}
+    row["name"] = first[keys[1]] or first[keys[0]]
+    row["containers"] = sum(each["containers"] for each in group_rows)
     for name in (*SUMMED, "cpu_seconds", "throttled_periods", "periods"):
-        known = [each[name] for each in found if each[name] is not None]
+        known = [each[name] for each in group_rows if each[name] is not None]
         row[name] = sum(known) if known else None
     row["throttled"] = _share(row["throttled_periods"], row["periods"])
     return row

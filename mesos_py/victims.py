@@ -55,8 +55,8 @@ def most_over(victim: Victim) -> float:
 
 def cost(victim: Victim) -> float:
     """Use `TaskInfo.revocation_cost`, or the task's running time in seconds if that is unset."""
-    said = victim.tenant.cost
-    return victim.ran_s if said is None else said
+    declared = victim.tenant.cost
+    return victim.ran_s if declared is None else declared
 
 
 POLICIES: Final[Mapping[str, VictimPolicy]] = {

@@ -31,36 +31,36 @@ def resolve(
     """
     if name in builtins:
         return _load(group, name, builtins[name], "mesos-py")
-    found = _distinct(entry for entry in entry_points(group=group) if entry.name == name)
-    if not found:
+    matches = _distinct(entry for entry in entry_points(group=group) if entry.name == name)
+    if not matches:
         known = ", ".join(names(group, builtins)) or "none"
         raise InvalidValue(field or group, name, f"is unknown; available: {known}")
-    if len(found) > 1:
-        owners = " and ".join(sorted(_owner(entry) for entry in found))
+    if len(matches) > 1:
+        owners = " and ".join(sorted(_distribution_name(entry) for entry in matches))
         raise InvalidValue(group, name, f"is provided by more than one distribution: {owners}")
-    return _load(group, name, found[0].value, _owner(found[0]))
+    return _load(group, name, matches[0].value, _distribution_name(matches[0]))
 
 
 def _distinct(entries: Any) -> list[EntryPoint]:
     # The same distribution can appear twice on sys.path.
-    return list({(_owner(entry), entry.value): entry for entry in entries}.values())
+    return list({(_distribution_name(entry), entry.value): entry for entry in entries}.values())
 
 
-def _owner(entry: EntryPoint) -> str:
+def _distribution_name(entry: EntryPoint) -> str:
     return entry.dist.name if entry.dist is not None else "an unknown distribution"
 
 
 def _load(group: str, name: str, value: str, owner: str) -> Factory:
     module, _, attribute = value.partition(":")
     try:
-        found: object = importlib.import_module(module.strip())
+        target: object = importlib.import_module(module.strip())
         # "extras" in square brackets are allowed by the entry point format.
         for part in attribute.partition("[")[0].strip().split("."):
-            found = getattr(found, part)
+            target = getattr(target, part)
     except Exception as error:
         # Third-party code can raise anything on import.
         reason = f"{value} of {owner} cannot be loaded: {type(error).__name__}: {error}"
         raise InvalidValue(group, name, reason) from error
-    if not callable(found):
+    if not callable(target):
         raise InvalidValue(group, name, f"{value} of {owner} is not a class or function")
-    return found
+    return target

@@ -34,9 +34,9 @@ class Pace:
         now_s = self._loop.time()
         if now_s >= self._until_s:
             await asyncio.sleep(0)
-            later_s = self._loop.time()
-            wanted_s = max(LEAST_S, SHARE * (later_s - now_s))
-            self._until_s = later_s + min(wanted_s, self._slice_s)
+            resumed_s = self._loop.time()
+            budget_s = max(LEAST_S, SHARE * (resumed_s - now_s))
+            self._until_s = resumed_s + min(budget_s, self._slice_s)
 
 
 async def sliced(
@@ -47,10 +47,10 @@ async def sliced(
     `slices` is the maximum slice length in seconds, or a `Pace` shared by several calls.
     """
     pace = slices if isinstance(slices, Pace) else Pace(slices)
-    found: list[M] = []
+    results: list[M] = []
     for item in items:
-        made = convert(item)
-        if made is not None:
-            found.append(made)
+        result = convert(item)
+        if result is not None:
+            results.append(result)
         await pace.step()
-    return found
+    return results

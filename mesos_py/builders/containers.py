@@ -18,13 +18,13 @@ from mesos_py.v1.types_pb2 import (
 # (soft, hard), one value for both, or None for unlimited.
 Limit: TypeAlias = int | tuple[int, int] | None
 
-_MAX: Final = 2**63 - 1
-_TYPES: Final = {
+_MAX_RLIMIT: Final = 2**63 - 1
+_RLIMIT_TYPES: Final = {
     name.removeprefix("RLMT_").lower(): number
     for name, number in RLimitInfo.RLimit.Type.items()
     if number != RLimitInfo.RLimit.UNKNOWN
 }
-_NETWORKS: Final = {
+_DOCKER_NETWORKS: Final = {
     "host": ContainerInfo.DockerInfo.HOST,
     "bridge": ContainerInfo.DockerInfo.BRIDGE,
     "none": ContainerInfo.DockerInfo.NONE,
@@ -67,7 +67,7 @@ def docker_container(
         raise InvalidValue("network", network, "must be host, bridge, none or a network name")
     docker = ContainerInfo.DockerInfo(
         image=image,
-        network=_NETWORKS.get(network, ContainerInfo.DockerInfo.USER),
+        network=_DOCKER_NETWORKS.get(network, ContainerInfo.DockerInfo.USER),
         parameters=[Parameter(key=key, value=value) for key, value in parameters],
         privileged=privileged or None,
         force_pull_image=force_pull or None,
@@ -80,7 +80,7 @@ def docker_container(
         volumes=map(volume, volumes),
         hostname=hostname,
     )
-    if network not in _NETWORKS:
+    if network not in _DOCKER_NETWORKS:
         container.network_infos.add(name=network)
     return container
 
@@ -142,7 +142,7 @@ def plain_container(
     if rlimits:
         container.rlimit_info.CopyFrom(rlimit_info(rlimits))
     if network is not None or ports or egress or ingress:
-        container.network_infos.append(_network(network, ports or {}, egress, ingress))
+        container.network_infos.append(_network_info(network, ports or {}, egress, ingress))
     return container
 
 
@@ -150,16 +150,16 @@ def rlimit_info(limits: Mapping[str, Limit]) -> RLimitInfo:
     """Convert limits to an `RLimitInfo`. Raises InvalidValue for an invalid name or value."""
     info = RLimitInfo()
     for name, limit in limits.items():
-        number = _TYPES.get(name.lower())
+        number = _RLIMIT_TYPES.get(name.lower())
         if number is None:
-            reason = f"is not a known rlimit; available: {', '.join(_TYPES)}"
+            reason = f"is not a known rlimit; available: {', '.join(_RLIMIT_TYPES)}"
             raise InvalidValue("rlimits", name, reason)
-        made = info.rlimits.add(type=number)
+        rlimit = info.rlimits.add(type=number)
         if limit is not None:
             soft, hard = limit if isinstance(limit, tuple) else (limit, limit)
-            if not 0 <= soft <= hard <= _MAX:
+            if not 0 <= soft <= hard <= _MAX_RLIMIT:
                 raise InvalidValue(f"rlimits.{name}", limit, "must be 0 <= soft <= hard")
-            made.soft, made.hard = soft, hard
+            rlimit.soft, rlimit.hard = soft, hard
     return info
 
 
@@ -178,7 +178,7 @@ def parse_rlimit(text: str) -> tuple[str, Limit]:
     return name, (int(soft), int(hard or soft))
 
 
-def _network(
+def _network_info(
     name: str | None, ports: Mapping[int, int], egress: str | None, ingress: str | None
 ) -> NetworkInfo:
     info = NetworkInfo(name=name if name is not None else "mesos-py")

@@ -68,7 +68,7 @@ class Room:
         names = [name for name in self.left.names() if not is_volume(name)]
         parts: list[Resources] = []
         for name in sorted(names, key=lambda name: -len(stack_of(name))):
-            part = _part(self.left, name, missing)
+            part = _matching_part(self.left, name, missing)
             parts.append(part)
             missing = missing - part.plain
         if missing:
@@ -120,41 +120,41 @@ def match_offers(
     chosen: list[list[T]] = [[] for _ in rooms]
     left: list[T] = []
     # Capacity only shrinks, so a size that failed once need not be tried again.
-    hopeless: set[Resources] = set()
-    turn = 0
+    unplaceable: set[Resources] = set()
+    start = 0
     for item in waiting:
         need = needs(item)
-        place = None if need in hopeless else _next_fit(rooms, need, turn, reserved)
-        if place is None:
-            hopeless.add(need)
+        index = None if need in unplaceable else _next_fit(rooms, need, start, reserved)
+        if index is None:
+            unplaceable.add(need)
             left.append(item)
             continue
-        chosen[place].append(item)
-        turn = place + 1
+        chosen[index].append(item)
+        start = index + 1
     return [(room.offer, items) for room, items in zip(rooms, chosen, strict=True)], left
 
 
 def _next_fit(rooms: list[Room], need: Resources, start: int, reserved: bool) -> int | None:
     for step in range(len(rooms)):
-        place = (start + step) % len(rooms)
-        room = rooms[place]
+        index = (start + step) % len(rooms)
+        room = rooms[index]
         if room.offer.HasField("max_task_duration"):
             continue
         if room.take_any(need) is not None if reserved else room.take(need):
-            return place
+            return index
     return None
 
 
-def _part(there: Resources, key: str, wanted: Resources) -> Resources:
+def _matching_part(available: Resources, key: str, wanted: Resources) -> Resources:
     """Return as much of the resource `key` as `wanted` requests under its unreserved name."""
     name = plain_name(key)
-    if key in there.scalars:
-        milli = min(there.scalars[key], wanted.scalars.get(name, 0))
+    if key in available.scalars:
+        milli = min(available.scalars[key], wanted.scalars.get(name, 0))
         return Resources({key: milli}) if milli else EMPTY
-    if key in there.ranges:
-        spans = rng.intersection(there.ranges[key], wanted.ranges.get(name, ()))
+    if key in available.ranges:
+        spans = rng.intersection(available.ranges[key], wanted.ranges.get(name, ()))
         return Resources({}, {key: spans}) if spans else EMPTY
-    items = there.sets[key] & wanted.sets.get(name, frozenset())
+    items = available.sets[key] & wanted.sets.get(name, frozenset())
     return Resources({}, {}, {key: items}) if items else EMPTY
 
 

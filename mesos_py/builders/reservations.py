@@ -45,9 +45,9 @@ def reserve(
         InvalidValue: The role, principal, labels or operation id are invalid.
         InvalidResources: `resources` is empty.
     """
-    made = reserved_for(resources, role, principal=principal, labels=labels)
+    reserved = reserved_for(resources, role, principal=principal, labels=labels)
     operation = Offer.Operation(type=Offer.Operation.RESERVE)
-    operation.reserve.resources.extend(made.to_proto())
+    operation.reserve.resources.extend(reserved.to_proto())
     return checked(operation, operation_id)
 
 
@@ -82,8 +82,8 @@ def reserved_for(
     for key, value in (labels or {}).items():
         check_text("labels", key)
         _check_optional(f"labels.{key}", value)
-    signed = None if labels is None else tuple(sorted(labels.items()))
-    last = Reservation(role, "dynamic", principal, signed)
+    label_pairs = None if labels is None else tuple(sorted(labels.items()))
+    last = Reservation(role, "dynamic", principal, label_pairs)
     return resources.renamed(lambda key: key_of(plain_name(key), (*stack_of(key), last)))
 
 
@@ -99,15 +99,15 @@ def reserved_in(
 
     If `labels` is given, only reservations that have all of these labels are included.
     """
-    signed = set((labels or {}).items())
+    label_pairs = set((labels or {}).items())
 
-    def is_meant(key: str) -> bool:
+    def matches(key: str) -> bool:
         if is_volume(key) or not is_dynamic(key):
             return False
         last = stack_of(key)[-1]
-        return last.role == role and signed <= set(last.labels or ())
+        return last.role == role and label_pairs <= set(last.labels or ())
 
-    return resources.only(is_meant)
+    return resources.only(matches)
 
 
 def checked(operation: Offer.Operation, operation_id: str | None) -> Offer.Operation:

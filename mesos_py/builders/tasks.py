@@ -160,7 +160,7 @@ def custom_executor(
         type=ExecutorInfo.CUSTOM,
         name=name or executor_id,
         command=command_info(command, env=env, user=user, uris=uris),
-        resources=_needs(cpus, mem, resources).to_proto(),
+        resources=_total_resources(cpus, mem, resources).to_proto(),
     )
     if container is not None:
         executor.container.CopyFrom(container)
@@ -193,11 +193,11 @@ def default_executor(
         disk: Disk in MB for the executor itself. Must be positive.
         shutdown_grace_s: Seconds that the executor may take to shut down before it is killed.
     """
-    stored = None if disk is None else Resources.of(disk=disk)
+    disk_resources = None if disk is None else Resources.of(disk=disk)
     executor = ExecutorInfo(
         executor_id=ExecutorID(value=check_id("executor_id", executor_id)),
         type=ExecutorInfo.DEFAULT,
-        resources=_needs(cpus, mem, stored).to_proto(),
+        resources=_total_resources(cpus, mem, disk_resources).to_proto(),
     )
     if shutdown_grace_s is not None:
         grace = _nanoseconds("shutdown_grace_s", shutdown_grace_s)
@@ -299,7 +299,7 @@ def health_command(
         InvalidValue: The command is empty or a number is out of range.
     """
     health = HealthCheck(type=HealthCheck.COMMAND, command=command_info(command, env=env))
-    return _timed(health, delay_s, interval_s, timeout_s, grace_s, failures)
+    return _with_schedule(health, delay_s, interval_s, timeout_s, grace_s, failures)
 
 
 def health_http(
@@ -324,7 +324,7 @@ def health_http(
     if ipv6:
         http.protocol = NetworkInfo.IPv6
     health = HealthCheck(type=HealthCheck.HTTP, http=http)
-    return _timed(health, delay_s, interval_s, timeout_s, grace_s, failures)
+    return _with_schedule(health, delay_s, interval_s, timeout_s, grace_s, failures)
 
 
 def health_tcp(
@@ -346,14 +346,14 @@ def health_tcp(
     if ipv6:
         tcp.protocol = NetworkInfo.IPv6
     health = HealthCheck(type=HealthCheck.TCP, tcp=tcp)
-    return _timed(health, delay_s, interval_s, timeout_s, grace_s, failures)
+    return _with_schedule(health, delay_s, interval_s, timeout_s, grace_s, failures)
 
 
 def launch(tasks: TaskInfo | Iterable[TaskInfo]) -> Offer.Operation:
     """Build a LAUNCH operation for `accept_offers` from one or more tasks."""
-    listed = [tasks] if isinstance(tasks, TaskInfo) else list(tasks)
+    task_list = [tasks] if isinstance(tasks, TaskInfo) else list(tasks)
     return Offer.Operation(
-        type=Offer.Operation.LAUNCH, launch=Offer.Operation.Launch(task_infos=listed)
+        type=Offer.Operation.LAUNCH, launch=Offer.Operation.Launch(task_infos=task_list)
     )
 
 
@@ -395,33 +395,35 @@ def task_status(
 def _task(
     name: str,
     task_id: str,
-    place: Place,
+    target: Place,
     cpus: float | None,
     mem: float | None,
     resources: Resources | None,
 ) -> TaskInfo:
-    if isinstance(place, Offer):
-        agent_id = place.agent_id.value
+    if isinstance(target, Offer):
+        agent_id = target.agent_id.value
     else:
-        agent_id = place if isinstance(place, str) else place.value
+        agent_id = target if isinstance(target, str) else target.value
     return TaskInfo(
         name=name,
         task_id=TaskID(value=check_id("task_id", task_id)),
         agent_id=AgentID(value=check_id("agent_id", agent_id)),
-        resources=_needs(cpus, mem, resources).to_proto(),
+        resources=_total_resources(cpus, mem, resources).to_proto(),
     )
 
 
-def _needs(cpus: float | None, mem: float | None, resources: Resources | None) -> Resources:
+def _total_resources(
+    cpus: float | None, mem: float | None, resources: Resources | None
+) -> Resources:
     given = {"cpus": cpus, "mem": mem}
     amounts = {name: amount for name, amount in given.items() if amount is not None}
-    needs = Resources.of(None, **amounts) + (resources or EMPTY)
-    if not needs:
+    total = Resources.of(None, **amounts) + (resources or EMPTY)
+    if not total:
         raise InvalidValue("resources", "", "must not be empty; set cpus or mem, for example")
-    return needs
+    return total
 
 
-def _timed(
+def _with_schedule(
     health: HealthCheck,
     delay_s: float | None,
     interval_s: float | None,

@@ -57,9 +57,9 @@ def create_volume(
     Raises:
         InvalidResources: `disk` is not reserved disk, or the id, path or principal is invalid.
     """
-    made = volume_on(disk, volume_id, container_path, principal=principal)
+    result = volume_on(disk, volume_id, container_path, principal=principal)
     operation = Offer.Operation(type=Offer.Operation.CREATE)
-    operation.create.volumes.extend(made.to_proto())
+    operation.create.volumes.extend(result.to_proto())
     return checked(operation, operation_id)
 
 
@@ -84,8 +84,8 @@ def grow_volume(
     `volume` is a volume and `addition` is disk with the same reservation.
     """
     operation = Offer.Operation(type=Offer.Operation.GROW_VOLUME)
-    operation.grow_volume.volume.CopyFrom(_only(volume).to_proto()[0])
-    operation.grow_volume.addition.CopyFrom(_only(addition).to_proto()[0])
+    operation.grow_volume.volume.CopyFrom(_require_single(volume).to_proto()[0])
+    operation.grow_volume.addition.CopyFrom(_require_single(addition).to_proto()[0])
     return checked(operation, operation_id)
 
 
@@ -98,7 +98,7 @@ def shrink_volume(
     InvalidResources if the volume or size is invalid.
     """
     operation = Offer.Operation(type=Offer.Operation.SHRINK_VOLUME)
-    operation.shrink_volume.volume.CopyFrom(_only(volume).to_proto()[0])
+    operation.shrink_volume.volume.CopyFrom(_require_single(volume).to_proto()[0])
     try:
         operation.shrink_volume.subtract.value = subtract_mb
     except TypeError:
@@ -113,10 +113,10 @@ def volume_on(
 
     Raises InvalidResources in the same cases as `create_volume`.
     """
-    (key,) = _only(disk).names()
+    (key,) = _require_single(disk).names()
     if key != key_of(RESOURCE, stack_of(key)) or not is_reserved(key):
         raise InvalidResources("disk", key, "must be reserved disk that is not already a volume")
-    return _checked(disk, Volume(volume_id, container_path, principal))
+    return _build_volume(disk, Volume(volume_id, container_path, principal))
 
 
 def volume_at(volume: Resources, container_path: str, *, read_only: bool = False) -> Resources:
@@ -124,9 +124,9 @@ def volume_at(volume: Resources, container_path: str, *, read_only: bool = False
 
     Absolute paths and `read_only` require a Docker container; other tasks fail with TASK_ERROR.
     """
-    found = _volume(volume)
-    used = found._replace(container_path=container_path, read_only=read_only)
-    return _checked(volume, used)
+    info = _require_volume(volume)
+    used = info._replace(container_path=container_path, read_only=read_only)
+    return _build_volume(volume, used)
 
 
 def resized_volume(volume: Resources, disk_mb: float) -> Resources:
@@ -134,9 +134,9 @@ def resized_volume(volume: Resources, disk_mb: float) -> Resources:
 
     Use this for a task launched in the same call as `grow_volume` or `shrink_volume`.
     """
-    found = _volume(volume)
+    info = _require_volume(volume)
     (key,) = volume.names()
-    return _checked(Resources({disk_of(key): to_milli(RESOURCE, disk_mb)}), found)
+    return _build_volume(Resources({disk_of(key): to_milli(RESOURCE, disk_mb)}), info)
 
 
 def disk_of_volume(volume: Resources) -> Resources:
@@ -145,7 +145,7 @@ def disk_of_volume(volume: Resources) -> Resources:
     Use this to unreserve the disk in the same call as `destroy_volume`. Raises InvalidResources if
     `volume` is not a persistent volume.
     """
-    _volume(volume)
+    _require_volume(volume)
     return volume.renamed(disk_of)
 
 
@@ -155,34 +155,34 @@ def volumes_in(resources: Resources, role: str | None = None) -> dict[str, Resou
     If `role` is given, only its volumes are returned. Otherwise, when a role and its ancestor use
     the same id, the volume of the more specific role wins.
     """
-    found: dict[str, Resources] = {}
+    volumes: dict[str, Resources] = {}
     for key in sorted(resources.scalars, key=lambda key: role_of(key).count("/")):
         volume = volume_of(key)
         if volume is not None and role in (None, role_of(key)):
-            found[volume.volume_id] = Resources({key: resources.scalars[key]})
-    return found
+            volumes[volume.volume_id] = Resources({key: resources.scalars[key]})
+    return volumes
 
 
-def _volume(resources: Resources) -> Volume:
-    (key,) = _only(resources).names()
-    found = volume_of(key)
-    if found is None:
+def _require_volume(resources: Resources) -> Volume:
+    (key,) = _require_single(resources).names()
+    info = volume_of(key)
+    if info is None:
         raise InvalidResources("volume", key, "is not a persistent volume")
-    return found
+    return info
 
 
-def _checked(disk: Resources, volume: Volume) -> Resources:
+def _build_volume(disk: Resources, volume: Volume) -> Resources:
     for argument in ("volume_id", "container_path", "principal"):
         value = getattr(volume, argument)
         if value is not None or argument != "principal":
             _check_text(argument, value)
-    made = disk.renamed(lambda key: key_of(plain_name(key), stack_of(key), volume))
+    result = disk.renamed(lambda key: key_of(plain_name(key), stack_of(key), volume))
     try:
-        Resources.from_proto("volume", made.to_proto())
+        Resources.from_proto("volume", result.to_proto())
     except InvalidResources as error:
         argument = _ARGUMENTS.get(error.field.rpartition(".")[2], error.field)
         raise InvalidResources(argument, error.value, error.reason) from None
-    return made
+    return result
 
 
 def _check_text(argument: str, value: object) -> None:
@@ -192,7 +192,7 @@ def _check_text(argument: str, value: object) -> None:
         raise InvalidResources(argument, value, error.reason) from None
 
 
-def _only(resources: Resources) -> Resources:
+def _require_single(resources: Resources) -> Resources:
     if len(resources.names()) != 1:
         raise InvalidResources("resources", str(resources), "must be a single disk resource")
     return resources

@@ -91,7 +91,7 @@ class Flag(Generic[T]):
 
 
 @dataclass(frozen=True)
-class _Declared:
+class _FlagSpec:
     """The arguments of `flag()`, stored as field metadata until the field name is known."""
 
     name: str | None
@@ -164,7 +164,7 @@ def flag(
         secret: Mask the value in all output.
         group: Heading under which a `GroupedCommand` lists the flag in --help.
     """
-    metadata = {_METADATA: _Declared(name, kind, help, check, secret, group)}
+    metadata = {_METADATA: _FlagSpec(name, kind, help, check, secret, group)}
     if isinstance(default, _Required):
         # Keyword-only, so that the field can follow fields with defaults.
         return dataclasses.field(kw_only=True, metadata=metadata)
@@ -173,22 +173,22 @@ def flag(
 
 def flags_of(cls: type[Any]) -> list[Flag[Any]]:
     """Return the flags of `cls` in declaration order, with inherited flags last."""
-    found: list[Flag[Any]] = []
-    homes = [set(inspect.get_annotations(each)) for each in cls.__mro__]
+    flags: list[Flag[Any]] = []
+    names_by_class = [set(inspect.get_annotations(each)) for each in cls.__mro__]
     fields = sorted(
         dataclasses.fields(cls),
-        key=lambda field: next(n for n, names in enumerate(homes) if field.name in names),
+        key=lambda field: next(n for n, names in enumerate(names_by_class) if field.name in names),
     )
     for field in fields:
         declared = field.metadata.get(_METADATA)
-        if not isinstance(declared, _Declared):
+        if not isinstance(declared, _FlagSpec):
             raise TypeError(f"{cls.__name__}.{field.name} is not declared by flag()")
         stem = field.name.removesuffix(_UNITS.get(declared.kind.name, ""))
         name = declared.name or stem.replace("_", "-")
         required = field.default is dataclasses.MISSING
-        if name == CONFIG or any(name == other.name for other in found):
+        if name == CONFIG or any(name == other.name for other in flags):
             raise TypeError(f"{cls.__name__}: the flag name {name!r} is taken")
-        found.append(
+        flags.append(
             Flag(
                 name=name,
                 field=field.name,
@@ -201,7 +201,7 @@ def flags_of(cls: type[Any]) -> list[Flag[Any]]:
                 group=declared.group,
             )
         )
-    return found
+    return flags
 
 
 def groups_of(cls: type[Any]) -> list[str]:
@@ -245,10 +245,10 @@ def load(
         InvalidValue: A flag is unknown, missing or invalid. The message names the value's source.
     """
     flags = [_with_file_uris(each) if file_uris else each for each in flags_of(cls)]
-    in_file = _from_file(flags, table_of(env_prefix), config_text, config_name, warn)
-    on_line = _from_command_line(flags, command_line or {})
-    open_flags = [each for each in flags if each.name not in on_line]
-    layers = [in_file, _from_environment(open_flags, env_prefix, environ or {}), on_line]
+    from_file = _from_file(flags, table_of(env_prefix), config_text, config_name, warn)
+    from_options = _from_command_line(flags, command_line or {})
+    unset_flags = [each for each in flags if each.name not in from_options]
+    layers = [from_file, _from_environment(unset_flags, env_prefix, environ or {}), from_options]
     values: dict[str, Any] = {}
     for each in flags:
         for layer in layers:
@@ -360,8 +360,8 @@ def unknown_variables(cls: type[Any], env_prefix: str, environ: Mapping[str, str
 
 def reference_table(cls: type[Any], env_prefix: str = "", *, group: str | None = None) -> str:
     """Render the flags of `cls`, or only those in `group`, as a Markdown table."""
-    heads = ["flag", *(["environment"] if env_prefix else []), "value", "default", "description"]
-    rows = [heads, ["---"] * len(heads)]
+    headers = ["flag", *(["environment"] if env_prefix else []), "value", "default", "description"]
+    rows = [headers, ["---"] * len(headers)]
     for each in flags_of(cls):
         if group is not None and each.group != group:
             continue
@@ -390,12 +390,12 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
     notes = [f"default: {each.default_text}"]
     if env_prefix:
         notes.append(f"environment: {variable_of(env_prefix, each.name)}")
-    described = f"{each.help}  [{'; '.join(notes)}]"
+    help_text = f"{each.help}  [{'; '.join(notes)}]"
     if each.kind.name == boolean.name:
         return click.option(
             f"--{each.name}/--no-{each.name}",
             default=None,
-            help=described,
+            help=help_text,
             cls=_GroupedOption,
             group=each.group,
         )
@@ -403,7 +403,7 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
     return click.option(
         f"--{each.name}",
         metavar=each.kind.metavar,
-        help=described,
+        help=help_text,
         cls=_GroupedOption,
         group=each.group,
     )
@@ -425,9 +425,9 @@ def _from_command_line(flags: list[Flag[Any]], given: Mapping[str, object]) -> d
     for key, value in given.items():
         name = key.replace("_", "-")
         if name not in known:
-            raise _unknown(name, known, "on the command line")
+            raise _unknown_flag_error(name, known, "on the command line")
         if value is not None:
-            values[name] = _value(known[name], value, f"--{name} on the command line")
+            values[name] = _parse_value(known[name], value, f"--{name} on the command line")
     return values
 
 
@@ -438,7 +438,9 @@ def _from_environment(
     for each in flags:
         variable = variable_of(env_prefix, each.name)
         if variable in environ:
-            values[each.name] = _value(each, environ[variable], f"{variable} in the environment")
+            values[each.name] = _parse_value(
+                each, environ[variable], f"{variable} in the environment"
+            )
     return values
 
 
@@ -454,8 +456,8 @@ def _from_file(
     for key, value in cast("dict[str, object]", content.get(table, {})).items():
         source = f"[{table}] of {config_name}"
         if key not in known:
-            raise _unknown(key, known, f"in {source}")
-        values[key] = _value(known[key], value, f"{key} in {source}")
+            raise _unknown_flag_error(key, known, f"in {source}")
+        values[key] = _parse_value(known[key], value, f"{key} in {source}")
     return values
 
 
@@ -476,7 +478,7 @@ def _check_tables(content: Mapping[str, object], table: str, config_name: str, w
         warn(f"{config_name} has no [{table}] table, so none of it is used")
 
 
-def _value(each: Flag[Any], given: object, source: str) -> Any:
+def _parse_value(each: Flag[Any], given: object, source: str) -> Any:
     if given == "" and each.default is None and not each.required:
         return None
     try:
@@ -496,12 +498,16 @@ def _value(each: Flag[Any], given: object, source: str) -> Any:
     )
 
 
-def _unknown(name: str, known: Iterable[str], where: str) -> InvalidValue:
-    near = difflib.get_close_matches(name.replace("_", "-").lower(), list(known), n=1, cutoff=0.0)
+def _unknown_flag_error(name: str, known: Iterable[str], where: str) -> InvalidValue:
+    suggestions = difflib.get_close_matches(
+        name.replace("_", "-").lower(), list(known), n=1, cutoff=0.0
+    )
     return InvalidValue(
         name,
         name,
-        f"unknown flag {where}; did you mean {near[0]!r}?" if near else f"unknown flag {where}",
+        f"unknown flag {where}; did you mean {suggestions[0]!r}?"
+        if suggestions
+        else f"unknown flag {where}",
     )
 
 

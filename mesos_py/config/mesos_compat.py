@@ -106,10 +106,10 @@ class Table:
         self._by_name = {each.name: each for each in flags}
         kinds = {each.name: each.kind for each in config.flags_of(flags_class)}
         unknown = [each.ours for each in flags if each.ours and each.ours not in kinds]
-        hidden = [each.name for each in flags if not each.ours and each.name in kinds]
-        if unknown or hidden or len(self._by_name) != len(self.flags):
+        shadowed = [each.name for each in flags if not each.ours and each.name in kinds]
+        if unknown or shadowed or len(self._by_name) != len(self.flags):
             raise TypeError(
-                f"invalid flag table: unknown targets {unknown}, shadowed flags {hidden}, or a "
+                f"invalid flag table: unknown targets {unknown}, shadowed flags {shadowed}, or a "
                 "duplicate name"
             )
         self._kinds = kinds
@@ -120,38 +120,38 @@ class Table:
 
         Native flags pass through. Raises InvalidValue for a refused flag.
         """
-        made: list[str] = []
-        useless: list[MesosFlag] = []
+        translated: list[str] = []
+        ignored_flags: list[MesosFlag] = []
         rest = list(given)
         while rest:
-            word = rest.pop(0)
-            if word == "--":
-                return [*made, word, *rest], useless
-            name, equals, value = word.removeprefix("--").partition("=")
-            found = self._find(name) if word.startswith("--") else None
-            if found is None:
-                made.append(word)
+            argument = rest.pop(0)
+            if argument == "--":
+                return [*translated, argument, *rest], ignored_flags
+            name, equals, value = argument.removeprefix("--").partition("=")
+            rule = self._find(name) if argument.startswith("--") else None
+            if rule is None:
+                translated.append(argument)
                 continue
-            is_boolean = found.ours in self._booleans
+            is_boolean = rule.ours in self._booleans
             if name.startswith("no-"):
-                if equals or (found.ours and not is_boolean):
+                if equals or (rule.ours and not is_boolean):
                     raise InvalidValue(name, value, "--no- is only for a boolean without a value")
                 value = "false"
             elif not equals and not is_boolean:
-                if rest and (found.ours or not rest[0].startswith("-")):
+                if rest and (rule.ours or not rest[0].startswith("-")):
                     value = rest.pop(0)
-                elif found.ours:
-                    made.append(f"--{found.ours}")  # click reports the missing value
+                elif rule.ours:
+                    translated.append(f"--{rule.ours}")  # click reports the missing value
                     continue
-            if found.ours is None:
-                useless.append(_check_refused(found, found.name, value))
+            if rule.ours is None:
+                ignored_flags.append(_check_refused(rule, rule.name, value))
                 continue
-            value = self._convert(found, found.name, value)
+            value = self._convert(rule, rule.name, value)
             if is_boolean:
-                made.append(f"--{'' if value == 'true' else 'no-'}{found.ours}")
+                translated.append(f"--{'' if value == 'true' else 'no-'}{rule.ours}")
             else:
-                made.append(f"--{found.ours}={value}")
-        return made, useless
+                translated.append(f"--{rule.ours}={value}")
+        return translated, ignored_flags
 
     def environment(
         self, environ: Mapping[str, str], warn: config.Warn = config.print_warning
@@ -160,18 +160,21 @@ class Table:
 
         Calls `warn` for unknown and overridden variables. Raises InvalidValue for refused ones.
         """
-        made, useless = dict(environ), []
+        translated, ignored_flags = dict(environ), []
         sources: dict[str, str] = {}
-        for variable, found, value in self._variables(environ):
-            if found is None:
+        for variable, rule, value in self._variables(environ):
+            if rule is None:
                 warn(f"{variable} is ignored: this daemon has no such setting")
-            elif found.ours is None:
-                useless.append(_check_refused(found, variable, value))
-            elif (ours := config.variable_of(self._env_prefix, found.ours)) not in made:
-                made[ours], sources[ours] = self._convert(found, variable, value), variable
-            elif made[ours] != value:
-                warn(f"{variable} is ignored: {sources.get(ours, ours)} overrides it")
-        return made, useless
+            elif rule.ours is None:
+                ignored_flags.append(_check_refused(rule, variable, value))
+            elif (target := config.variable_of(self._env_prefix, rule.ours)) not in translated:
+                translated[target], sources[target] = (
+                    self._convert(rule, variable, value),
+                    variable,
+                )
+            elif translated[target] != value:
+                warn(f"{variable} is ignored: {sources.get(target, target)} overrides it")
+        return translated, ignored_flags
 
     def _variables(self, environ: Mapping[str, str]) -> Iterator[tuple[str, MesosFlag | None, str]]:
         # MESOS_* comes first because it overrides LIBPROCESS_*.
@@ -182,68 +185,70 @@ class Table:
             elif variable.startswith("LIBPROCESS_"):
                 yield variable, self._by_name.get(_LIBPROCESS.get(variable.upper(), "")), value
             elif variable.startswith("MESOS_PY_"):
-                found = self._by_name.get(variable.removeprefix(self._env_prefix).lower())
-                if found is not None and found.refused:
-                    yield variable, found, value
+                rule = self._by_name.get(variable.removeprefix(self._env_prefix).lower())
+                if rule is not None and rule.refused:
+                    yield variable, rule, value
             elif variable.startswith(ENV_PREFIX):
                 name = variable.removeprefix(ENV_PREFIX).lower()
-                found = self._by_name.get(name.removeprefix("no-"))
-                yield variable, found, "false" if name.startswith("no-") else value
+                rule = self._by_name.get(name.removeprefix("no-"))
+                yield variable, rule, "false" if name.startswith("no-") else value
 
     def markdown(self) -> str:
         """Render the rules as a Markdown table."""
         rows = ["| Mesos | mesos-py | note |", "|---|---|---|"]
         for each in sorted(self.flags, key=lambda each: each.name):
             if each.ours is not None:
-                here = f"`--{each.ours}`"
+                treatment = f"`--{each.ours}`"
             elif each.refused:
-                here = "refused" if each.unless == "false" else f"refused unless `{each.unless}`"
+                treatment = (
+                    "refused" if each.unless == "false" else f"refused unless `{each.unless}`"
+                )
             else:
-                here = "ignored"
+                treatment = "ignored"
             name = f"`{ENV_PREFIX}{each.name.upper()}`" if each.env_only else f"`--{each.name}`"
-            rows.append(f"| {name} | {here} | {each.note} |")
+            rows.append(f"| {name} | {treatment} | {each.note} |")
         return "\n".join(rows) + "\n"
 
     def _find(self, name: str) -> MesosFlag | None:
         name = name.removeprefix("no-")
         if name in self._booleans:
             return MesosFlag(name, name)  # so that --flag=false also works for native flags
-        found = self._by_name.get(name if name in self._kinds else name.lower().replace("-", "_"))
-        if found is None or found.env_only:
+        rule = self._by_name.get(name if name in self._kinds else name.lower().replace("-", "_"))
+        if rule is None or rule.env_only:
             return None
         # A flag with the same name in both needs translating only if the value format differs.
-        return None if found.ours == name and found.convert is None else found
+        return None if rule.ours == name and rule.convert is None else rule
 
-    def _convert(self, found: MesosFlag, field: str, value: str) -> str:
-        assert found.ours is not None
-        kind = self._kinds[found.ours].name
-        if found.convert is not path_of:
+    def _convert(self, rule: MesosFlag, field: str, value: str) -> str:
+        assert rule.ours is not None
+        kind = self._kinds[rule.ours].name
+        if rule.convert is not path_of:
             value = textfiles.expand_file_uri(field, value)
         if kind in ("number", "duration_s", "percent") and (m := _LOOSE_NUMBER.fullmatch(value)):
             value = f"{Decimal(m[1]):f}{m[2]}"
         try:
             if kind == boolean.name:
                 return boolean.show(boolean.parse(value or "true"))
-            return value if found.convert is None else found.convert(value)
+            return value if rule.convert is None else rule.convert(value)
         except ValueError as error:
             raise InvalidValue(field, value, str(error)) from None
 
 
-def _check_refused(found: MesosFlag, field: str, value: str) -> MesosFlag:
+def _check_refused(rule: MesosFlag, field: str, value: str) -> MesosFlag:
     """Return the flag to warn about, or raise InvalidValue if its value is refused."""
-    if not found.refused:
-        return found
+    if not rule.refused:
+        return rule
     try:
-        word = textfiles.expand_file_uri(field, value).strip().lower()
+        normalized = textfiles.expand_file_uri(field, value).strip().lower()
     except InvalidValue:
-        word = value  # the refusal is more useful than the read error
-    if word in _FALSE:
-        word = "false"
-    elif word in ("", "1", "yes", "on"):
-        word = "true"
-    if word != found.unless:
-        raise InvalidValue(field, "***" if "secret" in value else value, found.note)
-    return replace(found, note=f"{found.unless} is the only supported value")
+        normalized = value  # the refusal is more useful than the read error
+    if normalized in _FALSE:
+        normalized = "false"
+    elif normalized in ("", "1", "yes", "on"):
+        normalized = "true"
+    if normalized != rule.unless:
+        raise InvalidValue(field, "***" if "secret" in value else value, rule.note)
+    return replace(rule, note=f"{rule.unless} is the only supported value")
 
 
 class MesosCommand(config.GroupedCommand):
@@ -271,13 +276,15 @@ def from_command(
     warn: config.Warn = config.print_warning,
 ) -> tuple[C, list[MesosFlag]]:
     """Load flags, including Mesos environment variables. Also return the ignored Mesos flags."""
-    made, useless = table.environment(environ, warn)
+    translated, ignored_flags = table.environment(environ, warn)
     context = click.get_current_context(silent=True)
     meta = context.meta if context is not None else {}
     if meta.get(_META_PASSWORD):
         warn(PASSWORD_WARNING)
-    flags = config.from_command(flags_class, env_prefix, options, made, file_uris=True, warn=warn)
-    return flags, [*meta.get(_META, []), *useless]
+    flags = config.from_command(
+        flags_class, env_prefix, options, translated, file_uris=True, warn=warn
+    )
+    return flags, [*meta.get(_META, []), *ignored_flags]
 
 
 class _Ports(Protocol):

@@ -70,9 +70,9 @@ class ExecutorClient:
         self._lock = threading.Lock()
         self._timeouts = timeouts
         self._inbox: Inbox[Item] = Inbox()
-        self._bell = Doorbell(self._awake)
+        self._wakeup = Doorbell(self._flush)
         self._link: ExecutorLink | None = None
-        self._running: asyncio.Task[None] | None = None
+        self._link_task: asyncio.Task[None] | None = None
         self._stop: Stop | None = None
         # Once set, calls raise Unavailable.
         self.failure: BaseException | None = None
@@ -95,7 +95,7 @@ class ExecutorClient:
             return
         with self._lock:
             self._session.send_status(status)
-        self._bell.ring()
+        self._wakeup.ring()
 
     def send_framework_message(self, data: bytes) -> None:
         """Send `data` to the scheduler. While disconnected, it is dropped with a warning."""
@@ -104,7 +104,7 @@ class ExecutorClient:
             sent = self._session.message(data)
         if not sent:
             log.warning("dropping framework message: not connected to the agent", bytes=len(data))
-        self._bell.ring()
+        self._wakeup.ring()
 
     @property
     def unacknowledged(self) -> int:
@@ -118,11 +118,11 @@ class ExecutorClient:
 
     def stop(self) -> None:
         """Disconnect once all updates are acknowledged or the shutdown grace period expires."""
-        self._end(Stop.FLUSH)
+        self._request_stop(Stop.FLUSH)
 
     def abort(self) -> None:
         """Disconnect immediately, discarding unacknowledged updates."""
-        self._end(Stop.ABORT)
+        self._request_stop(Stop.ABORT)
 
     def _raise_failure(self) -> None:
         if self.failure is not None:
@@ -131,7 +131,7 @@ class ExecutorClient:
     # --- Lifecycle -------------------------------------------------------------------------------
 
     async def __aenter__(self) -> ExecutorClient:
-        if self._running is not None:
+        if self._link_task is not None:
             raise RuntimeError("a client can only be used once")
         self._link = ExecutorLink(
             self._session,
@@ -142,10 +142,10 @@ class ExecutorClient:
             timeouts=self._timeouts,
             random=random.random,
         )
-        self._bell.connect(asyncio.get_running_loop())
-        self._running = asyncio.create_task(self._run(self._link))
+        self._wakeup.connect(asyncio.get_running_loop())
+        self._link_task = asyncio.create_task(self._run(self._link))
         if self._stop is not None:
-            self._stopped(self._stop)
+            self._apply_stop(self._stop)
         return self
 
     async def __aexit__(
@@ -155,20 +155,20 @@ class ExecutorClient:
         trace: TracebackType | None,
     ) -> None:
         self.stop()
-        assert self._running is not None
-        await self._running
+        assert self._link_task is not None
+        await self._link_task
 
-    def _end(self, how: Stop) -> None:
+    def _request_stop(self, mode: Stop) -> None:
         with self._lock:
-            if self._stop is not None and self._stop.value >= how.value:
+            if self._stop is not None and self._stop.value >= mode.value:
                 return
-            self._stop = how
-        self._bell.call(lambda: self._stopped(how))
+            self._stop = mode
+        self._wakeup.call(lambda: self._apply_stop(mode))
 
-    def _stopped(self, how: Stop) -> None:
+    def _apply_stop(self, mode: Stop) -> None:
         self._inbox.quiet()
         if self._link is not None:
-            self._link.stop(how)
+            self._link.stop(mode)
 
     async def _run(self, link: ExecutorLink) -> None:
         failure: BaseException | None = None
@@ -179,7 +179,7 @@ class ExecutorClient:
         finally:
             self._inbox.end(failure)
 
-    def _awake(self) -> None:
+    def _flush(self) -> None:
         if self._link is not None:
             self._link.awake()
 
@@ -197,7 +197,7 @@ class ExecutorClient:
 
         This is for building drivers. Most code should iterate over the client instead.
         """
-        if self._running is None:
+        if self._link_task is None:
             raise RuntimeError("not started: use `async with`")
         async for batch in self._inbox.batches():
             yield batch

@@ -153,12 +153,12 @@ class ExecutorDriver(CallbackDriver[Item]):
         Returns immediately; use `join` to wait. No further callbacks are made. This is safe to call
         from a callback.
         """
-        self._quiet = True
-        self._outside_callback(self._client.stop)
+        self._stopping = True
+        self._run_or_defer(self._client.stop)
 
     def abort(self) -> None:
         """Stop immediately, discarding unacknowledged updates."""
-        self._quiet = True
+        self._stopping = True
         self._client.abort()
 
     # --- CallbackDriver hooks --------------------------------------------------------------------
@@ -166,18 +166,18 @@ class ExecutorDriver(CallbackDriver[Item]):
     async def _link(self) -> None:
         async with self._client:
             async for batch in self._client.batches():
-                await self._take_in(batch)
+                await self._enqueue(batch)
 
     def _dispatch(self, batch: list[Item]) -> None:
         try:
             for item in batch:
-                if self._quiet:
+                if self._stopping:
                     break
-                self._tell(item)
+                self._dispatch_item(item)
         finally:
-            self._settle_callback()
+            self._run_deferred()
 
-    def _tell(self, item: Item) -> None:
+    def _dispatch_item(self, item: Item) -> None:
         executor = self._executor
         if isinstance(item, Disconnected):
             if item.final:

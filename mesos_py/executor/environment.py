@@ -14,7 +14,7 @@ from mesos_py.errors import InvalidValue
 # A mesos-py extension: the agent's gRPC endpoint. MESOS_AGENT_ENDPOINT names the HTTP API, except
 # on older agents, which put the gRPC endpoint there.
 ENDPOINT: Final = "MESOS_PY_EXECUTOR_ENDPOINT"
-_OF_MESOS: Final = "MESOS_AGENT_ENDPOINT"
+_MESOS_ENDPOINT: Final = "MESOS_AGENT_ENDPOINT"
 HTTP: Final = "http://"
 # Mesos: DEFAULT_EXECUTOR_SHUTDOWN_GRACE_PERIOD, RECOVERY_TIMEOUT, and the back-off of
 # the executor library.
@@ -71,20 +71,28 @@ class ExecutorEnvironment:
 
 def _endpoint(environ: Mapping[str, str]) -> str:
     """Return the agent's gRPC endpoint if it has one, otherwise its HTTP endpoint."""
-    ours, of_mesos = environ.get(ENDPOINT, ""), environ.get(_OF_MESOS, "")
-    if not ours and not of_mesos:
-        reason = f"is not set, nor is {_OF_MESOS}; executors must be started by an agent"
+    native_endpoint, mesos_endpoint = environ.get(ENDPOINT, ""), environ.get(_MESOS_ENDPOINT, "")
+    if not native_endpoint and not mesos_endpoint:
+        reason = f"is not set, nor is {_MESOS_ENDPOINT}; executors must be started by an agent"
         raise InvalidValue(ENDPOINT, "", reason)
-    if ours:
-        return _http(ENDPOINT, ours[len(HTTP) :]) if ours.startswith(HTTP) else ours
-    return of_mesos if of_mesos.startswith("unix:") else _http(_OF_MESOS, of_mesos)
+    if native_endpoint:
+        return (
+            _http(ENDPOINT, native_endpoint[len(HTTP) :])
+            if native_endpoint.startswith(HTTP)
+            else native_endpoint
+        )
+    return (
+        mesos_endpoint
+        if mesos_endpoint.startswith("unix:")
+        else _http(_MESOS_ENDPOINT, mesos_endpoint)
+    )
 
 
 def _http(name: str, text: str) -> str:
     return f"{HTTP}{parse_address(text.removesuffix('/'), name)}"
 
 
-def _needed(environ: Mapping[str, str], name: str) -> str:
+def _required(environ: Mapping[str, str], name: str) -> str:
     value = environ.get(name, "")
     if not value:
         raise InvalidValue(name, value, "is not set; executors must be started by an agent")
@@ -92,7 +100,7 @@ def _needed(environ: Mapping[str, str], name: str) -> str:
 
 
 def _id(environ: Mapping[str, str], name: str) -> str:
-    return check_id(name, _needed(environ, name))
+    return check_id(name, _required(environ, name))
 
 
 def _seconds(environ: Mapping[str, str], name: str, default: float) -> float:

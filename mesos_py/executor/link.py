@@ -63,13 +63,13 @@ class ExecutorLink:
         self._lock = lock
         self._environment = environment
         self._deliver = deliver
-        self._room = room
+        self._wait_for_capacity = room
         self._timeouts = timeouts
         self._random = random
         self._stop: Stop | None = None
         self._stopped = asyncio.Event()
-        self._conversation: Conversation[pb.Calls, pb.Events] | None = None
-        self._ever = False
+        self._stream: Conversation[pb.Calls, pb.Events] | None = None
+        self._ever_connected = False
         self._timer: asyncio.TimerHandle | None = None
 
     # --- Control ---------------------------------------------------------------------------------
@@ -78,7 +78,7 @@ class ExecutorLink:
         """Deliver pending events and wake the writer after calls were queued."""
         with self._lock:
             items, writable = self._session.take_items(), self._session.writable
-        self._pass_on(items, writable)
+        self._flush(items, writable)
 
     def stop(self, how: Stop) -> None:
         if self._stop is not None and self._stop.value >= how.value:
@@ -86,11 +86,11 @@ class ExecutorLink:
         self._stop = how
         self._stopped.set()
         if how is Stop.ABORT:
-            if self._conversation is not None:
-                self._conversation.cut(None)
+            if self._stream is not None:
+                self._stream.cut(None)
             return
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(self._environment.shutdown_grace_s, self._too_late)
+        self._timer = loop.call_later(self._environment.shutdown_grace_s, self._on_stop_timeout)
         self._finish_if_flushed()
 
     async def run(self) -> None:
@@ -98,46 +98,46 @@ class ExecutorLink:
         loop = asyncio.get_running_loop()
         since = loop.time()
         try:
-            while not self._is_over():
-                error, subscribed = await self._converse()
+            while not self._should_stop():
+                error, subscribed = await self._run_stream()
                 if subscribed:
                     since = loop.time()
-                if self._is_over():
+                if self._should_stop():
                     return
                 error = error or Unavailable("the agent closed the connection")
                 self._raise_if_final(error, subscribed)
-                if loop.time() - since >= self._patience_s():
+                if loop.time() - since >= self._reconnect_timeout_s():
                     self._give_up(error)
                     return
-                await self._pause(error)
+                await self._back_off(error)
         finally:
             if self._timer is not None:
                 self._timer.cancel()
 
     # ---- One stream ----------------------------------------------------------
 
-    async def _converse(self) -> tuple[MesosPyError | None, bool]:
-        line = dial(self._environment)
+    async def _run_stream(self) -> tuple[MesosPyError | None, bool]:
+        transport = dial(self._environment)
         with self._lock:
             opening = self._session.opening()
         answer_s = self._timeouts.connect_s
-        conversation = line.converse(opening, self._take, self._receive, answer_s)
-        self._conversation = conversation
+        stream = transport.converse(opening, self._take_calls, self._receive, answer_s)
+        self._stream = stream
         error: MesosPyError | None = None
         try:
-            error = await conversation.run()
+            error = await stream.run()
         finally:
-            self._conversation = None
-            await line.close()
+            self._stream = None
+            await transport.close()
             with self._lock:
                 subscribed = self._session.subscribed
                 reason = "the connection was closed" if error is None else error.message
                 self._session.lost(reason, final=False)
                 items = self._session.take_items()
-            self._pass_on(items, writable=False)
+            self._flush(items, writable=False)
         return error, subscribed
 
-    def _take(self) -> pb.Calls | None:
+    def _take_calls(self) -> pb.Calls | None:
         with self._lock:
             return self._session.take_calls()
 
@@ -145,35 +145,35 @@ class ExecutorLink:
         with self._lock:
             self._session.receive(batch.events)
             items, writable = self._session.take_items(), self._session.writable
-        conversation = self._conversation
-        assert conversation is not None
+        stream = self._stream
+        assert stream is not None
         if self._session.fatal is not None:
-            conversation.cut(self._session.fatal)
+            stream.cut(self._session.fatal)
         elif self._session.subscribed:
             # Agents send no heartbeats; the socket closes when the agent exits.
-            conversation.expect(None)
-            self._ever = True
-        self._pass_on(items, writable)
+            stream.expect(None)
+            self._ever_connected = True
+        self._flush(items, writable)
         self._finish_if_flushed()
-        await self._room()
+        await self._wait_for_capacity()
 
-    def _pass_on(self, items: list[Item], writable: bool) -> None:
+    def _flush(self, items: list[Item], writable: bool) -> None:
         if items:
             self._deliver(items)
-        if writable and self._conversation is not None:
-            self._conversation.wake()
+        if writable and self._stream is not None:
+            self._stream.wake()
 
     # --- Shutdown --------------------------------------------------------------------------------
 
     def _finish_if_flushed(self) -> None:
-        conversation = self._conversation
-        if self._stop is Stop.FLUSH and conversation is not None:
+        stream = self._stream
+        if self._stop is Stop.FLUSH and stream is not None:
             if not self._session.subscribed and not self._session.unacknowledged:
-                conversation.cut(None)
+                stream.cut(None)
             elif self._session.subscribed and not self._session.unacknowledged:
-                conversation.finish(LEAVE_S)
+                stream.finish(LEAVE_S)
 
-    def _is_over(self) -> bool:
+    def _should_stop(self) -> bool:
         """Return whether to stop connecting."""
         if self._session.fatal is not None:
             return self._stop is not None
@@ -187,22 +187,22 @@ class ExecutorLink:
         if not subscribed and isinstance(error, FINAL):
             raise error
 
-    def _patience_s(self) -> float:
+    def _reconnect_timeout_s(self) -> float:
         """Return how long to keep trying to connect, in seconds."""
         if self._environment.checkpoint:
             return self._environment.recovery_timeout_s
-        return 0.0 if self._ever else FIRST_CONTACT_S
+        return 0.0 if self._ever_connected else FIRST_CONTACT_S
 
     def _give_up(self, error: MesosPyError) -> None:
-        if not self._ever:
+        if not self._ever_connected:
             raise error
         log.warning("giving up on reconnecting to the agent", why=error.message)
         with self._lock:
             self._session.lost(error.message, final=True)
             items = self._session.take_items()
-        self._pass_on(items, writable=False)
+        self._flush(items, writable=False)
 
-    async def _pause(self, error: MesosPyError) -> None:
+    async def _back_off(self, error: MesosPyError) -> None:
         pause_s = max(SHORTEST_PAUSE_S, self._environment.backoff_max_s * self._random())
         log.warning("not connected to the agent", why=error.message, again_in_s=round(pause_s, 3))
         try:
@@ -211,7 +211,7 @@ class ExecutorLink:
         except TimeoutError:
             pass
 
-    def _too_late(self) -> None:
+    def _on_stop_timeout(self) -> None:
         """Abort the connection when the shutdown grace period expires."""
         if self._session.unacknowledged:
             log.warning(

@@ -40,8 +40,8 @@ BATCH_BYTES: Final = 4 * 1024 * 1024
 # Number of terminated task ids to remember.
 REMEMBERED: Final = 10_000
 
-_SMALL: Final = 256
-_SHOWN: Final = frozenset(
+_BASE_CALL_BYTES: Final = 256
+_DELIVERED: Final = frozenset(
     {Event.SUBSCRIBED, Event.LAUNCH, Event.KILL, Event.MESSAGE, Event.SHUTDOWN}
 )
 
@@ -81,16 +81,16 @@ class ExecutorSession:
         self._clock = clock
         self._make_uuid = make_uuid
         self._max_call_bytes = max_call_bytes
-        self._out: deque[tuple[pb.Call, int]] = deque()
+        self._outgoing: deque[tuple[pb.Call, int]] = deque()
         self._items: list[Item] = []
         self._updates: dict[bytes, TaskStatus] = {}
         # Updates that were included in the current stream's SUBSCRIBE.
-        self._stated: frozenset[bytes] = frozenset()
+        self._sent_in_subscribe: frozenset[bytes] = frozenset()
         # Tasks without an acknowledged terminal update.
         self._tasks: dict[str, TaskInfo] = {}
         # Tasks without any acknowledged update.
         self._unacked_tasks: dict[str, None] = {}
-        self._past: Recent[str, None] = Recent(REMEMBERED)
+        self._terminated: Recent[str, None] = Recent(REMEMBERED)
 
     @property
     def unacknowledged(self) -> int:
@@ -100,7 +100,7 @@ class ExecutorSession:
     @property
     def writable(self) -> bool:
         """Whether `take_calls` would return a batch."""
-        return self.subscribed and bool(self._out)
+        return self.subscribed and bool(self._outgoing)
 
     # ---- The stream ---------------------------------------------------------
 
@@ -113,7 +113,7 @@ class ExecutorSession:
             ],
             protocol_version=rpc.PROTOCOL_VERSION,
         )
-        self._stated = frozenset(self._updates)
+        self._sent_in_subscribe = frozenset(self._updates)
         return pb.Calls(calls=[self._call(Call.SUBSCRIBE, subscribe=subscribe)])
 
     def receive(self, events: Iterable[pb.Event]) -> None:
@@ -128,7 +128,7 @@ class ExecutorSession:
                 self._group_launched(event)
             elif kind == Event.ERROR:
                 self.fatal = Refused(event.error.message)
-            elif kind in _SHOWN:
+            elif kind in _DELIVERED:
                 if kind == Event.SUBSCRIBED:
                     self._subscribed(event)
                 self._items.append(event)
@@ -137,7 +137,7 @@ class ExecutorSession:
         """Handle the end of the stream. `final` means that no reconnect will follow."""
         was_subscribed, self.subscribed = self.subscribed, False
         # Updates are resent from `_updates`; framework messages are best effort.
-        self._out.clear()
+        self._outgoing.clear()
         if was_subscribed or final:
             self._items.append(Disconnected(reason, final))
 
@@ -147,11 +147,11 @@ class ExecutorSession:
             return None
         batch: list[pb.Call] = []
         total = 0
-        while self._out and len(batch) < BATCH_CALLS:
-            call, size = self._out[0]
+        while self._outgoing and len(batch) < BATCH_CALLS:
+            call, size = self._outgoing[0]
             if batch and total + size > BATCH_BYTES:
                 break
-            self._out.popleft()
+            self._outgoing.popleft()
             batch.append(call)
             total += size
         return pb.Calls(calls=batch)
@@ -167,7 +167,7 @@ class ExecutorSession:
         self.subscribed = True
         self.agent_id = event.subscribed.agent_info.id.value
         for uuid, status in self._updates.items():
-            if uuid not in self._stated:
+            if uuid not in self._sent_in_subscribe:
                 self._send_update(status)
 
     def _group_launched(self, event: pb.Event) -> None:
@@ -196,7 +196,7 @@ class ExecutorSession:
         self._unacked_tasks.pop(task_id, None)
         if status.state in TERMINAL:
             self._tasks.pop(task_id, None)
-            self._past.add(task_id, None)
+            self._terminated.add(task_id, None)
 
     def kill_grace_s(self, kill: pb.Event.Kill) -> float | None:
         """Return the grace period of the KILL event, falling back to the task's kill policy."""
@@ -215,7 +215,7 @@ class ExecutorSession:
         if given.state in (TASK_STAGING, TASK_UNKNOWN):
             name = TaskState.Name(given.state)
             raise InvalidValue("status.state", name, "cannot be reported by an executor")
-        if task_id not in self._tasks and task_id not in self._past:
+        if task_id not in self._tasks and task_id not in self._terminated:
             raise InvalidValue("status.task_id", task_id, "is not a task of this executor")
         status = TaskStatus()
         status.CopyFrom(given)
@@ -239,7 +239,7 @@ class ExecutorSession:
 
     def _send_update(self, status: TaskStatus) -> None:
         call = self._call(Call.UPDATE, update=Call.Update(status=status))
-        self._out.append((call, _SMALL + len(status.data)))
+        self._outgoing.append((call, _BASE_CALL_BYTES + len(status.data)))
 
     def message(self, data: bytes) -> bool:
         """Queue a message for the scheduler, or drop it and return False if not subscribed."""
@@ -251,8 +251,11 @@ class ExecutorSession:
             )
         if not self.subscribed:
             return False
-        self._out.append(
-            (self._call(Call.MESSAGE, message=Call.Message(data=data)), _SMALL + len(data))
+        self._outgoing.append(
+            (
+                self._call(Call.MESSAGE, message=Call.Message(data=data)),
+                _BASE_CALL_BYTES + len(data),
+            )
         )
         return True
 

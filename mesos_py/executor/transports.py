@@ -109,9 +109,9 @@ class HttpLine(Line):
         await self._connections.close()
 
 
-def _refused(_call: pb.Call, why: str) -> pb.Event:
+def _refused(_call: pb.Call, reason: str) -> pb.Event:
     """Convert a rejected HTTP call to the ERROR event that gRPC would deliver."""
-    return pb.Event(type=pb.Event.ERROR, error=pb.Event.Error(message=why))
+    return pb.Event(type=pb.Event.ERROR, error=pb.Event.Error(message=reason))
 
 
 def dial(environment: ExecutorEnvironment) -> Line:

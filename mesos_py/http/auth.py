@@ -41,9 +41,9 @@ class Credentials:
         """Return the authenticated principal, or raise HttpRefusal with status 401."""
         found = self.principal(header)
         if found is None:
-            why = "is missing" if header is None else "has invalid credentials"
+            reason = "is missing" if header is None else "has invalid credentials"
             challenge = {"WWW-Authenticate": f'Basic realm="{realm}"'}
-            raise HttpRefusal(401, f"Authorization: {why}", challenge)
+            raise HttpRefusal(401, f"Authorization: {reason}", challenge)
         return found
 
 
@@ -57,8 +57,8 @@ def parse_credentials(text: str, field: str) -> Credentials:
     if not isinstance(rows, list):
         raise InvalidValue(field, "", 'must be {"credentials": [...]}')
     secrets: dict[str, str] = {}
-    for at, row in enumerate(rows):
-        where = f"{field}.credentials[{at}]"
+    for index, row in enumerate(rows):
+        where = f"{field}.credentials[{index}]"
         name = row.get("principal") if isinstance(row, dict) else None
         secret = row.get("secret") if isinstance(row, dict) else None
         if not isinstance(name, str) or not name or not isinstance(secret, str):

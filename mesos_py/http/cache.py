@@ -52,7 +52,7 @@ class PageCache:
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
         self._pages: OrderedDict[Hashable, Page] = OrderedDict()
-        self._making: dict[Hashable, asyncio.Task[Page]] = {}
+        self._rendering: dict[Hashable, asyncio.Task[Page]] = {}
 
     async def get(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> Page:
         """Return the cached page for `key`, or render it with `make`.
@@ -63,31 +63,31 @@ class PageCache:
         if page is not None and self._now_s() < page.until_s:
             self._pages.move_to_end(key)
             return page
-        making = self._making.get(key)
-        if making is None:
-            making = self._making[key] = asyncio.create_task(self._make(key, make))
-            making.add_done_callback(lambda done: self._made(key, done))
+        task = self._rendering.get(key)
+        if task is None:
+            task = self._rendering[key] = asyncio.create_task(self._render(key, make))
+            task.add_done_callback(lambda done: self._on_rendered(key, done))
         # Cancelling one request must not cancel the work for the others.
-        return await asyncio.shield(making)
+        return await asyncio.shield(task)
 
     def clear(self) -> None:
         """Drop all cached pages and cancel renders in progress."""
         self._pages.clear()
-        for making in self._making.values():
-            making.cancel()
-        self._making.clear()
+        for task in self._rendering.values():
+            task.cancel()
+        self._rendering.clear()
 
-    def _made(self, key: Hashable, making: asyncio.Task[Page]) -> None:
-        if self._making.get(key) is making:
-            del self._making[key]
-        if not making.cancelled():
-            making.exception()  # mark as retrieved in case all waiters have left
+    def _on_rendered(self, key: Hashable, task: asyncio.Task[Page]) -> None:
+        if self._rendering.get(key) is task:
+            del self._rendering[key]
+        if not task.cancelled():
+            task.exception()  # mark as retrieved in case all waiters have left
 
-    async def _make(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> Page:
-        began_s = self._now_s()
+    async def _render(self, key: Hashable, make: Callable[[], Awaitable[bytes]]) -> Page:
+        started_s = self._now_s()
         body = await make()
         now_s = self._now_s()
-        until_s = now_s + min(OLDEST_S, TIMES * (now_s - began_s))
+        until_s = now_s + min(OLDEST_S, TIMES * (now_s - started_s))
         digest = await _digest(body)
         page = self._pages[key] = Page(body, f'"{digest}"', until_s)
         self._pages.move_to_end(key)
@@ -98,14 +98,14 @@ class PageCache:
 
 async def _digest(body: bytes) -> str:
     if len(body) < LARGE_BYTES:
-        return _name(body)
-    return await asyncio.to_thread(_name, body)
+        return _hash(body)
+    return await asyncio.to_thread(_hash, body)
 
 
-def _name(body: bytes) -> str:
+def _hash(body: bytes) -> str:
     return hashlib.blake2b(body, digest_size=12).hexdigest()
 
 
 def _gzip(body: bytes) -> bytes:
-    packer = zlib.compressobj(level=1, wbits=zlib.MAX_WBITS | 16)
-    return packer.compress(body) + packer.flush()
+    compressor = zlib.compressobj(level=1, wbits=zlib.MAX_WBITS | 16)
+    return compressor.compress(body) + compressor.flush()

@@ -40,10 +40,10 @@ MOMENT_S: Final = 0.5
 # Call timeout when the peer's heartbeat interval is unknown.
 CALL_S: Final = 60.0
 # aiohttp warns about large bodies unless they are streamed.
-_LARGE: Final = 512 * 1024
+_LARGE_BODY_BYTES: Final = 512 * 1024
 _MAX_REASON: Final = 1_000
 # Retryable statuses. A starting master returns 404 until its routes are registered.
-_NOT_YET: Final = frozenset({404, 408, 429})
+_RETRYABLE: Final = frozenset({404, 408, 429})
 
 
 @dataclass(frozen=True)
@@ -88,53 +88,53 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
             "Accept-Encoding": "identity",
             **api.headers,
         }
-        self._holding: asyncio.Task[MesosPyError | None] | None = None
-        self._late: asyncio.TimerHandle | None = None
+        self._stream_task: asyncio.Task[MesosPyError | None] | None = None
+        self._abort_timer: asyncio.TimerHandle | None = None
 
     async def run(self) -> MesosPyError | None:
-        if self._over:
-            return self._cut
-        self._begin_watch()
-        holding = self._holding = asyncio.create_task(self._hold())
+        if self._closed:
+            return self._abort_error
+        self._start_liveness_checks()
+        stream_task = self._stream_task = asyncio.create_task(self._run_stream())
         try:
-            ended = self._outcome(await holding)
+            ended = self._outcome(await stream_task)
         except asyncio.CancelledError:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            ended = self._cut
+            ended = self._abort_error
         finally:
-            self._end_watch()
-            if self._late is not None:
-                self._late.cancel()
-            holding.cancel()
-            await asyncio.gather(holding, return_exceptions=True)
+            self._mark_closed()
+            if self._abort_timer is not None:
+                self._abort_timer.cancel()
+            stream_task.cancel()
+            await asyncio.gather(stream_task, return_exceptions=True)
         return ended
 
     def _outcome(self, ended: MesosPyError | None) -> MesosPyError | None:
-        return self._cut if self._over else ended
+        return self._abort_error if self._closed else ended
 
     def _break(self) -> None:
-        if self._holding is not None:
-            self._holding.cancel()
+        if self._stream_task is not None:
+            self._stream_task.cancel()
 
     # ---- The stream --------------------------------------------------------------
 
-    async def _hold(self) -> MesosPyError | None:
+    async def _run_stream(self) -> MesosPyError | None:
         """Subscribe and read events until the stream ends. Return the error, if any."""
         writer: asyncio.Task[None] | None = None
         try:
-            async with self._request(self._opening.calls[0], {}, None) as answer:
-                if answer.status != 200:
-                    failure = await self._failure(answer)
-                    if answer.status in _NOT_YET:
+            async with self._request(self._opening.calls[0], {}, None) as response:
+                if response.status != 200:
+                    failure = await self._response_error(response)
+                    if response.status in _RETRYABLE:
                         return Unavailable(failure.message, address=self._peer)
                     return failure
                 headers = dict(self._headers)
-                if STREAM_ID in answer.headers:
-                    headers[STREAM_ID] = answer.headers[STREAM_ID]
+                if STREAM_ID in response.headers:
+                    headers[STREAM_ID] = response.headers[STREAM_ID]
                 writer = asyncio.create_task(self._write(headers))
-                await self._read(answer)
+                await self._read(response)
         except (aiohttp.ClientError, OSError) as error:
             return _unreachable(self._peer, error) if writer is None else closed_by(self._peer)
         except (InvalidValue, TooLarge, DecodeError) as error:
@@ -145,14 +145,14 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
                 await asyncio.gather(writer, return_exceptions=True)
         return None if self._finishing else closed_by(self._peer)
 
-    async def _read(self, answer: aiohttp.ClientResponse) -> None:
+    async def _read(self, response: aiohttp.ClientResponse) -> None:
         reader, api = Reader(), self._api
         parse = api.event.FromString
-        async for data in answer.content.iter_any():
+        async for data in response.content.iter_any():
             events = [parse(record) for record in reader.feed(data)]
-            self._heard = self._loop.time()
+            self._last_received_s = self._loop.time()
             if events:
-                await self._hear(api.events(events))
+                await self._deliver(api.events(events))
 
     # ---- Calls -------------------------------------------------------------------
 
@@ -172,56 +172,56 @@ class HttpConversation(Conversation[Any, Any], Generic[Call, Event]):
                     return
         except MesosPyError as error:
             # If the stream has ended, let its reader report the real cause.
-            self._late = self._loop.call_later(MOMENT_S, self.cut, error)
+            self._abort_timer = self._loop.call_later(MOMENT_S, self.cut, error)
         except Exception as error:
-            broken = InternalError(f"cannot write to {self._peer}: {error!r}")
-            broken.__cause__ = error
-            self.cut(broken)
+            write_error = InternalError(f"cannot write to {self._peer}: {error!r}")
+            write_error.__cause__ = error
+            self.cut(write_error)
 
     async def _call(self, call: Call, headers: Mapping[str, str]) -> None:
         """Send one call. Raise if the subscription is no longer usable."""
-        within_s = self._silence_s
+        within_s = self._idle_timeout_s
         if within_s is None and not self._api.patient:
             within_s = CALL_S
         try:
-            async with self._request(call, headers, within_s) as answer:
-                if answer.status < 300:
-                    await answer.read()
+            async with self._request(call, headers, within_s) as response:
+                if response.status < 300:
+                    await response.read()
                     return
-                failure = await self._failure(answer)
+                failure = await self._response_error(response)
         except (aiohttp.ClientError, OSError) as error:
             if within_s is not None and isinstance(error, TimeoutError):
-                late = f"no response to a call from {self._peer} for {within_s:g} s"
-                raise Unavailable(late) from None
+                timed_out = f"no response to a call from {self._peer} for {within_s:g} s"
+                raise Unavailable(timed_out) from None
             raise _unreachable(self._peer, error) from error
-        if answer.status in _NOT_YET:
+        if response.status in _RETRYABLE:
             raise Unavailable(failure.message, address=self._peer)
-        if answer.status in (401, 403) or not isinstance(failure, Refused):
+        if response.status in (401, 403) or not isinstance(failure, Refused):
             # 403 means that the peer considers the subscription closed.
             raise Unavailable(failure.message) if isinstance(failure, Refused) else failure
         # An unknown stream id gets the same response as an invalid call. In that case the stream
         # ends shortly, and the session decides what happens to the call.
         await asyncio.sleep(MOMENT_S)
-        if not self._over:
+        if not self._closed:
             await self._receive(self._api.events([self._api.refused(call, failure.message)]))
 
     def _request(self, call: Message, headers: Mapping[str, str], within_s: float | None) -> Any:
         body = Media.PROTOBUF.dumps(call)
         return self._http.post(
             self._api.url,
-            data=body if len(body) <= _LARGE else io.BytesIO(body),
+            data=body if len(body) <= _LARGE_BODY_BYTES else io.BytesIO(body),
             headers={**self._headers, **headers},
             allow_redirects=False,
             timeout=aiohttp.ClientTimeout(total=within_s),
         )
 
-    async def _failure(self, answer: aiohttp.ClientResponse) -> MesosPyError:
+    async def _response_error(self, response: aiohttp.ClientResponse) -> MesosPyError:
         """Convert an unsuccessful response to an exception."""
-        status = answer.status
+        status = response.status
         if status in (301, 302, 307, 308):
-            return NotLeader(_place(answer.headers.get("Location", "")))
-        said = await answer.content.read(_MAX_REASON)
-        reason = shortened(said.decode(errors="replace").strip() or answer.reason or "no reason")
+            return NotLeader(_redirect_address(response.headers.get("Location", "")))
+        body = await response.content.read(_MAX_REASON)
+        reason = shortened(body.decode(errors="replace").strip() or response.reason or "no reason")
         text = f"{self._peer} returned {status}: {reason}"
         # 501 means an unsupported call, so retrying will not help.
         if 400 <= status < 500 or status == 501:
@@ -258,7 +258,7 @@ def _unreachable(peer: str, error: Exception) -> Unavailable:
     return Unavailable(f"cannot reach {peer}: {reason}", address=peer)
 
 
-def _place(location: str) -> str | None:
+def _redirect_address(location: str) -> str | None:
     """Extract `host:port` from a Location header, or return None. The scheme is optional."""
     try:
         parts = urlsplit(location)

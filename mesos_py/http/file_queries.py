@@ -41,8 +41,8 @@ def part_of(fd: int, size: int, offset: int | None, length: int | None) -> bytes
     """Read up to `length` bytes at `offset`, or nothing if `offset` is None. Raises OSError."""
     if offset is None or offset >= size:
         return b""
-    most = MAX_READ_BYTES if length is None else min(length, MAX_READ_BYTES)
-    return os.pread(fd, most, offset)
+    limit = MAX_READ_BYTES if length is None else min(length, MAX_READ_BYTES)
+    return os.pread(fd, limit, offset)
 
 
 def shape_of(size: int, offset: int | None, data: bytes) -> dict[str, object]:

@@ -14,7 +14,7 @@ from mesos_py.http.server import Routes
 PATH: Final = "/help"
 
 # Path prefixes that Mesos lists as separate processes.
-_PARTS: Final = frozenset({"files", "help", "logging", "metrics", "system", "version"})
+_GROUPS: Final = frozenset({"files", "help", "logging", "metrics", "system", "version"})
 
 
 class Help:
@@ -28,43 +28,43 @@ class Help:
 
         `/help?format=json` returns the full list as JSON. Raises HttpRefusal for unknown names.
         """
-        part, _, name = (
+        group, _, name = (
             request.rel_url.path.strip("/").removeprefix("help").strip("/").partition("/")
         )
-        parts = self._parts()
-        if not part:
+        groups = self._groups()
+        if not group:
             if request.query.get("format") == "json":
-                return json_answer(request, {"processes": _shape(parts)})
-            return _page([path for paths in parts.values() for path in paths.values()])
-        if part not in parts:
-            raise HttpRefusal(404, f"path: {part[:200]!r}: unknown endpoint group")
+                return json_answer(request, {"processes": _to_json(groups)})
+            return _html_page([path for paths in groups.values() for path in paths.values()])
+        if group not in groups:
+            raise HttpRefusal(404, f"path: {group[:200]!r}: unknown endpoint group")
         if not name:
-            return _page(list(parts[part].values()))
-        if f"/{name}" not in parts[part]:
-            raise HttpRefusal(400, f"path: {name[:200]!r}: unknown endpoint in {part}")
-        return _page([parts[part][f"/{name}"]])
+            return _html_page(list(groups[group].values()))
+        if f"/{name}" not in groups[group]:
+            raise HttpRefusal(400, f"path: {name[:200]!r}: unknown endpoint in {group}")
+        return _html_page([groups[group][f"/{name}"]])
 
-    def _parts(self) -> dict[str, dict[str, str]]:
+    def _groups(self) -> dict[str, dict[str, str]]:
         """Return the endpoint paths, keyed by group and then by name within the group."""
-        found: dict[str, dict[str, str]] = {}
+        groups: dict[str, dict[str, str]] = {}
         for path in self._routes.paths():
             first, _, rest = path.strip("/").partition("/")
-            part, name = (first, f"/{rest}") if first in _PARTS else (self._routes.process, path)
-            found.setdefault(part, {})[name] = path
-        return dict(sorted(found.items()))
+            group, name = (first, f"/{rest}") if first in _GROUPS else (self._routes.process, path)
+            groups.setdefault(group, {})[name] = path
+        return dict(sorted(groups.items()))
 
 
-def _shape(parts: dict[str, dict[str, str]]) -> list[dict[str, object]]:
+def _to_json(groups: dict[str, dict[str, str]]) -> list[dict[str, object]]:
     return [
         {
-            "id": part,
+            "id": group,
             "endpoints": [{"name": name, "text": f"{path}\n"} for name, path in paths.items()],
         }
-        for part, paths in parts.items()
+        for group, paths in groups.items()
     ]
 
 
-def _page(paths: list[str]) -> web.Response:
+def _html_page(paths: list[str]) -> web.Response:
     rows = "".join(f"<li><code>{escape(path)}</code></li>\n" for path in paths)
     page = (
         "<!DOCTYPE html>\n<html><head><title>Help</title></head><body>\n"

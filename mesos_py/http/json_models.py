@@ -42,8 +42,8 @@ def amounts(*bundles: Resources) -> Shape:
         count, each = counts[id(bundle)], bundle.plain
         for name, milli in each.scalars.items():
             scalars[name] = scalars.get(name, 0) + milli * count
-        for name, some in each.ranges.items():
-            spans[name] = rng.union(spans.get(name, ()), some)
+        for name, ranges in each.ranges.items():
+            spans[name] = rng.union(spans.get(name, ()), ranges)
         for name, members in each.sets.items():
             items[name] = items.get(name, frozenset()) | members
     return Resources(scalars, spans, items).to_json() | {
@@ -53,11 +53,11 @@ def amounts(*bundles: Resources) -> Shape:
 
 def reserved_amounts(*bundles: Resources) -> Shape:
     """Sum the reserved resources by role."""
-    found: dict[str, list[Resources]] = {}
+    result: dict[str, list[Resources]] = {}
     for each in bundles:
         for role, bundle in reserved_by_role(each).items():
-            found.setdefault(role, []).append(bundle)
-    return {role: amounts(*parts) for role, parts in found.items()}
+            result.setdefault(role, []).append(bundle)
+    return {role: amounts(*parts) for role, parts in result.items()}
 
 
 def reserved_by_role(bundle: Resources) -> dict[str, Resources]:
@@ -71,13 +71,13 @@ def reserved_by_role(bundle: Resources) -> dict[str, Resources]:
 
 def in_full(bundle: Resources, as_json: AsJson) -> list[Any]:
     """Convert resources to JSON `Resource` messages with both reservation formats."""
-    found = []
+    result = []
     for each in bundle.to_proto():
-        shown = pb.Resource()
-        shown.CopyFrom(each)
-        put_both_forms(shown)
-        found.append(as_json(shown))
-    return found
+        message = pb.Resource()
+        message.CopyFrom(each)
+        put_both_forms(message)
+        result.append(as_json(message))
+    return result
 
 
 def attributes(given: Iterable[pb.Attribute]) -> Shape:
@@ -104,16 +104,16 @@ def labels(given: pb.Labels) -> list[Shape]:
 
 def status(given: pb.TaskStatus, as_json: AsJson) -> Shape:
     """Convert a task status, omitting the message and reason as Mesos does."""
-    shape: Shape = {"state": pb.TaskState.Name(given.state), "timestamp": given.timestamp}
+    result: Shape = {"state": pb.TaskState.Name(given.state), "timestamp": given.timestamp}
     if given.HasField("labels"):
-        shape["labels"] = labels(given.labels)
+        result["labels"] = labels(given.labels)
     if given.HasField("container_status"):
-        shape["container_status"] = container = as_json(given.container_status)
+        result["container_status"] = container = as_json(given.container_status)
         # Only /containers exposes the pid.
         container.pop("executor_pid", None)
     if given.HasField("healthy"):
-        shape["healthy"] = given.healthy
-    return shape
+        result["healthy"] = given.healthy
+    return result
 
 
 def agent_pid(info: pb.AgentInfo) -> str:
@@ -141,23 +141,23 @@ def joined(head: Shape, lists: Mapping[str, Iterable[str]]) -> str:
 
 def pieces(head: Shape, lists: Mapping[str, Iterable[str | list[str]]]) -> list[str]:
     """Serialize like `joined`, but return fragments. Entries may also be lists of fragments."""
-    found = ["{"]
+    result = ["{"]
     if head:
-        found.append(text(head)[1:-1])
+        result.append(text(head)[1:-1])
     for name, entries in lists.items():
-        found.append(f'{"," if len(found) > 1 else ""}"{name}":[')
-        between = False
+        result.append(f'{"," if len(result) > 1 else ""}"{name}":[')
+        needs_comma = False
         for entry in entries:
-            if between:
-                found.append(",")
-            between = True
+            if needs_comma:
+                result.append(",")
+            needs_comma = True
             if isinstance(entry, str):
-                found.append(entry)
+                result.append(entry)
             else:
-                found += entry
-        found.append("]")
-    found.append("}")
-    return found
+                result += entry
+        result.append("]")
+    result.append("}")
+    return result
 
 
 __all__ = [

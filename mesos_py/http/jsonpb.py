@@ -42,7 +42,7 @@ def dumps(message: Message, *, ours: bool = False) -> bytes:
 
 def as_object(message: Message, *, ours: bool = False) -> dict[str, Any]:
     """Convert `message` to a JSON-compatible dict, for embedding in a larger document."""
-    return _written(message, _plan(message.DESCRIPTOR, ours))
+    return _encode(message, _plan(message.DESCRIPTOR, ours))
 
 
 class _Plan:
@@ -66,48 +66,48 @@ def _plan(descriptor: Any, ours: bool) -> _Plan:
         # Register the plan before filling it, because message types can be recursive.
         plan = _PLANS[descriptor, ours] = _Plan()
         fields = fields_of(descriptor)
-        for of in fields.by_number.values():
-            if ours or of.number < OURS:
-                plan.writers[of.number] = of.name, _writer(of, ours)
-        for of, value in fields.written:
-            write = _single(of, ours)
-            plan.always.append((of.name, value if write is None else write(value)))
+        for field in fields.by_number.values():
+            if ours or field.number < OURS:
+                plan.writers[field.number] = field.name, _writer(field, ours)
+        for field, value in fields.written:
+            write = _value_writer(field, ours)
+            plan.always.append((field.name, value if write is None else write(value)))
     return plan
 
 
-def _written(message: Message, plan: _Plan) -> dict[str, Any]:
+def _encode(message: Message, plan: _Plan) -> dict[str, Any]:
     writers = plan.writers
-    made: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     for descriptor, value in message.ListFields():
-        known = writers.get(descriptor.number)
-        if known is not None:
-            name, write = known
-            made[name] = value if write is None else write(value)
+        entry = writers.get(descriptor.number)
+        if entry is not None:
+            name, write = entry
+            result[name] = value if write is None else write(value)
     for name, value in plan.always:
-        if name not in made:
-            made[name] = value
-    return made
+        if name not in result:
+            result[name] = value
+    return result
 
 
-def _writer(of: Field, ours: bool) -> Callable[[Any], Any] | None:
-    write = _single(of, ours)
-    if of.repeated:
+def _writer(field: Field, ours: bool) -> Callable[[Any], Any] | None:
+    write = _value_writer(field, ours)
+    if field.repeated:
         return list if write is None else lambda items: [write(item) for item in items]
-    if of.key is not None:
+    if field.key is not None:
         if write is None:
             return lambda items: {str(key): items[key] for key in items}
         return lambda items: {str(key): write(items[key]) for key in items}
     return write
 
 
-def _single(of: Field, ours: bool) -> Callable[[Any], Any] | None:
+def _value_writer(field: Field, ours: bool) -> Callable[[Any], Any] | None:
     """Return the encoder for a single value of the field, or None if it needs no conversion."""
-    if of.message is not None:
-        plan = _plan(of.message, ours)
-        return lambda message: _written(message, plan)
-    match of.type:
+    if field.message is not None:
+        plan = _plan(field.message, ours)
+        return lambda message: _encode(message, plan)
+    match field.type:
         case FieldDescriptor.TYPE_ENUM:
-            names = of.enum_names
+            names = field.enum_names
             # Unknown enum values from newer peers stay numeric.
             return lambda number: names.get(number, number)
         case FieldDescriptor.TYPE_BYTES:
@@ -151,12 +151,12 @@ def from_object(kind: type[M], content: dict[str, Any], where: str = "body") -> 
     return message
 
 
-def _no_constant(name: str) -> float:
+def _reject_constant(name: str) -> float:
     raise ValueError(f"{name} must be quoted")
 
 
 # Reused, because `json.loads` with options builds a decoder on every call.
-_DECODER: Final = json.JSONDecoder(parse_constant=_no_constant)
+_DECODER: Final = json.JSONDecoder(parse_constant=_reject_constant)
 
 
 def _fill(message: Message, content: dict[str, Any], prefix: str, depth: int, where: str) -> None:
@@ -165,69 +165,73 @@ def _fill(message: Message, content: dict[str, Any], prefix: str, depth: int, wh
     fields = fields_of(message.DESCRIPTOR)
     given: set[str] = set()
     for name, value in content.items():
-        of = fields.by_name.get(name)
-        if of is None or value is None:
+        field = fields.by_name.get(name)
+        if field is None or value is None:
             continue
-        if _take(message, of, value, prefix + name, depth, where):
+        if _decode_field(message, field, value, prefix + name, depth, where):
             given.add(name)
     for name in fields.required:
         if name not in given:
             raise InvalidValue(prefix + name, "", "is missing")
 
 
-def _take(message: Message, of: Field, value: Any, path: str, depth: int, where: str) -> bool:
+def _decode_field(
+    message: Message, field: Field, value: Any, path: str, depth: int, where: str
+) -> bool:
     """Set one field of `message` from its JSON value. Return False if it stays unset."""
-    if of.key is not None:
+    if field.key is not None:
         if not isinstance(value, dict):
             raise InvalidValue(path, value, "must be an object")
-        _take_map(getattr(message, of.name), of, value, path, depth, where)
-    elif of.repeated:
+        _decode_map(getattr(message, field.name), field, value, path, depth, where)
+    elif field.repeated:
         items = value if isinstance(value, list) else [value]
-        _take_all(getattr(message, of.name), of, items, path, depth, where)
-    elif of.message is not None:
-        child = getattr(message, of.name)
+        _decode_repeated(getattr(message, field.name), field, items, path, depth, where)
+    elif field.message is not None:
+        child = getattr(message, field.name)
         child.SetInParent()
         _fill(child, _object(value, path), f"{path}.", depth + 1, where)
     else:
-        read = _in(of, value, path)
+        read = _decode_scalar(field, value, path)
         if read is None:
             return False
-        _set(message, of.name, read, path)
+        _set(message, field.name, read, path)
     return True
 
 
-def _take_all(to: Any, of: Field, items: list[Any], path: str, depth: int, where: str) -> None:
-    for at, item in enumerate(items):
+def _decode_repeated(
+    target: Any, field: Field, items: list[Any], path: str, depth: int, where: str
+) -> None:
+    for index, item in enumerate(items):
         if item is None:
             continue
-        here = f"{path}[{at}]"
-        if of.message is not None:
-            _fill(to.add(), _object(item, here), f"{here}.", depth + 1, where)
-        elif (read := _in(of, item, here)) is not None:
+        item_path = f"{path}[{index}]"
+        if field.message is not None:
+            _fill(target.add(), _object(item, item_path), f"{item_path}.", depth + 1, where)
+        elif (read := _decode_scalar(field, item, item_path)) is not None:
             try:
-                to.append(read)
+                target.append(read)
             except ValueError as error:
-                raise InvalidValue(here, item, str(error)) from None
+                raise InvalidValue(item_path, item, str(error)) from None
 
 
-def _take_map(
-    to: Any, of: Field, members: dict[str, Any], path: str, depth: int, where: str
+def _decode_map(
+    target: Any, field: Field, members: dict[str, Any], path: str, depth: int, where: str
 ) -> None:
-    assert of.key is not None
+    assert field.key is not None
     for name, item in members.items():
         if item is None:
             continue
-        here = f"{path}[{name}]"
+        item_path = f"{path}[{name}]"
         try:
-            key = of.key(name)
-            if of.message is not None:
-                child = to[key]
+            key = field.key(name)
+            if field.message is not None:
+                child = target[key]
                 child.SetInParent()
-                _fill(child, _object(item, here), f"{here}.", depth + 1, where)
-            elif (read := _in(of, item, here)) is not None:
-                to[key] = read
+                _fill(child, _object(item, item_path), f"{item_path}.", depth + 1, where)
+            elif (read := _decode_scalar(field, item, item_path)) is not None:
+                target[key] = read
         except (ValueError, UnicodeError) as error:
-            raise InvalidValue(here, item, str(error)) from None
+            raise InvalidValue(item_path, item, str(error)) from None
 
 
 def _object(value: Any, path: str) -> dict[str, Any]:
@@ -244,23 +248,23 @@ def _set(message: Message, name: str, value: Any, path: str) -> None:
         raise InvalidValue(path, value, str(error)) from None
 
 
-def _in(of: Field, value: Any, path: str) -> Any:
+def _decode_scalar(field: Field, value: Any, path: str) -> Any:
     """Decode a scalar value. Return None for an unknown name in an optional enum field."""
-    if of.bounds is not None:
-        return _integer(value, path, of.bounds)
-    if of.type in _FLOATS:
+    if field.bounds is not None:
+        return _integer(value, path, field.bounds)
+    if field.type in _FLOATS:
         return _number(value, path)
-    if of.type == FieldDescriptor.TYPE_BOOL:
+    if field.type == FieldDescriptor.TYPE_BOOL:
         return _boolean(value, path)
     if not isinstance(value, str):
-        what = "an enum name" if of.type == FieldDescriptor.TYPE_ENUM else "a string"
-        raise InvalidValue(path, value, f"must be {what}")
-    if of.type == FieldDescriptor.TYPE_ENUM:
-        number = of.enum_numbers.get(value)
-        if number is None and of.required:
-            raise InvalidValue(path, value, f"must be one of {', '.join(of.enum_numbers)}")
+        expected = "an enum name" if field.type == FieldDescriptor.TYPE_ENUM else "a string"
+        raise InvalidValue(path, value, f"must be {expected}")
+    if field.type == FieldDescriptor.TYPE_ENUM:
+        number = field.enum_numbers.get(value)
+        if number is None and field.required:
+            raise InvalidValue(path, value, f"must be one of {', '.join(field.enum_numbers)}")
         return number
-    return _bytes(value, path) if of.type == FieldDescriptor.TYPE_BYTES else value
+    return _bytes(value, path) if field.type == FieldDescriptor.TYPE_BYTES else value
 
 
 def _boolean(value: Any, path: str) -> bool:

@@ -23,7 +23,7 @@ from mesos_py.v1 import types_pb2 as pb
 Write: TypeAlias = Callable[[Any], str]
 
 # Message types whose JSON is cached.
-_KEPT: Final = frozenset({pb.Resource.DESCRIPTOR, pb.Attribute.DESCRIPTOR})
+_CACHED_TYPES: Final = frozenset({pb.Resource.DESCRIPTOR, pb.Attribute.DESCRIPTOR})
 # Entries per type before the cache is cleared, and the largest message to cache.
 MAX_KEPT: Final = 2_000
 MAX_KEPT_BYTES: Final = 512
@@ -32,21 +32,21 @@ MAX_KEPT_BYTES: Final = 512
 class _Plan:
     """Precomputed field encoders for one message type."""
 
-    __slots__ = ("always", "kept", "writers")
+    __slots__ = ("always", "cache", "writers")
 
-    def __init__(self, kept: bool) -> None:
+    def __init__(self, cached: bool) -> None:
         # Field number -> ('"name":' prefix, encoder, whether the field is in `always`).
         self.writers: dict[int, tuple[str, Write, bool]] = {}
         # (field number, serialized default) for fields that are written even when unset.
         self.always: list[tuple[int, str]] = []
         # JSON by serialized message, or None if this type is not cached.
-        self.kept: dict[bytes, str] | None = {} if kept else None
+        self.cache: dict[bytes, str] | None = {} if cached else None
 
 
 # Keyed by descriptor and by whether extension fields are included.
-_Made: TypeAlias = dict[tuple[Any, bool], _Plan]
-_PLANS: Final[_Made] = {}
-_MAKING: Final = threading.Lock()
+_Plans: TypeAlias = dict[tuple[Any, bool], _Plan]
+_PLANS: Final[_Plans] = {}
+_PLANS_LOCK: Final = threading.Lock()
 
 
 def text_of(message: Message, *, ours: bool = False) -> str:
@@ -58,28 +58,32 @@ def _plan(descriptor: Any, ours: bool) -> _Plan:
     plan = _PLANS.get((descriptor, ours))
     if plan is None:
         # Worker threads also serialize messages, so publish only complete plans.
-        with _MAKING:
-            made: _Made = {}
-            plan = _planned(descriptor, ours, made)
-            _PLANS.update(made)
+        with _PLANS_LOCK:
+            pending: _Plans = {}
+            plan = _build_plan(descriptor, ours, pending)
+            _PLANS.update(pending)
     return plan
 
 
-def _planned(descriptor: Any, ours: bool, made: _Made) -> _Plan:
+def _build_plan(descriptor: Any, ours: bool, pending: _Plans) -> _Plan:
     """Return the existing plan for a message type, or build one and add it to `pending`."""
-    plan = _PLANS.get((descriptor, ours)) or made.get((descriptor, ours))
+    plan = _PLANS.get((descriptor, ours)) or pending.get((descriptor, ours))
     if plan is None:
         # Register the plan before filling it, because message types can be recursive.
-        plan = made[descriptor, ours] = _Plan(descriptor in _KEPT)
+        plan = pending[descriptor, ours] = _Plan(descriptor in _CACHED_TYPES)
         fields = fields_of(descriptor)
-        for of, value in fields.written:
-            member = f"{_quoted(of.name)}:{_single(of, ours, made)(value)}"
-            plan.always.append((of.number, member))
+        for field, value in fields.written:
+            member = f"{_quoted(field.name)}:{_value_writer(field, ours, pending)(value)}"
+            plan.always.append((field.number, member))
         always = {number for number, _ in plan.always}
-        for of in fields.by_number.values():
-            if ours or of.number < OURS:
-                writer = _writer(of, ours, made)
-                plan.writers[of.number] = f"{_quoted(of.name)}:", writer, of.number in always
+        for field in fields.by_number.values():
+            if ours or field.number < OURS:
+                writer = _writer(field, ours, pending)
+                plan.writers[field.number] = (
+                    f"{_quoted(field.name)}:",
+                    writer,
+                    field.number in always,
+                )
     return plan
 
 
@@ -87,34 +91,34 @@ def _text(message: Message, plan: _Plan) -> str:
     writers, always = plan.writers, plan.always
     parts, given = [], 0
     for descriptor, value in message.ListFields():
-        known = writers.get(descriptor.number)
-        if known is not None:
-            head, write, counts = known
+        entry = writers.get(descriptor.number)
+        if entry is not None:
+            head, write, has_default = entry
             parts.append(head + write(value))
-            given += counts
+            given += has_default
     if given < len(always):
-        there = {each.number for each, _ in message.ListFields() if each.number in writers}
-        parts += [member for number, member in always if number not in there]
+        present = {each.number for each, _ in message.ListFields() if each.number in writers}
+        parts += [member for number, member in always if number not in present]
     return "{" + ",".join(parts) + "}"
 
 
-def _kept_text(message: Message, plan: _Plan, kept: dict[bytes, str]) -> str:
+def _cached_text(message: Message, plan: _Plan, cache: dict[bytes, str]) -> str:
     data = message.SerializeToString()
-    text = kept.get(data)
+    text = cache.get(data)
     if text is None:
         text = _text(message, plan)
         if len(data) <= MAX_KEPT_BYTES:
-            if len(kept) >= MAX_KEPT:
-                kept.clear()
-            kept[data] = text
+            if len(cache) >= MAX_KEPT:
+                cache.clear()
+            cache[data] = text
     return text
 
 
-def _writer(of: Field, ours: bool, made: _Made) -> Write:
-    write = _single(of, ours, made)
-    if of.repeated:
+def _writer(field: Field, ours: bool, pending: _Plans) -> Write:
+    write = _value_writer(field, ours, pending)
+    if field.repeated:
         return lambda items: "[" + ",".join([write(item) for item in items]) + "]"
-    if of.key is not None:
+    if field.key is not None:
 
         def members(items: Any) -> str:
             parts = [f"{_quoted(str(key))}:{write(items[key])}" for key in items]
@@ -124,20 +128,20 @@ def _writer(of: Field, ours: bool, made: _Made) -> Write:
     return write
 
 
-def _single(of: Field, ours: bool, made: _Made) -> Write:
+def _value_writer(field: Field, ours: bool, pending: _Plans) -> Write:
     """Return the encoder for a single value of the field."""
-    if of.message is not None:
-        lone = _lone(of.message)
-        if lone is not None:
-            return lone
-        plan = _planned(of.message, ours, made)
-        kept = plan.kept
-        if kept is None:
+    if field.message is not None:
+        fast_writer = _single_field_writer(field.message)
+        if fast_writer is not None:
+            return fast_writer
+        plan = _build_plan(field.message, ours, pending)
+        cache = plan.cache
+        if cache is None:
             return lambda message: _text(message, plan)
-        return lambda message: _kept_text(message, plan, kept)
-    match of.type:
+        return lambda message: _cached_text(message, plan, cache)
+    match field.type:
         case FieldDescriptor.TYPE_ENUM:
-            names = {number: _quoted(name) for number, name in of.enum_names.items()}
+            names = {number: _quoted(name) for number, name in field.enum_names.items()}
             # Unknown enum values from newer peers stay numeric.
             return lambda number: names[number] if number in names else int.__repr__(number)
         case FieldDescriptor.TYPE_BYTES:
@@ -151,15 +155,19 @@ def _single(of: Field, ours: bool, made: _Made) -> Write:
     return int.__repr__
 
 
-def _lone(descriptor: Any) -> Write | None:
+def _single_field_writer(descriptor: Any) -> Write | None:
     """Return a fast encoder for a type with one required scalar, such as an id, or None."""
     fields = fields_of(descriptor)
     if len(fields.by_number) != 1:
         return None
-    of = next(iter(fields.by_number.values()))
-    if not of.required or of.repeated or of.message is not None or of.key is not None:
+    field = next(iter(fields.by_number.values()))
+    if not field.required or field.repeated or field.message is not None or field.key is not None:
         return None
-    head, write, value_of = f"{{{_quoted(of.name)}:", _single(of, False, {}), attrgetter(of.name)
+    head, write, value_of = (
+        f"{{{_quoted(field.name)}:",
+        _value_writer(field, False, {}),
+        attrgetter(field.name),
+    )
     return lambda message: f"{head}{write(value_of(message))}}}"
 
 

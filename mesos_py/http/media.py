@@ -36,9 +36,9 @@ class Media(enum.Enum):
 
 RECORDIO: Final = "application/recordio"
 # A quality value of zero means "not acceptable".
-_NEVER: Final = re.compile(r"q\s*=\s*0(\.0*)?")
-_OF_VALUE: Final = {media.value: media for media in Media}
-_OFFERED: Final = tuple(_OF_VALUE)
+_ZERO_QUALITY: Final = re.compile(r"q\s*=\s*0(\.0*)?")
+_BY_VALUE: Final = {media.value: media for media in Media}
+_SUPPORTED: Final = tuple(_BY_VALUE)
 
 
 def content_media(headers: Mapping[str, str], name: str = "Content-Type") -> Media:
@@ -48,11 +48,11 @@ def content_media(headers: Mapping[str, str], name: str = "Content-Type") -> Med
     """
     given = headers.get(name)
     if given is None:
-        raise HttpRefusal(400, f"{name}: is missing; expected one of {', '.join(_OFFERED)}")
-    media = _OF_VALUE.get(given)
+        raise HttpRefusal(400, f"{name}: is missing; expected one of {', '.join(_SUPPORTED)}")
+    media = _BY_VALUE.get(given)
     if media is not None:
         return media
-    raise HttpRefusal(415, f"{name}: {given[:100]!r}: must be one of {', '.join(_OFFERED)}")
+    raise HttpRefusal(415, f"{name}: {given[:100]!r}: must be one of {', '.join(_SUPPORTED)}")
 
 
 def accepts(accept: str | None, media: str) -> bool:
@@ -67,7 +67,7 @@ def accepts(accept: str | None, media: str) -> bool:
     for part in accept.split(","):
         given, *parameters = (word.strip().lower() for word in part.split(";"))
         if given in (media, "*/*", f"{family}/*"):
-            return not any(_NEVER.fullmatch(each) for each in parameters)
+            return not any(_ZERO_QUALITY.fullmatch(each) for each in parameters)
     return False
 
 
@@ -80,7 +80,9 @@ def accepted_media(headers: Mapping[str, str], name: str = "Accept") -> Media:
     for media in Media:
         if accepts(given, media.value):
             return media
-    raise HttpRefusal(406, f"{name}: {(given or '')[:100]!r}: allows none of {', '.join(_OFFERED)}")
+    raise HttpRefusal(
+        406, f"{name}: {(given or '')[:100]!r}: allows none of {', '.join(_SUPPORTED)}"
+    )
 
 
 __all__ = ["RECORDIO", "Media", "accepted_media", "accepts", "content_media"]

@@ -38,7 +38,7 @@ def json_answer(request: web.Request, shape: object) -> web.Response:
     callback = callback_of(request.query)
     if callback is None:
         return web.Response(body=body, content_type=JSON, headers=_HEADERS)
-    return _called(callback, body)
+    return _jsonp_response(callback, body)
 
 
 async def answer(request: web.Request, page: Page) -> web.Response:
@@ -48,33 +48,33 @@ async def answer(request: web.Request, page: Page) -> web.Response:
     """
     callback = callback_of(request.query)
     if callback is not None:
-        return _called(callback, page.body)
+        return _jsonp_response(callback, page.body)
     headers = {**_HEADERS, "ETag": page.etag, "Vary": "Accept-Encoding"}
-    packed = len(page.body) >= SMALL_BYTES and _takes_gzip(request.headers)
-    if packed:
+    compress = len(page.body) >= SMALL_BYTES and _accepts_gzip(request.headers)
+    if compress:
         # Each encoding needs its own ETag.
         headers["ETag"] = f'{page.etag[:-1]}-gzip"'
-    if request.method in ("GET", "HEAD") and _has(request.headers, headers["ETag"]):
+    if request.method in ("GET", "HEAD") and _etag_matches(request.headers, headers["ETag"]):
         return web.Response(status=304, headers=headers)
-    if not packed:
+    if not compress:
         return web.Response(body=page.body, content_type=JSON, headers=headers)
     headers["Content-Encoding"] = "gzip"
     return web.Response(body=await page.packed(), content_type=JSON, headers=headers)
 
 
-def _called(callback: str, body: bytes) -> web.Response:
-    called = callback.encode() + b"(" + body + b")"
-    return web.Response(body=called, content_type=SCRIPT, headers=_HEADERS)
+def _jsonp_response(callback: str, body: bytes) -> web.Response:
+    script = callback.encode() + b"(" + body + b")"
+    return web.Response(body=script, content_type=SCRIPT, headers=_HEADERS)
 
 
-def _has(headers: Mapping[str, str], etag: str) -> bool:
-    known = [
+def _etag_matches(headers: Mapping[str, str], etag: str) -> bool:
+    etags = [
         each.strip().removeprefix("W/") for each in headers.get("If-None-Match", "").split(",")
     ]
-    return etag in known or "*" in known
+    return etag in etags or "*" in etags
 
 
-def _takes_gzip(headers: Mapping[str, str]) -> bool:
+def _accepts_gzip(headers: Mapping[str, str]) -> bool:
     for each in headers.get("Accept-Encoding", "").split(","):
         name, _, weight = each.partition(";")
         if name.strip().lower() in ("gzip", "*"):

@@ -55,25 +55,25 @@ class Routes:
     def __init__(self, process: str = "") -> None:
         """Create a table whose routes are also served under `/<process>`, such as /master."""
         self.process = process
-        self._answers: dict[tuple[str, ...], tuple[Answer, bool]] = {}
+        self._handlers: dict[tuple[str, ...], tuple[Answer, bool]] = {}
 
     def add(self, path: str, answer: Answer, *, exact: bool = False) -> None:
         """Register a handler for `path` and, unless `exact`, for the paths below it."""
-        self._answers[_parts(path)] = (answer, exact)
+        self._handlers[_parts(path)] = (answer, exact)
 
     def paths(self) -> list[str]:
         """Return all registered paths, sorted."""
-        return sorted("/" + "/".join(parts) for parts in self._answers)
+        return sorted("/" + "/".join(parts) for parts in self._handlers)
 
     def find(self, path: str) -> Answer | None:
         parts = _parts(path)
         if parts and parts[0] == self.process and len(parts) > 1:
             parts = parts[1:]
         for end in range(len(parts), -1, -1):
-            found = self._answers.get(parts[:end])
+            found = self._handlers.get(parts[:end])
             if found is not None:
-                answer, exact = found
-                return answer if not exact or end == len(parts) else None
+                handler, exact = found
+                return handler if not exact or end == len(parts) else None
         return None
 
 
@@ -112,12 +112,12 @@ class HttpServer:
         app = web.Application(client_max_size=limits.body_bytes)
         # Exact routes match faster than the catch-all pattern.
         for path in [*self._routes.paths(), "/{path:.*}"]:
-            app.router.add_route("*", path, self._serve, expect_handler=_expected)
-        app.on_response_prepare.append(_plain)
+            app.router.add_route("*", path, self._serve, expect_handler=_handle_expect)
+        app.on_response_prepare.append(_strip_headers)
         runner = self._runner = web.AppRunner(
             app,
             access_log=None,
-            logger=_Heard(self),
+            logger=_AiohttpLogger(self),
             handle_signals=False,
             shutdown_timeout=_SHUTDOWN_S,
             # Cancel the handler when its client disconnects.
@@ -131,7 +131,7 @@ class HttpServer:
             loop = asyncio.get_running_loop()
             for address in listen_addresses(ip):
                 listening = await loop.create_server(
-                    self._connected, address, port, start_serving=False
+                    self._accept, address, port, start_serving=False
                 )
                 self._listening.append(listening)
                 port = int(listening.sockets[0].getsockname()[1])
@@ -157,26 +157,26 @@ class HttpServer:
 
     # ---- Connections ---------------------------------------------------------------
 
-    def _connected(self) -> asyncio.Protocol:
+    def _accept(self) -> asyncio.Protocol:
         server = self._runner.server if self._runner is not None else None
         if server is None:
-            return _Refused()
-        known = server.connections
-        if len(known) < self._limits.connections or self._made_room(known):
+            return _RejectConnection()
+        connections = server.connections
+        if len(connections) < self._limits.connections or self._evict_idle(connections):
             return server()
         self.crowded_out += 1
-        return _Refused()
+        return _RejectConnection()
 
-    def _made_room(self, known: list[web.RequestHandler]) -> bool:
+    def _evict_idle(self, connections: list[web.RequestHandler]) -> bool:
         """Close the longest-idle connection. Return False if all connections are busy."""
-        open_ones = set(known)
+        open_connections = set(connections)
         while self._idle:
             oldest, _ = self._idle.popitem(last=False)
-            if oldest in open_ones:
+            if oldest in open_connections:
                 break
         else:
-            silent = (each for each in known if each not in self._busy)
-            found = next(silent, None)
+            unused = (each for each in connections if each not in self._busy)
+            found = next(unused, None)
             if found is None:
                 return False
             oldest = found
@@ -186,12 +186,12 @@ class HttpServer:
             oldest.transport.abort()
         return True
 
-    def _now_idle(self, connection: web.RequestHandler) -> None:
+    def _mark_idle(self, connection: web.RequestHandler) -> None:
         self._idle[connection] = None
         if len(self._idle) > self._limits.connections:
             # There is no callback for connections closed by the client, so prune them here.
-            still = [each for each in self._idle if each.transport is not None]
-            self._idle = OrderedDict.fromkeys(still)
+            still_open = [each for each in self._idle if each.transport is not None]
+            self._idle = OrderedDict.fromkeys(still_open)
 
     # ---- Requests ------------------------------------------------------------------
 
@@ -200,20 +200,20 @@ class HttpServer:
         self._idle.pop(connection, None)
         self._busy.add(connection)
         try:
-            answer = await self._answer(request)
+            response = await self._dispatch(request)
         finally:
             self._busy.discard(connection)
             if connection.transport is not None:
-                self._now_idle(connection)
-        self.answered[answer.status] = self.answered.get(answer.status, 0) + 1
-        return answer
+                self._mark_idle(connection)
+        self.answered[response.status] = self.answered.get(response.status, 0) + 1
+        return response
 
-    async def _answer(self, request: web.Request) -> web.StreamResponse:
+    async def _dispatch(self, request: web.Request) -> web.StreamResponse:
         try:
-            found = self._routes.find(request.rel_url.path)
-            if found is None:
+            handler = self._routes.find(request.rel_url.path)
+            if handler is None:
                 raise HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: not found")
-            return await found(request)
+            return await handler(request)
         except MesosPyError as error:
             return refusal(error)
         except web.HTTPException as error:
@@ -237,13 +237,13 @@ class HttpServer:
         except TimeoutError:
             raise HttpRefusal(408, f"body: not received within {self._limits.body_s:g} s") from None
         except web.HTTPRequestEntityTooLarge:
-            most = self._limits.body_bytes
-            raise TooLarge(f"body: exceeds the limit of {most} bytes", limit=most) from None
+            limit = self._limits.body_bytes
+            raise TooLarge(f"body: exceeds the limit of {limit} bytes", limit=limit) from None
         except (web.RequestPayloadError, HttpProcessingError) as error:
             raise HttpRefusal(400, f"body: is malformed: {error}") from None
 
 
-class _Heard:
+class _AiohttpLogger:
     """A logger for aiohttp that reports malformed requests without a traceback."""
 
     def __init__(self, server: HttpServer) -> None:
@@ -263,7 +263,7 @@ class _Heard:
             log.error("connection failed", doing=text, error=exc_info)
 
 
-class _Refused(asyncio.Protocol):
+class _RejectConnection(asyncio.Protocol):
     """A protocol that responds with 503 and closes, for connections over the limit."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -275,7 +275,7 @@ class _Refused(asyncio.Protocol):
 # --- Responses -----------------------------------------------------------------------------------
 
 
-async def _expected(request: web.Request) -> web.StreamResponse | None:
+async def _handle_expect(request: web.Request) -> web.StreamResponse | None:
     """Handle an Expect header. Return an error response, or None to continue."""
     expected = request.headers["Expect"]
     if request.version < HttpVersion11:
@@ -288,11 +288,11 @@ async def _expected(request: web.Request) -> web.StreamResponse | None:
     return None
 
 
-async def _plain(_: web.Request, answer: web.StreamResponse) -> None:
+async def _strip_headers(_: web.Request, response: web.StreamResponse) -> None:
     """Remove the Server header, and the Content-Type of empty responses."""
-    answer.headers.pop("Server", None)
-    if isinstance(answer, web.Response) and not answer.body:
-        answer.headers.pop("Content-Type", None)
+    response.headers.pop("Server", None)
+    if isinstance(response, web.Response) and not response.body:
+        response.headers.pop("Content-Type", None)
 
 
 def empty(status: int) -> web.Response:

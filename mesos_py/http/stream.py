@@ -66,23 +66,23 @@ async def respond(
     after the queue closes. Give the queue `cutter(request)` as its overflow callback, because the
     writer may be blocked on the client.
     """
-    answer = web.StreamResponse(headers=headers)
+    response = web.StreamResponse(headers=headers)
     if request.version >= HttpVersion11:
         # Use chunks even with "Connection: close".
-        answer.enable_chunked_encoding()
-    await answer.prepare(request)
-    async with _beating(queue, heartbeat):
+        response.enable_chunked_encoding()
+    await response.prepare(request)
+    async with _heartbeats(queue, heartbeat):
         try:
-            async with _ending(queue) as got_on:
+            async with _drain_timeout(queue) as reset_timeout:
                 async for records in queue.batches(MAX_BATCH_RECORDS, MAX_BATCH_BYTES):
                     if not await may_write():
                         break
                     for record in records:
-                        await answer.write(record)
+                        await response.write(record)
                         if queue.closed is not None:
-                            got_on()
-                got_on()
-                await answer.write_eof()
+                            reset_timeout()
+                reset_timeout()
+                await response.write_eof()
         except Unavailable as error:
             log.warning("stream aborted", peer=request.remote, reason=error.message)
             cutter(request)()
@@ -91,11 +91,11 @@ async def respond(
             cutter(request)()
         except ConnectionError:
             log.debug("stream client disconnected", peer=request.remote)
-    return answer
+    return response
 
 
 @contextlib.asynccontextmanager
-async def _ending(queue: Outbox[bytes]) -> AsyncIterator[Callable[[], None]]:
+async def _drain_timeout(queue: Outbox[bytes]) -> AsyncIterator[Callable[[], None]]:
     """Raise TimeoutError if draining the closed queue stalls for MAX_STALL_S.
 
     A closed queue cannot overflow, so nothing else would end the wait. The yielded callback
@@ -104,31 +104,31 @@ async def _ending(queue: Outbox[bytes]) -> AsyncIterator[Callable[[], None]]:
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(None) as limit:
 
-        def got_on() -> None:
+        def reset_timeout() -> None:
             limit.reschedule(loop.time() + MAX_STALL_S)
 
-        queue.on_close = got_on
+        queue.on_close = reset_timeout
         if queue.closed is not None:
-            got_on()
+            reset_timeout()
         try:
-            yield got_on
+            yield reset_timeout
         finally:
             queue.on_close = None
 
 
 @contextlib.asynccontextmanager
-async def _beating(queue: Outbox[bytes], heartbeat: Heartbeat | None) -> AsyncIterator[None]:
+async def _heartbeats(queue: Outbox[bytes], heartbeat: Heartbeat | None) -> AsyncIterator[None]:
     if heartbeat is None:
         yield
         return
-    beating = asyncio.create_task(_beat(queue, heartbeat))
+    task = asyncio.create_task(_send_heartbeats(queue, heartbeat))
     try:
         yield
     finally:
-        beating.cancel()
+        task.cancel()
 
 
-async def _beat(queue: Outbox[bytes], heartbeat: Heartbeat) -> None:
+async def _send_heartbeats(queue: Outbox[bytes], heartbeat: Heartbeat) -> None:
     if heartbeat.at_once:
         queue.put(heartbeat.record, len(heartbeat.record))
     while queue.closed is None:

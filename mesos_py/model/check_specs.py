@@ -75,7 +75,7 @@ class Plan:
 
 def health_plan(field: str, health: pb.HealthCheck) -> Plan:
     """Convert a `HealthCheck` to a `Plan`. Raises InvalidValue with a path under `field`."""
-    kind = health.type if health.HasField("type") else _meant(health)
+    kind = health.type if health.HasField("type") else _infer_type(health)
     if kind == pb.HealthCheck.COMMAND:
         _require(field, health, "command")
         probe: Probe = CommandProbe(_command(f"{field}.command", health.command))
@@ -124,7 +124,7 @@ def check_plan(field: str, check: pb.CheckInfo) -> Plan:
     )
 
 
-def _meant(health: pb.HealthCheck) -> pb.HealthCheck.Type.ValueType:
+def _infer_type(health: pb.HealthCheck) -> pb.HealthCheck.Type.ValueType:
     """Infer the check type for old frameworks, which omit it and predate TCP checks."""
     if health.HasField("command"):
         return pb.HealthCheck.COMMAND
@@ -140,8 +140,8 @@ def _require(field: str, message: pb.HealthCheck | pb.CheckInfo, name: str) -> N
 def _command(field: str, command: pb.CommandInfo) -> pb.CommandInfo:
     if not command.value:
         shell = command.shell or not command.HasField("shell")
-        what = "the shell command" if shell else "the program to run"
-        raise InvalidValue(f"{field}.value", command.value, f"must be set to {what}")
+        expected = "the shell command" if shell else "the program to run"
+        raise InvalidValue(f"{field}.value", command.value, f"must be set to {expected}")
     for text in (command.value, *command.arguments):
         if "\0" in text:
             raise InvalidValue(field, text, "must not contain a NUL character")

@@ -9,16 +9,16 @@ from mesos_py.v1 import types_pb2 as pb
 
 def with_statuses(operations: Iterable[pb.Operation]) -> list[pb.Operation]:
     """Return copies whose `statuses` holds the latest status, or nothing while pending."""
-    return [_listed(each) for each in operations]
+    return [_with_status(each) for each in operations]
 
 
-def _listed(operation: pb.Operation) -> pb.Operation:
-    listed = pb.Operation()
-    listed.CopyFrom(operation)
-    del listed.statuses[:]
-    if listed.latest_status.state not in (pb.OPERATION_UNSUPPORTED, pb.OPERATION_PENDING):
-        listed.statuses.append(listed.latest_status)
-    return listed
+def _with_status(operation: pb.Operation) -> pb.Operation:
+    copy = pb.Operation()
+    copy.CopyFrom(operation)
+    del copy.statuses[:]
+    if copy.latest_status.state not in (pb.OPERATION_UNSUPPORTED, pb.OPERATION_PENDING):
+        copy.statuses.append(copy.latest_status)
+    return copy
 
 
 __all__ = ["with_statuses"]

@@ -21,51 +21,51 @@ def parse(text: str, default_role: str = "*") -> tuple[set[str], Resources]:
     Repeated items are added up, as in Mesos. Raises InvalidResources.
     """
     if text.lstrip().startswith("["):
-        return _of_json(text, default_role)
+        return _parse_json(text, default_role)
     if len(text) > MAX_TEXT:
         raise InvalidResources("resources", text, f"is longer than {MAX_TEXT} characters")
     if default_role != "*":
         text = _WITHOUT_ROLE.sub(lambda item: f"{item[1]}{item[2]}({default_role}):", text)
-    absent, given = _without_nothing(text)
+    absent, given = _split_empty(text)
     items = [Resources.parse_reserved(item, "resources") for item in given]
     return absent, Resources.from_proto("resources", [r for item in items for r in item.to_proto()])
 
 
-def _of_json(text: str, default_role: str) -> tuple[set[str], Resources]:
+def _parse_json(text: str, default_role: str) -> tuple[set[str], Resources]:
     """Parse a JSON list into the names of empty resources and the remaining resources."""
     try:
-        listed = jsonpb.loads(
+        request = jsonpb.loads(
             pb.Request, b'{"resources":' + text.encode(errors="surrogateescape") + b"}", "resources"
         )
     except InvalidValue as error:
         raise InvalidResources(error.field, error.value, error.reason) from None
-    absent = {each.name for each in listed.resources if is_nothing(each)}
-    some = [each for each in listed.resources if not is_nothing(each)]
-    for each in some:
+    absent = {each.name for each in request.resources if is_nothing(each)}
+    non_empty = [each for each in request.resources if not is_nothing(each)]
+    for each in non_empty:
         if default_role != "*" and not each.HasField("role") and not each.reservations:
             each.role = default_role
-    return absent, Resources.from_proto("resources", some)
+    return absent, Resources.from_proto("resources", non_empty)
 
 
 # Greedy: the role may hold parentheses.
-_NOTHING = re.compile(
+_EMPTY_ITEM = re.compile(
     r"\s*(?P<name>[A-Za-z][A-Za-z0-9_.-]*)\s*(\((?P<role>.*)\))?\s*:\s*"
     r"(0+(\.0*)?|\[\s*\]|\{\s*\})\s*"
 )
 
 
-def _without_nothing(text: str) -> tuple[set[str], list[str]]:
+def _split_empty(text: str) -> tuple[set[str], list[str]]:
     """Split a resource string into the names of empty resources and the remaining items."""
     absent: set[str] = set()
-    kept: list[str] = []
+    items: list[str] = []
     for item in filter(str.strip, text.split(";")):
-        match = _NOTHING.fullmatch(item)
+        match = _EMPTY_ITEM.fullmatch(item)
         if match is None:
-            kept.append(item)
+            items.append(item)
             continue
         name, role = match["name"], match["role"]
         key = name
         if role is not None:
             key = key_from(f"resources.{name}", pb.Resource(name=name, role=role))
         absent.add(key)
-    return {plain_name(key) for key in absent}, kept
+    return {plain_name(key) for key in absent}, items

@@ -57,14 +57,14 @@ def conversion_of(operation: pb.Offer.Operation, known: Resources = EMPTY) -> Co
     duplicated or of the wrong kind for the operation.
     """
     if operation.type == Operation.RESERVE:
-        asked = operation.reserve
-        converted = _dynamic("reserve.resources", asked.resources)
-        if not asked.source:
-            return Conversion(_earlier(converted, reservation_keys.before), converted)
-        return _moved(_no_volumes("reserve.source", asked.source), converted)
+        request = operation.reserve
+        converted = _dynamic("reserve.resources", request.resources)
+        if not request.source:
+            return Conversion(_unreserve_keys(converted, reservation_keys.before), converted)
+        return _change_reservation(_no_volumes("reserve.source", request.source), converted)
     if operation.type == Operation.UNRESERVE:
         consumed = _dynamic("unreserve.resources", operation.unreserve.resources)
-        return Conversion(consumed, _earlier(consumed, reservation_keys.before))
+        return Conversion(consumed, _unreserve_keys(consumed, reservation_keys.before))
     if operation.type == Operation.CREATE:
         converted = _volumes("create.volumes", operation.create.volumes)
         require_new_volumes(EMPTY, converted, f"create.volumes.{_ID}")
@@ -74,9 +74,9 @@ def conversion_of(operation: pb.Offer.Operation, known: Resources = EMPTY) -> Co
         consumed = with_volumes_as(known, consumed)
         return Conversion(consumed, consumed.renamed(reservation_keys.disk_of))
     if operation.type == Operation.GROW_VOLUME:
-        return _grown(operation.grow_volume, known)
+        return _grow(operation.grow_volume, known)
     if operation.type == Operation.SHRINK_VOLUME:
-        return _shrunk(operation.shrink_volume, known)
+        return _shrink(operation.shrink_volume, known)
     name = name_of(Operation.Type, operation.type)
     raise InvalidValue("operations.type", name, "is not supported")
 
@@ -96,9 +96,9 @@ def _volumes(field: str, messages: Iterable[pb.Resource]) -> Resources:
     return resources
 
 
-def _grown(asked: pb.Offer.Operation.GrowVolume, known: Resources) -> Conversion:
-    volume = with_volumes_as(known, _volumes("grow_volume.volume", [asked.volume]))
-    addition = Resources.from_proto("grow_volume.addition", [asked.addition])
+def _grow(request: pb.Offer.Operation.GrowVolume, known: Resources) -> Conversion:
+    volume = with_volumes_as(known, _volumes("grow_volume.volume", [request.volume]))
+    addition = Resources.from_proto("grow_volume.addition", [request.addition])
     (key,) = volume.names()
     disk = reservation_keys.disk_of(key)
     if addition.names() != [disk]:
@@ -108,10 +108,10 @@ def _grown(asked: pb.Offer.Operation.GrowVolume, known: Resources) -> Conversion
     return Conversion(volume + addition, Resources({key: grown}))
 
 
-def _shrunk(asked: pb.Offer.Operation.ShrinkVolume, known: Resources) -> Conversion:
-    volume = with_volumes_as(known, _volumes("shrink_volume.volume", [asked.volume]))
+def _shrink(request: pb.Offer.Operation.ShrinkVolume, known: Resources) -> Conversion:
+    volume = with_volumes_as(known, _volumes("shrink_volume.volume", [request.volume]))
     (key,) = volume.names()
-    given = asked.subtract.value
+    given = request.subtract.value
     field = "shrink_volume.subtract"
     try:
         milli = to_milli(volume_info.RESOURCE, given)
@@ -135,14 +135,14 @@ def with_volumes_as(known: Resources, resources: Resources) -> Resources:
     find = _finder(known, len(resources.scalars))
     scalars: dict[str, int] = {}
     for key, milli in resources.scalars.items():
-        name = _name_there(known, find, key) if reservation_keys.is_volume(key) else key
+        name = _known_key(known, find, key) if reservation_keys.is_volume(key) else key
         if name in scalars:
             raise InvalidResources(_ID, _identity(key)[1], "appears twice")
         scalars[name] = milli
     return Resources(scalars, resources.ranges, resources.sets)
 
 
-def _name_there(known: Resources, find: _Finder, key: str) -> str:
+def _known_key(known: Resources, find: _Finder, key: str) -> str:
     """Return the key of the same volume in `known`, or `key` if there is none."""
     if key in known.scalars:
         return key
@@ -153,14 +153,14 @@ def _name_there(known: Resources, find: _Finder, key: str) -> str:
 def _finder(known: Resources, lookups: int) -> _Finder:
     """Return a lookup of volume names by id: a scan for few lookups, an index for many."""
     if lookups <= _MAX_SCANS:
-        return partial(_of_id, known)
+        return partial(_keys_with_id, known)
     index: defaultdict[str, list[str]] = defaultdict(list)
     for key in filter(reservation_keys.is_volume, known.scalars):
         index[_role_and_id(key)[1]].append(key)
     return index.__getitem__
 
 
-def _of_id(known: Resources, volume_id: str) -> Iterator[str]:
+def _keys_with_id(known: Resources, volume_id: str) -> Iterator[str]:
     """Yield the keys of volumes with this id in any role, using a fast substring scan."""
     mark = reservation_keys.volume_mark(volume_id)
     return (name for name in known.scalars if mark in name and reservation_keys.is_volume(name))
@@ -182,12 +182,12 @@ def _require_new(known: Resources, names: Collection[str], field: str = _ID) -> 
     find = _finder(known, len(names))
     found: set[tuple[str, str]] = set()
     for key in filter(reservation_keys.is_volume, names):
-        role, volume_id = named = _role_and_id(key)
-        there = any(_role_and_id(name) == named for name in find(volume_id))
-        if there or named in found:
+        role, volume_id = identity = _role_and_id(key)
+        exists = any(_role_and_id(name) == identity for name in find(volume_id))
+        if exists or identity in found:
             reason = f"role {role} already has a volume with this id on the agent"
             raise InvalidResources(field, volume_id, reason)
-        found.add(named)
+        found.add(identity)
 
 
 def _role_and_id(key: str) -> tuple[str, str]:
@@ -215,17 +215,17 @@ def _no_volumes(field: str, messages: Iterable[pb.Resource]) -> Resources:
     return resources
 
 
-def _moved(source: Resources, converted: Resources) -> Conversion:
+def _change_reservation(source: Resources, converted: Resources) -> Conversion:
     """Build a conversion that replaces dynamic reservations and keeps the static ones."""
-    given = _earlier(source, reservation_keys.before_all)
-    wanted = _earlier(converted, reservation_keys.before_all)
+    given = _unreserve_keys(source, reservation_keys.before_all)
+    wanted = _unreserve_keys(converted, reservation_keys.before_all)
     if given != wanted:
         reason = f"must match the resources apart from dynamic reservations ({wanted})"
         raise InvalidResources("reserve.source", str(given), reason)
     return Conversion(source, converted)
 
 
-def _earlier(resources: Resources, name_before: Callable[[str], str]) -> Resources:
+def _unreserve_keys(resources: Resources, name_before: Callable[[str], str]) -> Resources:
     """Map each key to its key before the reservation, merging the quantities.
 
     Raises InvalidResources if a port or set item belongs to two reservations.
@@ -235,8 +235,8 @@ def _earlier(resources: Resources, name_before: Callable[[str], str]) -> Resourc
     sets: defaultdict[str, list[str]] = defaultdict(list)
     for key, milli in resources.scalars.items():
         scalars[name_before(key)] += milli
-    for key, some in resources.ranges.items():
-        spans[name_before(key)] += some
+    for key, ranges in resources.ranges.items():
+        spans[name_before(key)] += ranges
     for key, items in resources.sets.items():
         sets[name_before(key)] += items
     return Resources(
@@ -247,17 +247,17 @@ def _earlier(resources: Resources, name_before: Callable[[str], str]) -> Resourc
 
 
 def _disjoint(name: str, pairs: list[tuple[int, int]]) -> Ranges:
-    twice = overlap(pairs)
-    if twice is not None:
-        raise InvalidResources(name, text((twice,)), "overlaps another reservation")
+    duplicate = overlap(pairs)
+    if duplicate is not None:
+        raise InvalidResources(name, text((duplicate,)), "overlaps another reservation")
     return normalised(pairs)
 
 
 def _distinct(name: str, items: list[str]) -> frozenset[str]:
     found = frozenset(items)
     if len(found) < len(items):
-        twice = next(item for item, times in Counter(items).items() if times > 1)
-        raise InvalidResources(name, twice, "is also in another reservation")
+        duplicate = next(item for item, times in Counter(items).items() if times > 1)
+        raise InvalidResources(name, duplicate, "is also in another reservation")
     return found
 
 
@@ -278,7 +278,7 @@ def with_reserved(configured: Resources, dynamic: Resources) -> Resources:
         if not reservation_keys.is_kept(key):
             raise InvalidResources("reserved", key, "is not dynamically reserved")
     require_new_volumes(EMPTY, dynamic)
-    return configured - _earlier(dynamic, reservation_keys.before_all) + dynamic
+    return configured - _unreserve_keys(dynamic, reservation_keys.before_all) + dynamic
 
 
 __all__ = [

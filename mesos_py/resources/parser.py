@@ -33,22 +33,22 @@ def parsed(text: str, field: str, *, reservable: bool) -> Parts:
     spans: dict[str, Ranges] = {}
     sets: dict[str, frozenset[str]] = {}
     for item in filter(None, (part.strip() for part in text.split(";"))):
-        plain, name, value = _divided(field, item, reservable)
+        plain, name, value = _split_item(field, item, reservable)
         if name in scalars or name in spans or name in sets:
             raise InvalidResources(field, name, "is given twice")
         where = f"{field}.{plain}"
         if value.startswith("["):
-            spans[name] = _parsed_ranges(where, value)
+            spans[name] = _parse_ranges(where, value)
         elif value.startswith("{"):
-            sets[name] = _parsed_set(where, value)
+            sets[name] = _parse_set(where, value)
         else:
-            scalars[name] = _parsed_scalar(field, plain, value)
+            scalars[name] = _parse_scalar(field, plain, value)
     if not (scalars or spans or sets):
         raise InvalidResources(field, text, "names no resource")
     return scalars, spans, sets
 
 
-def _divided(field: str, item: str, reservable: bool) -> tuple[str, str, str]:
+def _split_item(field: str, item: str, reservable: bool) -> tuple[str, str, str]:
     """Split an item into its resource name, its key including any role, and its value."""
     match = _RESERVED.fullmatch(item) if reservable else None
     if match is not None:
@@ -65,7 +65,7 @@ def _divided(field: str, item: str, reservable: bool) -> tuple[str, str, str]:
     return name, key_from(f"{field}.{name}", pb.Resource(name=name, role=role)), value
 
 
-def _parsed_scalar(field: str, name: str, value: str) -> int:
+def _parse_scalar(field: str, name: str, value: str) -> int:
     if name in ("mem", "disk") and not _NUMBER.fullmatch(value):
         try:
             value = repr(megabytes.parse(value))
@@ -80,7 +80,7 @@ def _parsed_scalar(field: str, name: str, value: str) -> int:
         raise error.under(field) from None
 
 
-def _parsed_ranges(where: str, value: str) -> Ranges:
+def _parse_ranges(where: str, value: str) -> Ranges:
     if not value.endswith("]"):
         raise InvalidResources(where, value, "must end with ']'")
     pairs: list[tuple[int, int]] = []
@@ -93,7 +93,7 @@ def _parsed_ranges(where: str, value: str) -> Ranges:
     return checked_ranges(where, pairs)
 
 
-def _parsed_set(where: str, value: str) -> frozenset[str]:
+def _parse_set(where: str, value: str) -> frozenset[str]:
     if not value.endswith("}"):
         raise InvalidResources(where, value, "must end with '}'")
     return checked_set(where, [part.strip() for part in value[1:-1].split(",")])

@@ -117,15 +117,15 @@ def stack_of(key: str) -> Stack:
         return ()
     if not inner.startswith("["):
         return (Reservation(inner),)
-    found = []
+    stack = []
     for each in json.loads(inner):
         if isinstance(each, dict):
             continue
         role, kind, *rest = each
         principal = rest[0] if rest else None
         labels = tuple((k, v) for k, v in rest[1]) if len(rest) > 1 else None
-        found.append(Reservation(role, kind, principal, labels))
-    return tuple(found)
+        stack.append(Reservation(role, kind, principal, labels))
+    return tuple(stack)
 
 
 @lru_cache(maxsize=10_000)
@@ -202,12 +202,12 @@ def key_from(where: str, message: pb.Resource) -> str:
     InvalidResources, with a path under `where`, for invalid reservations or volumes and for
     unsupported features: revocable and shared resources, disk sources and resource providers.
     """
-    _refuse_special(where, message)
+    _reject_unsupported(where, message)
     volume = volume_info.from_disk(where, message) if message.HasField("disk") else None
     if message.reservations:
-        stack = _refined(where, message)
+        stack = _parse_stack(where, message)
     elif message.HasField("role") and message.role != "*":
-        stack = (_older(where, message),)
+        stack = (_parse_legacy(where, message),)
     elif message.HasField("reservation"):
         raise InvalidResources(f"{where}.role", "*", "a reservation must be for a role")
     elif volume is not None:
@@ -218,13 +218,13 @@ def key_from(where: str, message: pb.Resource) -> str:
     size = len(key.encode())
     if size > MAX_STACK_BYTES:
         # Reject the key before it can enter the parse caches.
-        said = "its roles, principals, labels and volume"
-        reason = f"bytes for {said}; the limit is {MAX_STACK_BYTES}"
+        contents = "its roles, principals, labels and volume"
+        reason = f"bytes for {contents}; the limit is {MAX_STACK_BYTES}"
         raise InvalidResources(f"{where}.reservations", size, reason)
     return key
 
 
-def _refined(where: str, message: pb.Resource) -> Stack:
+def _parse_stack(where: str, message: pb.Resource) -> Stack:
     where = f"{where}.reservations"
     if message.HasField("role") or message.HasField("reservation"):
         reason = "cannot be given together with role or reservation"
@@ -236,27 +236,27 @@ def _refined(where: str, message: pb.Resource) -> Stack:
     for info in message.reservations:
         if info.type not in _TYPES:
             raise InvalidResources(f"{where}.type", info.type, "must be STATIC or DYNAMIC")
-        made = _checked(where, info, info.role, _TYPES[info.type])
-        if stack and made.kind == "static":
+        reservation = _parse_reservation(where, info, info.role, _TYPES[info.type])
+        if stack and reservation.kind == "static":
             raise InvalidResources(f"{where}.type", "STATIC", "only the first can be static")
-        if stack and not made.role.startswith(stack[-1].role + "/"):
+        if stack and not reservation.role.startswith(stack[-1].role + "/"):
             reason = f"must be below {stack[-1].role}, the role that it refines"
-            raise InvalidResources(f"{where}.role", made.role, reason)
-        stack.append(made)
+            raise InvalidResources(f"{where}.role", reservation.role, reason)
+        stack.append(reservation)
     return tuple(stack)
 
 
-def _older(where: str, message: pb.Resource) -> Reservation:
+def _parse_legacy(where: str, message: pb.Resource) -> Reservation:
     if not message.HasField("reservation"):
-        return _checked(where, Info(), message.role, "static")
+        return _parse_reservation(where, Info(), message.role, "static")
     info = message.reservation
     if info.HasField("role") or info.HasField("type"):
         reason = "must not have a role or a type; set the role on the resource"
         raise InvalidResources(f"{where}.reservation", info.role, reason)
-    return _checked(where, info, message.role, "dynamic")
+    return _parse_reservation(where, info, message.role, "dynamic")
 
 
-def _checked(where: str, info: Info, role: str, kind: str) -> Reservation:
+def _parse_reservation(where: str, info: Info, role: str, kind: str) -> Reservation:
     try:
         check_role(f"{where}.role", role)
     except InvalidValue as error:
@@ -315,19 +315,19 @@ def mark(message: pb.Resource, key: str) -> None:
 def put_older_form(message: pb.Resource) -> None:
     """Replace `message.reservations` with the legacy `role` and `reservation` fields."""
     if message.reservations:
-        _say_older(message)
+        _set_legacy_fields(message)
         del message.reservations[:]
 
 
 def put_both_forms(message: pb.Resource) -> None:
     """Add the legacy reservation fields alongside `reservations`, as Mesos endpoints do."""
     if message.reservations:
-        _say_older(message)
+        _set_legacy_fields(message)
     else:
         message.role = "*"
 
 
-def _say_older(message: pb.Resource) -> None:
+def _set_legacy_fields(message: pb.Resource) -> None:
     last = message.reservations[-1]
     message.role = last.role
     if last.type == Info.DYNAMIC:
@@ -336,7 +336,7 @@ def _say_older(message: pb.Resource) -> None:
         message.reservation.ClearField("type")
 
 
-def _refuse_special(where: str, message: pb.Resource) -> None:
+def _reject_unsupported(where: str, message: pb.Resource) -> None:
     if message.HasField("revocable"):
         raise InvalidResources(where, "revocable", "revocable resources are not supported")
     if message.HasField("shared"):

@@ -113,15 +113,15 @@ class Resources:
         """
         items = list(messages)
         key = tuple([item.SerializeToString() for item in items]) if len(items) <= 4 else ()
-        known = _seen.get(key)
-        if known is not None:
-            return known
-        made = cls._from_proto(field, items)
-        if key and sum(map(len, key)) <= _SEEN_BYTES:
-            if len(_seen) >= _SEEN_MAX:
-                _seen.clear()
-            _seen[key] = made
-        return made
+        cached = _proto_cache.get(key)
+        if cached is not None:
+            return cached
+        result = cls._from_proto(field, items)
+        if key and sum(map(len, key)) <= _CACHE_MAX_KEY_BYTES:
+            if len(_proto_cache) >= _CACHE_MAX_ENTRIES:
+                _proto_cache.clear()
+            _proto_cache[key] = result
+        return result
 
     @classmethod
     def _from_proto(cls, field: str, messages: Iterable[pb.Resource]) -> Resources:
@@ -136,7 +136,7 @@ class Resources:
                 )
             where = f"{field}.{message.name}"
             name = reservation_keys.key_from(where, message)
-            _refuse_other_type(where, message, types.setdefault(name, message.type))
+            _check_same_type(where, message, types.setdefault(name, message.type))
             if is_nothing(message):
                 continue
             if message.type == pb.Value.SCALAR:
@@ -161,8 +161,11 @@ class Resources:
                 raise InvalidResources(where, message.type, "must be a scalar, ranges or a set")
         return cls(
             scalars,
-            {name: checked_ranges(_under(field, name), pairs) for name, pairs in spans.items()},
-            {name: checked_set(_under(field, name), items) for name, items in sets.items()},
+            {
+                name: checked_ranges(_field_path(field, name), pairs)
+                for name, pairs in spans.items()
+            },
+            {name: checked_set(_field_path(field, name), items) for name, items in sets.items()},
         )
 
     def to_proto(self) -> tuple[pb.Resource, ...]:
@@ -254,9 +257,9 @@ class Resources:
             name = name_of(key)
             scalars[name] = scalars.get(name, 0) + milli
         spans: dict[str, Ranges] = {}
-        for key, some in self.ranges.items():
+        for key, ranges in self.ranges.items():
             name = name_of(key)
-            spans[name] = rng.union(spans.get(name, ()), some)
+            spans[name] = rng.union(spans.get(name, ()), ranges)
         sets: dict[str, frozenset[str]] = {}
         for key, items in self.sets.items():
             name = name_of(key)
@@ -291,7 +294,7 @@ class Resources:
         if self.has_reserved:
             name = next(filter(reservation_keys.is_reserved, self.names()))
             reason = "reserved resources are not allowed here"
-            raise InvalidResources(_under(field, name), reservation_keys.role_of(name), reason)
+            raise InvalidResources(_field_path(field, name), reservation_keys.role_of(name), reason)
         return self
 
     # ---- Comparing ------------------------------------------------------
@@ -314,20 +317,20 @@ class Resources:
 
     def shortfalls(self, wanted: Resources) -> list[tuple[str, str, str]]:
         """Return (key, requested, available) strings for each resource that does not fit."""
-        found: list[tuple[str, str, str]] = []
+        result: list[tuple[str, str, str]] = []
         for name, milli in wanted.scalars.items():
-            there = self.scalars.get(name, 0)
-            if there < milli or (there > milli and reservation_keys.is_volume(name)):
-                found.append((name, milli_text(milli), milli_text(there)))
+            available = self.scalars.get(name, 0)
+            if available < milli or (available > milli and reservation_keys.is_volume(name)):
+                result.append((name, milli_text(milli), milli_text(available)))
         for name, spans in wanted.ranges.items():
             mine = self.ranges.get(name, ())
             if not rng.contains(mine, spans):
-                found.append((name, rng.text(spans), rng.text(mine)))
+                result.append((name, rng.text(spans), rng.text(mine)))
         for name, items in wanted.sets.items():
             have = self.sets.get(name, frozenset())
             if not items <= have:
-                found.append((name, set_text(items), set_text(have)))
-        return found
+                result.append((name, set_text(items), set_text(have)))
+        return result
 
     def pick(self, name: str, how_many: int) -> tuple[int, ...]:
         """Return the lowest `how_many` values of the range resource `name`, such as "ports".
@@ -380,12 +383,12 @@ class Resources:
         if not other:
             return self
         if not self.contains(other):
-            name, wanted, there = self.shortfalls(other)[0]
+            name, wanted, available = self.shortfalls(other)[0]
             raise InsufficientResources(
-                f"{name}: {wanted} requested, {there} available",
+                f"{name}: {wanted} requested, {available} available",
                 name=name,
                 wanted=wanted,
-                available=there,
+                available=available,
             )
         scalars = dict(self.scalars)
         for name, milli in other.scalars.items():
@@ -416,18 +419,18 @@ class Resources:
 
     def to_json(self) -> dict[str, float | str]:
         """Return a dict such as `{"cpus": 0.5, "mem": 64.0, "ports": "[31000-31005]"}`."""
-        shown: dict[str, float | str] = {n: m / MILLI for n, m in self.scalars.items()}
-        shown.update({name: rng.text(spans) for name, spans in self.ranges.items()})
-        shown.update({name: set_text(items) for name, items in self.sets.items()})
-        return shown
+        result: dict[str, float | str] = {n: m / MILLI for n, m in self.scalars.items()}
+        result.update({name: rng.text(spans) for name, spans in self.ranges.items()})
+        result.update({name: set_text(items) for name, items in self.sets.items()})
+        return result
 
 
 EMPTY: Final = Resources()
 
 # Cache for `from_proto`: most tasks of a framework request identical resources.
-_SEEN_MAX: Final = 1024
-_SEEN_BYTES: Final = 256
-_seen: dict[tuple[bytes, ...], Resources] = {}
+_CACHE_MAX_ENTRIES: Final = 1024
+_CACHE_MAX_KEY_BYTES: Final = 256
+_proto_cache: dict[tuple[bytes, ...], Resources] = {}
 
 
 def is_nothing(message: pb.Resource) -> bool:
@@ -452,14 +455,14 @@ def total(bundles: Iterable[Resources]) -> Resources:
     return result + Resources(scalars) if scalars else result
 
 
-def _refuse_other_type(where: str, message: pb.Resource, known: pb.Value.Type.ValueType) -> None:
+def _check_same_type(where: str, message: pb.Resource, known: pb.Value.Type.ValueType) -> None:
     if message.type != known:
         raise InvalidResources(
             where, name_of(pb.Value.Type, message.type), "is given with two types"
         )
 
 
-def _under(field: str, key: str) -> str:
+def _field_path(field: str, key: str) -> str:
     return f"{field}.{reservation_keys.plain_name(key)}"
 
 

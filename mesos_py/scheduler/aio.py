@@ -108,18 +108,18 @@ class SchedulerClient(SchedulerCalls):
         self._timeouts = timeouts
         self._on_disconnected = on_disconnected
         self._link: SchedulerLink | None = None
-        self._running: asyncio.Task[None] | None = None
+        self._link_task: asyncio.Task[None] | None = None
         self._stop: Stop | None = None
         # Whether this instance is active, according to the events delivered so far.
-        self._in_charge = not standby
+        self._active = not standby
         self._inbox: Inbox[Item] = Inbox()
-        self._bell = Doorbell(self._awake)
-        self._shared.wake = self._bell.ring
+        self._wakeup = Doorbell(self._flush)
+        self._shared.wake = self._wakeup.ring
 
     # --- Lifecycle -------------------------------------------------------------------------------
 
     async def __aenter__(self) -> SchedulerClient:
-        if self._running is not None:
+        if self._link_task is not None:
             raise RuntimeError("a client can only be used once")
         self._link = SchedulerLink(
             self._shared,
@@ -133,11 +133,11 @@ class SchedulerClient(SchedulerCalls):
             stop_timeout_s=self._stop_timeout_s,
             random=random.random,
         )
-        self._bell.connect(asyncio.get_running_loop())
-        self._running = asyncio.create_task(self._run(self._link))
-        self._awake()
+        self._wakeup.connect(asyncio.get_running_loop())
+        self._link_task = asyncio.create_task(self._run(self._link))
+        self._flush()
         if self._stop is not None:
-            self._stopped(self._stop)
+            self._apply_stop(self._stop)
         return self
 
     async def __aexit__(
@@ -150,8 +150,8 @@ class SchedulerClient(SchedulerCalls):
             self.stop()
         else:
             self.abort()
-        assert self._running is not None
-        await self._running
+        assert self._link_task is not None
+        await self._link_task
 
     def stop(self, failover: bool = False) -> None:
         """Start shutting down. Returns immediately; leaving the block waits for completion.
@@ -160,27 +160,27 @@ class SchedulerClient(SchedulerCalls):
         running and a scheduler with the same framework id can take over within the failover
         timeout. Stopping a standby never affects the framework.
         """
-        self._end(Stop.LEAVE if failover else Stop.TEARDOWN)
+        self._request_stop(Stop.LEAVE if failover else Stop.TEARDOWN)
 
     def abort(self) -> None:
         """Disconnect without sending queued calls. Tasks keep running, as with `failover`."""
-        self._end(Stop.ABORT)
+        self._request_stop(Stop.ABORT)
 
-    def _end(self, how: Stop) -> None:
+    def _request_stop(self, mode: Stop) -> None:
         with self._shared.lock:
             # The implicit stop in `__aexit__` must not override `stop(failover=True)`.
-            if self._stop is Stop.ABORT or (self._stop is not None and how is not Stop.ABORT):
+            if self._stop is Stop.ABORT or (self._stop is not None and mode is not Stop.ABORT):
                 return
-            if how is Stop.TEARDOWN and not self._in_charge:
-                how = Stop.LEAVE
-            self._stop = how
-            self._shared.session.close(teardown=how is Stop.TEARDOWN)
-        self._bell.call(lambda: self._stopped(how))
+            if mode is Stop.TEARDOWN and not self._active:
+                mode = Stop.LEAVE
+            self._stop = mode
+            self._shared.session.close(teardown=mode is Stop.TEARDOWN)
+        self._wakeup.call(lambda: self._apply_stop(mode))
 
-    def _stopped(self, how: Stop) -> None:
+    def _apply_stop(self, mode: Stop) -> None:
         self._inbox.quiet()
         if self._link is not None:
-            self._link.stop(how)
+            self._link.stop(mode)
 
     async def _run(self, link: SchedulerLink) -> None:
         failure: BaseException | None = None
@@ -197,7 +197,7 @@ class SchedulerClient(SchedulerCalls):
     # ---- Events --------------------------------------------------------------
 
     async def __aiter__(self) -> AsyncIterator[Event]:
-        done = Acknowledgements(self._acknowledge)
+        acks = Acknowledgements(self._acknowledge)
         try:
             async for batch in self.batches():
                 for item in batch:
@@ -205,19 +205,19 @@ class SchedulerClient(SchedulerCalls):
                         if self._on_disconnected is not None:
                             self._on_disconnected(item.reason)
                         continue
-                    self._note_role(item)
+                    self._track_active(item)
                     yield item
                     if self._implicit and item.type == Event.UPDATE:
-                        done.add(item.update.status)
+                        acks.add(item.update.status)
                     elif self._implicit and item.type == Event.UPDATE_OPERATION_STATUS:
                         self._acknowledge_operation(item.update_operation_status.status)
-                done.flush()
+                acks.flush()
         except MesosPyError as error:
             self._shared.failure = error
             raise
         finally:
             if self._shared.failure is None:
-                done.flush()
+                acks.flush()
 
     async def batches(self) -> AsyncIterator[list[Item]]:
         """Yield batches of events as received, including `Disconnected` markers.
@@ -225,12 +225,12 @@ class SchedulerClient(SchedulerCalls):
         Updates are not acknowledged. This is for building drivers; most code should iterate over
         the client instead.
         """
-        if self._running is None:
+        if self._link_task is None:
             raise RuntimeError("not started: use `async with`")
         async for batch in self._inbox.batches():
             yield batch
 
-    def _note_role(self, item: Item) -> None:
+    def _track_active(self, item: Item) -> None:
         """Update the active or standby status just before `item` is delivered.
 
         Undelivered events do not count, so a caller that stops what it believes is a standby cannot
@@ -240,9 +240,9 @@ class SchedulerClient(SchedulerCalls):
             return
         if item.type in (Event.SUBSCRIBED, Event.STANDBY):
             with self._shared.lock:
-                self._in_charge = item.type == Event.SUBSCRIBED
+                self._active = item.type == Event.SUBSCRIBED
 
-    def _awake(self) -> None:
+    def _flush(self) -> None:
         if self._link is not None:
             self._link.awake()
 

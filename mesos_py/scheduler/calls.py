@@ -127,9 +127,9 @@ class SchedulerCalls:
                 missing, invalid or duplicated.
             TooLarge: The tasks exceed the message size limit.
         """
-        listed = [tasks] if isinstance(tasks, TaskInfo) else list(tasks)
+        items = [tasks] if isinstance(tasks, TaskInfo) else list(tasks)
         launch = Offer.Operation(
-            type=Offer.Operation.LAUNCH, launch=Offer.Operation.Launch(task_infos=listed)
+            type=Offer.Operation.LAUNCH, launch=Offer.Operation.Launch(task_infos=items)
         )
         self.accept_offers(offers, [launch], filters)
 
@@ -201,8 +201,8 @@ class SchedulerCalls:
         """
         entries = validation.operation_entries(operations)
         with self._shared as session:
-            asked = Call.ReconcileOperations(operations=entries)
-            session.say(Call.RECONCILE_OPERATIONS, reconcile_operations=asked)
+            requested = Call.ReconcileOperations(operations=entries)
+            session.say(Call.RECONCILE_OPERATIONS, reconcile_operations=requested)
 
     def acknowledge_operation(self, status: OperationStatus) -> None:
         """Acknowledge an operation update, under the same rules as `acknowledge`."""
@@ -213,11 +213,13 @@ class SchedulerCalls:
     def _acknowledge_operation(self, status: OperationStatus) -> None:
         if not status.uuid.value:
             return
-        done = Call.AcknowledgeOperationStatus(
+        acknowledgement = Call.AcknowledgeOperationStatus(
             agent_id=status.agent_id, uuid=status.uuid.value, operation_id=status.operation_id
         )
         with self._shared as session:
-            session.say(Call.ACKNOWLEDGE_OPERATION_STATUS, acknowledge_operation_status=done)
+            session.say(
+                Call.ACKNOWLEDGE_OPERATION_STATUS, acknowledge_operation_status=acknowledgement
+            )
 
     def accept_inverse_offers(
         self,
@@ -302,9 +304,9 @@ class SchedulerCalls:
             InvalidValue: A need is empty or has a count below 1, or there are more than 1000.
             TooLarge: The request exceeds 1 MiB.
         """
-        listed = list(needs)
+        items = list(needs)
         with self._shared as session:
-            session.request(listed)
+            session.request(items)
 
     def state_waiting(self, waiting: Iterable[NeedLike]) -> None:
         """Report pending work for diagnostics, in the format of `request_resources`.
@@ -313,9 +315,9 @@ class SchedulerCalls:
         call replaces the previous list, which is sent only when changed and persists across
         reconnects.
         """
-        listed = list(waiting)
+        items = list(waiting)
         with self._shared as session:
-            session.wait_for(listed)
+            session.wait_for(items)
 
     def update_framework(self, framework: FrameworkInfo) -> None:
         """Replace the framework's name, roles, labels, failover timeout and other settings.
@@ -359,9 +361,9 @@ class SchedulerCalls:
         known to the master are reported. After a master failover, a task gets no response until its
         agent re-registers, so retry with backoff.
         """
-        listed = list(tasks)
+        items = list(tasks)
         with self._shared as session:
-            session.reconcile(listed)
+            session.reconcile(items)
 
     def acknowledge(self, status: TaskStatus | Iterable[TaskStatus]) -> None:
         """Acknowledge one or more status updates, which releases each task's next update.

@@ -293,12 +293,12 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
 
         No further callbacks are made. This is safe to call from a callback or any other thread.
         """
-        self._quiet = True
-        self._outside_callback(lambda: self._client.stop(failover))
+        self._stopping = True
+        self._run_or_defer(lambda: self._client.stop(failover))
 
     def abort(self) -> None:
         """Disconnect without sending queued calls. Tasks keep running, as with `failover`."""
-        self._quiet = True
+        self._stopping = True
         self._client.abort()
 
     # --- CallbackDriver hooks --------------------------------------------------------------------
@@ -306,22 +306,22 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
     async def _link(self) -> None:
         async with self._client:
             async for batch in self._client.batches():
-                await self._take_in(batch)
+                await self._enqueue(batch)
 
     def _dispatch(self, batch: list[Item]) -> None:
         try:
             for item in batch:
-                if self._quiet:
+                if self._stopping:
                     break
-                self._tell(item)
+                self._dispatch_item(item)
         finally:
             # Even if a callback raised, acknowledge the updates handled before it.
             self._acks.flush()
-            self._settle_callback()
+            self._run_deferred()
 
-    def _tell(self, item: Item) -> None:
+    def _dispatch_item(self, item: Item) -> None:
         scheduler = self._scheduler
-        self._client._note_role(item)
+        self._client._track_active(item)
         if isinstance(item, Disconnected):
             scheduler.disconnected(self)
         elif item.type == Event.UPDATE:
@@ -333,13 +333,13 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         elif item.type == Event.RESCIND:
             scheduler.offer_rescinded(self, item.rescind.offer_id.value)
         elif item.type == Event.SUBSCRIBED:
-            self._tell_subscribed(item.subscribed)
+            self._dispatch_subscribed(item.subscribed)
         elif item.type == Event.FAILURE:
-            self._tell_failure(item.failure)
+            self._dispatch_failure(item.failure)
         else:
-            self._tell_rare(item)
+            self._dispatch_other(item)
 
-    def _tell_rare(self, event: Event) -> None:
+    def _dispatch_other(self, event: Event) -> None:
         scheduler = self._scheduler
         if event.type == Event.STANDBY:
             scheduler.standby(self, event.standby.ahead)
@@ -365,7 +365,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
             offer_id = event.rescind_inverse_offer.inverse_offer_id.value
             scheduler.inverse_offer_rescinded(self, offer_id)
 
-    def _tell_failure(self, failure: Event.Failure) -> None:
+    def _dispatch_failure(self, failure: Event.Failure) -> None:
         agent_id, executor_id = failure.agent_id.value, failure.executor_id.value
         if executor_id:
             status = failure.status if failure.HasField("status") else -1
@@ -373,7 +373,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         else:
             self._scheduler.agent_lost(self, agent_id)
 
-    def _tell_subscribed(self, subscribed: Event.Subscribed) -> None:
+    def _dispatch_subscribed(self, subscribed: Event.Subscribed) -> None:
         if self._registered:
             self._scheduler.reregistered(self, subscribed.master_info)
         else:

@@ -77,7 +77,7 @@ class SchedulerLink:
         self._detector = detector
         self._dial = dial
         self._deliver = deliver
-        self._room = room
+        self._wait_for_capacity = room
         self._timeouts = timeouts
         self._connect_timeout_s = connect_timeout_s
         self._election_timeout_s = election_timeout_s
@@ -85,15 +85,15 @@ class SchedulerLink:
         self._stop_timeout_s = stop_timeout_s
         self._backoff = Backoff(timeouts.backoff_first_s, timeouts.backoff_cap_s, random)
         # A master that is re-registering thousands of agents can be this slow.
-        self._patience = Patience(timeouts.connect_s, timeouts.agent_silence_s)
+        self._response_timeout = Patience(timeouts.connect_s, timeouts.agent_silence_s)
         self._stop: Stop | None = None
         self._interrupt = asyncio.Event()
-        self._conversation: Conversation[pb.Calls, pb.Events] | None = None
-        self._linked_at: float | None = None
-        self._ever = False
+        self._stream: Conversation[pb.Calls, pb.Events] | None = None
+        self._connected_at: float | None = None
+        self._ever_connected = False
         self._expired = False
         self._torn_down = False
-        self._hints = 0
+        self._redirects = 0
         self._tried: dict[str, str] = {}
         self._timers: list[asyncio.TimerHandle] = []
 
@@ -103,7 +103,7 @@ class SchedulerLink:
         """Deliver pending events and wake the writer after calls were queued."""
         with self._shared.lock:
             items, writable = self._session.take_items(), self._session.writable
-        self._pass_on(items, writable)
+        self._flush(items, writable)
 
     def stop(self, how: Stop) -> None:
         if self._stop is not None and self._stop.value >= how.value:
@@ -112,28 +112,28 @@ class SchedulerLink:
         self._interrupt.set()
         if how is Stop.TEARDOWN:
             loop = asyncio.get_running_loop()
-            self._timers.append(loop.call_later(self._stop_timeout_s, self._too_late))
-        conversation = self._conversation
-        if conversation is None:
+            self._timers.append(loop.call_later(self._stop_timeout_s, self._on_stop_timeout))
+        stream = self._stream
+        if stream is None:
             return
         if how is Stop.ABORT or (how is Stop.LEAVE and not self._session.subscribed):
-            conversation.cut(None)
+            stream.cut(None)
         elif self._session.subscribed:
-            self._finish(conversation)
+            self._finish(stream)
 
     async def run(self) -> None:
         """Maintain the subscription until stopped. Raises fatal errors."""
         if self._connect_timeout_s is not None:
             loop = asyncio.get_running_loop()
-            self._timers.append(loop.call_later(self._connect_timeout_s, self._expire))
+            self._timers.append(loop.call_later(self._connect_timeout_s, self._on_connect_timeout))
         try:
-            while self._wanted():
+            while self._should_connect():
                 if (address := await self._unless_interrupted(self._detector.leader())) is None:
                     continue
                 if not isinstance(self._detector, StandaloneDetector):
                     # With ZooKeeper, a dead leader will be replaced by an election.
                     self._electing = True
-                pause_s = self._judge(address, await self._converse(address))
+                pause_s = self._on_stream_end(address, await self._run_stream(address))
                 if pause_s:
                     await self._unless_interrupted(
                         rest(self._detector, address, pause_s, self._backoff)
@@ -145,34 +145,34 @@ class SchedulerLink:
 
     # ---- One stream ----------------------------------------------------------
 
-    async def _converse(self, address: Address) -> MesosPyError | None:
-        line = self._dial(address)
+    async def _run_stream(self, address: Address) -> MesosPyError | None:
+        transport = self._dial(address)
         with self._shared.lock:
             opening = self._session.opening()
-        self._linked_at = None
-        take = partial(self._take, line.batch_calls)
-        conversation = line.converse(opening, take, self._receive, self._patience.now_s)
-        self._conversation = conversation
-        watching = asyncio.create_task(self._watch_leader(conversation, address))
+        self._connected_at = None
+        take = partial(self._take_calls, transport.batch_calls)
+        stream = transport.converse(opening, take, self._receive, self._response_timeout.now_s)
+        self._stream = stream
+        leader_watch = asyncio.create_task(self._watch_leader(stream, address))
         error: MesosPyError | None = None
         try:
-            error = await conversation.run()
+            error = await stream.run()
         finally:
-            watching.cancel()
-            await asyncio.gather(watching, return_exceptions=True)
-            self._conversation = None
-            if conversation.unanswered and line.is_up:
-                self._patience.exhausted()
-            await line.close()
+            leader_watch.cancel()
+            await asyncio.gather(leader_watch, return_exceptions=True)
+            self._stream = None
+            if stream.unanswered and transport.is_up:
+                self._response_timeout.exhausted()
+            await transport.close()
             with self._shared.lock:
                 self._session.lost("the connection was closed" if error is None else error.message)
                 items = self._session.take_items()
-            self._pass_on(items, writable=False)
+            self._flush(items, writable=False)
         return error
 
-    def _take(self, most: int) -> pb.Calls | None:
+    def _take_calls(self, max_calls: int) -> pb.Calls | None:
         with self._shared.lock:
-            calls = self._session.take_calls(most)
+            calls = self._session.take_calls(max_calls)
             tearing_down = self._session.tearing_down
         if calls is not None and tearing_down:
             self._torn_down = calls.calls[-1].type == pb.Call.TEARDOWN
@@ -180,62 +180,62 @@ class SchedulerLink:
 
     async def _receive(self, batch: pb.Events) -> None:
         with self._shared.lock:
-            waited = self._session.standing_by
+            was_standby = self._session.standing_by
             self._session.receive(batch.events)
             items, writable = self._session.take_items(), self._session.writable
-        conversation = self._conversation
-        assert conversation is not None
+        stream = self._stream
+        assert stream is not None
         if self._session.fatal is not None:
-            conversation.cut(self._session.fatal)
-        elif self._session.linked and self._linked_at is None:
-            self._linked(conversation)
-        if waited and self._session.subscribed:
+            stream.cut(self._session.fatal)
+        elif self._session.linked and self._connected_at is None:
+            self._on_connected(stream)
+        if was_standby and self._session.subscribed:
             log.info("promoted from standby to active", framework=self._session.framework_id)
-        self._pass_on(items, writable)
-        await self._room()
+        self._flush(items, writable)
+        await self._wait_for_capacity()
 
-    def _linked(self, conversation: Conversation[pb.Calls, pb.Events]) -> None:
+    def _on_connected(self, stream: Conversation[pb.Calls, pb.Events]) -> None:
         """Handle acceptance by a master, as the active instance or a standby."""
-        self._linked_at = asyncio.get_running_loop().time()
-        self._patience.answered()
-        self._ever = True
-        self._hints = 0
-        conversation.expect(self._timeouts.missed_heartbeats * self._session.heartbeat_s)
+        self._connected_at = asyncio.get_running_loop().time()
+        self._response_timeout.answered()
+        self._ever_connected = True
+        self._redirects = 0
+        stream.expect(self._timeouts.missed_heartbeats * self._session.heartbeat_s)
         subscribed = self._session.subscribed
-        what = "subscribed" if subscribed else "standing by"
-        log.info(what, framework=self._session.framework_id)
+        message = "subscribed" if subscribed else "standing by"
+        log.info(message, framework=self._session.framework_id)
         if self._stop is Stop.TEARDOWN and subscribed:
-            self._finish(conversation)
+            self._finish(stream)
         elif self._stop is Stop.TEARDOWN:
             log.warning("skipping teardown: another instance is active")
-            conversation.cut(None)
+            stream.cut(None)
         elif self._stop is not None:
-            conversation.cut(None)
+            stream.cut(None)
 
     async def _watch_leader(
-        self, conversation: Conversation[pb.Calls, pb.Events], address: Address
+        self, stream: Conversation[pb.Calls, pb.Events], address: Address
     ) -> None:
         """Close the stream as soon as another master is elected."""
         async for leader in self._detector.watch():
             # While the leader is unknown, keep the stream until heartbeats stop.
             if leader is not None and leader != address:
-                conversation.cut(NotLeader(str(leader)))
+                stream.cut(NotLeader(str(leader)))
 
-    def _finish(self, conversation: Conversation[pb.Calls, pb.Events]) -> None:
+    def _finish(self, stream: Conversation[pb.Calls, pb.Events]) -> None:
         # A healthy master closes the stream right after TEARDOWN. Use half of the timeout, to leave
         # time for a retry.
         teardown = self._stop is Stop.TEARDOWN
-        conversation.finish(self._stop_timeout_s / 2 if teardown else LEAVE_S)
+        stream.finish(self._stop_timeout_s / 2 if teardown else LEAVE_S)
 
-    def _pass_on(self, items: list[Item], writable: bool) -> None:
+    def _flush(self, items: list[Item], writable: bool) -> None:
         if items:
             self._deliver(items)
-        if writable and self._conversation is not None:
-            self._conversation.wake()
+        if writable and self._stream is not None:
+            self._stream.wake()
 
     # ---- Between streams -----------------------------------------------------
 
-    def _wanted(self) -> bool:
+    def _should_connect(self) -> bool:
         """Return whether to make another connection attempt. Raises after the connect timeout."""
         match self._stop:
             case None:
@@ -250,24 +250,24 @@ class SchedulerLink:
                 return False
 
     def _unreachable(self) -> MasterUnreachable:
-        tried = "; ".join(f"{address}: {why}" for address, why in self._tried.items())
+        tried = "; ".join(f"{address}: {reason}" for address, reason in self._tried.items())
         return MasterUnreachable(
             f"no master within {self._connect_timeout_s:g} s ({tried or 'none is known'})",
             addresses=list(self._tried),
         )
 
-    def _judge(self, address: Address, error: MesosPyError | None) -> float:
+    def _on_stream_end(self, address: Address, error: MesosPyError | None) -> float:
         """Handle the end of a stream: raise a fatal error or return the reconnect delay."""
         if self._stop is not None:
-            self._judge_stopped(error)
+            self._update_teardown(error)
             # Retry TEARDOWN until its timeout.
-            return self._timeouts.backoff_first_s if self._wanted() else 0
+            return self._timeouts.backoff_first_s if self._should_connect() else 0
         if error is None:
             error = Unavailable(f"{address} ended the subscription")
         if self._session.fatal is not None:
             raise self._session.fatal
-        lasted_s = self._lasted_s()
-        if lasted_s is None and isinstance(error, FINAL):
+        uptime_s = self._uptime_s()
+        if uptime_s is None and isinstance(error, FINAL):
             raise error
         if self._expired:
             # An earlier error is more informative than the timeout.
@@ -275,15 +275,15 @@ class SchedulerLink:
         else:
             self._tried[str(address)] = error.message
         self._electing |= isinstance(error, NotLeader)
-        if isinstance(error, NotLeader) and self._follow(error, address):
+        if isinstance(error, NotLeader) and self._follow_redirect(error, address):
             return 0
         self._detector.failed(address)
-        if lasted_s is not None and lasted_s >= self._timeouts.backoff_cap_s:
+        if uptime_s is not None and uptime_s >= self._timeouts.backoff_cap_s:
             self._backoff.reset()
         pause_s = self._backoff.next()
         log.warning(
             "cannot connect to the master"
-            if lasted_s is None
+            if uptime_s is None
             else "lost the connection to the master",
             master=str(address),
             why=error.message,
@@ -291,7 +291,7 @@ class SchedulerLink:
         )
         return pause_s
 
-    def _judge_stopped(self, error: MesosPyError | None) -> None:
+    def _update_teardown(self, error: MesosPyError | None) -> None:
         if self._session.fatal is not None and self._stop is Stop.TEARDOWN:
             # "Framework has been removed": an earlier TEARDOWN has arrived.
             self._torn_down = True
@@ -299,25 +299,25 @@ class SchedulerLink:
             # TEARDOWN may have been lost.
             self._torn_down = False
 
-    def _follow(self, error: NotLeader, asked: Address) -> bool:
+    def _follow_redirect(self, error: NotLeader, contacted: Address) -> bool:
         """Follow a redirect to the leader. Return False if it is missing, invalid or loops."""
         if error.leader is None:
             return False
-        self._hints += 1
-        leader = asked
+        self._redirects += 1
+        leader = contacted
         with contextlib.suppress(InvalidValue):
             leader = parse_address(error.leader, "leader")
-        if leader == asked or self._hints > MAX_HINTS:
-            self._hints = 0
+        if leader == contacted or self._redirects > MAX_HINTS:
+            self._redirects = 0
             return False
-        log.info("redirected to the leading master", asked=str(asked), leader=str(leader))
+        log.info("redirected to the leading master", asked=str(contacted), leader=str(leader))
         self._detector.hint(leader)
         return True
 
-    def _lasted_s(self) -> float | None:
-        if self._linked_at is None:
+    def _uptime_s(self) -> float | None:
+        if self._connected_at is None:
             return None
-        return asyncio.get_running_loop().time() - self._linked_at
+        return asyncio.get_running_loop().time() - self._connected_at
 
     async def _unless_interrupted(self, work: Awaitable[T]) -> T | None:
         """Await `work`, or return None if a stop or the connect timeout interrupts it."""
@@ -332,22 +332,24 @@ class SchedulerLink:
                 each.cancel()
             await asyncio.gather(task, interrupt, return_exceptions=True)
 
-    def _expire(self) -> None:
+    def _on_connect_timeout(self) -> None:
         """Handle the connect timeout, extending it once if an election is in progress."""
-        if self._ever:
+        if self._ever_connected:
             return
         if self._electing and self._election_timeout_s:
             extra_s, self._election_timeout_s = self._election_timeout_s, 0.0
             self._connect_timeout_s = (self._connect_timeout_s or 0.0) + extra_s
-            self._timers.append(asyncio.get_running_loop().call_later(extra_s, self._expire))
+            self._timers.append(
+                asyncio.get_running_loop().call_later(extra_s, self._on_connect_timeout)
+            )
             return
         self._expired = True
         self._interrupt.set()
-        if self._conversation is not None:
-            late = Unavailable(f"no response within {self._connect_timeout_s:g} s")
-            self._conversation.cut(late)
+        if self._stream is not None:
+            timeout_error = Unavailable(f"no response within {self._connect_timeout_s:g} s")
+            self._stream.cut(timeout_error)
 
-    def _too_late(self) -> None:
+    def _on_stop_timeout(self) -> None:
         """Abort when TEARDOWN could not be delivered in time."""
         log.warning(
             "TEARDOWN did not reach a master: tasks will run until the failover timeout",

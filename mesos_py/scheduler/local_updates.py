@@ -75,11 +75,11 @@ def subject_of(call: pb.Call) -> tuple[str, str]:
     if call.type == Call.SHUTDOWN:
         return "executor_id", call.shutdown.executor_id.value
     if call.type == Call.RECONCILE:
-        asked = call.reconcile.tasks
-        return "tasks", asked[0].task_id.value if asked else ""
+        requested = call.reconcile.tasks
+        return "tasks", requested[0].task_id.value if requested else ""
     if call.type == Call.RECONCILE_OPERATIONS:
-        named = call.reconcile_operations.operations
-        return "operations", named[0].operation_id.value if named else ""
+        operations = call.reconcile_operations.operations
+        return "operations", operations[0].operation_id.value if operations else ""
     return "agent_id", call.message.agent_id.value
 
 

@@ -29,7 +29,7 @@ class OfferBook:
         self._gone: Recent[str, str] = Recent(REMEMBERED)
         self._used: Recent[str, str] = Recent(REMEMBERED)
         # Offers that were rescinded on this stream before the scheduler responded.
-        self._late: Recent[str, None] = Recent(REMEMBERED)
+        self._rescinded: Recent[str, None] = Recent(REMEMBERED)
 
     def add(self, offers: Iterable[Offer]) -> None:
         for offer in offers:
@@ -47,7 +47,7 @@ class OfferBook:
     def rescind(self, offer_id: str) -> None:
         """Record that the master rescinded an offer."""
         if offer_id in self.held:
-            self._late.add(offer_id, None)
+            self._rescinded.add(offer_id, None)
         self.lose(offer_id, "rescinded by the master")
 
     def decline(self, offer_ids: Iterable[str]) -> list[str]:
@@ -55,18 +55,18 @@ class OfferBook:
 
         Offers that were rescinded on the current stream are also included, once each.
         """
-        said = []
+        declined = []
         for offer_id in offer_ids:
             if offer_id in self.held:
                 self.use([offer_id], "declined")
-                said.append(offer_id)
-            elif offer_id in self._late:
-                self._late.discard(offer_id)
-                said.append(offer_id)
-        return said
+                declined.append(offer_id)
+            elif offer_id in self._rescinded:
+                self._rescinded.discard(offer_id)
+                declined.append(offer_id)
+        return declined
 
     def lose_all(self, why: str) -> None:
-        self._late = Recent(REMEMBERED)
+        self._rescinded = Recent(REMEMBERED)
         for offer_id in self.held:
             self._gone.add(offer_id, why)
         self.held.clear()
@@ -89,10 +89,10 @@ class OfferBook:
             how = self._used.get(offer_id)
             if how is not None:
                 raise InvalidValue("offer_ids", offer_id, f"was already {how}")
-            why = self._gone.get(offer_id)
-            if why is None:
+            reason = self._gone.get(offer_id)
+            if reason is None:
                 raise InvalidValue("offer_ids", offer_id, "is not a known offer")
-            found = found or (offer_id, why)
+            found = found or (offer_id, reason)
         return found
 
     def common(self, offer_ids: list[str]) -> Held:

@@ -61,8 +61,8 @@ RECONCILE_AT_ONCE: Final = 1_000
 # Mesos DEFAULT_HEARTBEAT_INTERVAL, used if the master reports no interval.
 DEFAULT_HEARTBEAT_S: Final = 15.0
 
-_SMALL: Final = 256
-_STANDS_BY: Final = "this instance is a standby; another instance of the framework is active"
+_BASE_CALL_BYTES: Final = 256
+_STANDBY_REASON: Final = "this instance is a standby; another instance of the framework is active"
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,16 +108,16 @@ class SchedulerSession:
         self.ignored = 0
         self._standby = standby
         # Whether the framework's settings changed after the last SUBSCRIBE was built.
-        self._unsaid = False
+        self._settings_changed = False
         self._clock = clock
         self._client = client
         # Lets the master distinguish this process from other instances of the framework.
         self._instance = instance
         self._attempts = 0
         self._max_call_bytes = max_call_bytes
-        self._out: deque[tuple[pb.Call, int]] = deque()
+        self._outgoing: deque[tuple[pb.Call, int]] = deque()
         self._items: list[Item] = []
-        self._written = Written()
+        self._unconfirmed = Written()
         self._tasks = TaskBook(implicit_acknowledgements)
         self._heartbeats = 0
 
@@ -133,7 +133,7 @@ class SchedulerSession:
     @property
     def writable(self) -> bool:
         """Whether `take_calls` would return a batch."""
-        return self.subscribed and bool(self._out)
+        return self.subscribed and bool(self._outgoing)
 
     # ---- The stream ---------------------------------------------------------
 
@@ -144,7 +144,7 @@ class SchedulerSession:
         subscribe.instance, subscribe.attempt = self._instance, self._attempts
         if self._standby:
             subscribe.standby, subscribe.was_active = True, self.was_active
-        self._unsaid = False
+        self._settings_changed = False
         call = self._call(Call.SUBSCRIBE, subscribe=subscribe)
         return pb.Calls(calls=[call])
 
@@ -165,7 +165,7 @@ class SchedulerSession:
             elif kind == Event.REFUSED and not self.linked:
                 self.fatal = local_updates.error_of(event.refused)
             elif kind in SHOWN:
-                self._note(event)
+                self._track_event(event)
                 self._items.append(event)
             else:
                 # An unknown event type from a newer protocol version.
@@ -179,11 +179,13 @@ class SchedulerSession:
         self.subscribed = self.standing_by = False
         self.offers.lose_all("its subscription has ended")
         self._tasks.lost()
-        again = self._written.lost(self._clock.now().monotonic_s, self._items)
-        waiting, self._out = [*again, *self._out], deque()
+        to_resend = self._unconfirmed.lost(self._clock.now().monotonic_s, self._items)
+        waiting, self._outgoing = [*to_resend, *self._outgoing], deque()
         for call, size in waiting:
             if not self.tearing_down:
-                self._keep(call, size, "the connection to the master was lost", taken=True)
+                self._queue_or_fail(
+                    call, size, "the connection to the master was lost", requeued=True
+                )
         if was_linked and self.fatal is None:
             self._items.append(Disconnected(reason))
 
@@ -195,14 +197,14 @@ class SchedulerSession:
             return None
         batch: list[pb.Call] = []
         total, now_s = 0, self._clock.now().monotonic_s
-        while self._out and len(batch) < max_calls:
-            call, size = self._out[0]
+        while self._outgoing and len(batch) < max_calls:
+            call, size = self._outgoing[0]
             if batch and total + size > max_bytes:
                 break
-            self._out.popleft()
+            self._outgoing.popleft()
             batch.append(call)
             total += size
-            self._written.note(call, size, now_s)
+            self._unconfirmed.note(call, size, now_s)
             if call.type == Call.ACCEPT:
                 self._tasks.wrote(call.accept)
         return pb.Calls(calls=batch)
@@ -218,21 +220,21 @@ class SchedulerSession:
         subscribed = event.subscribed
         self.wants.framework_id = subscribed.framework_id.value
         self.heartbeat_s = subscribed.heartbeat_interval_seconds or DEFAULT_HEARTBEAT_S
-        self._guaranteed(subscribed.guaranteed_share)
+        self._set_guarantee(subscribed.guaranteed_share)
         self.subscribed = self.was_active = True
         self.standing_by = False
         self._heartbeats = 0
-        waiting, self._out = self._out, deque()
+        waiting, self._outgoing = self._outgoing, deque()
         if self.tearing_down:
-            self._out.append((self._call(Call.TEARDOWN), _SMALL))
+            self._outgoing.append((self._call(Call.TEARDOWN), _BASE_CALL_BYTES))
             return
-        again = {id(call) for call, _ in waiting}
+        queued_ids = {id(call) for call, _ in waiting}
         for call in self._tasks.kills.values():
-            if id(call) not in again:
-                self._out.append((call, _SMALL))
-        self._out.extend(waiting)
-        if self._unsaid:
-            self._unsaid = False
+            if id(call) not in queued_ids:
+                self._outgoing.append((call, _BASE_CALL_BYTES))
+        self._outgoing.extend(waiting)
+        if self._settings_changed:
+            self._settings_changed = False
             self._update_framework()
         if self.wants.stated:
             # Send even an empty list, because the master keeps the previous needs.
@@ -244,34 +246,37 @@ class SchedulerSession:
         self.standing_by = True
         # Cancel any pending teardown: another instance now owns the framework.
         self.subscribed = self.was_active = self.tearing_down = False
-        waiting, self._out = self._out, deque()
+        waiting, self._outgoing = self._outgoing, deque()
         kills, self._tasks.kills = self._tasks.kills, {}
-        again = {id(call) for call, _ in waiting}
-        for call in [*(c for c in kills.values() if id(c) not in again), *(c for c, _ in waiting)]:
-            self._keep(call, _SMALL, _STANDS_BY)
+        queued_ids = {id(call) for call, _ in waiting}
+        for call in [
+            *(c for c in kills.values() if id(c) not in queued_ids),
+            *(c for c, _ in waiting),
+        ]:
+            self._queue_or_fail(call, _BASE_CALL_BYTES, _STANDBY_REASON)
         self._items.append(event)
 
     def _receive_update(self, status: TaskStatus) -> bool:
         """Record a status update. Return whether to deliver it to the framework."""
-        news = self._tasks.look_at(status)
-        if news is News.ACKNOWLEDGED:
+        kind = self._tasks.look_at(status)
+        if kind is News.ACKNOWLEDGED:
             self._acknowledge(status)
-        elif news is News.NEW:
-            self._settle(status)
-        return news is News.NEW
+        elif kind is News.NEW:
+            self._resolve_pending(status)
+        return kind is News.NEW
 
-    def _settle(self, status: TaskStatus) -> None:
+    def _resolve_pending(self, status: TaskStatus) -> None:
         """Clear the pending launch, kill and reconciliation that `status` resolves."""
         self._tasks.heard(status)
-        self._written.heard(status)
+        self._unconfirmed.heard(status)
 
-    def _note(self, event: pb.Event) -> None:
+    def _track_event(self, event: pb.Event) -> None:
         if event.type == Event.OFFERS:
             self.offers.add(event.offers.offers)
         elif event.type == Event.RESCIND:
             self.offers.rescind(event.rescind.offer_id.value)
         elif event.type == Event.GUARANTEE:
-            self._guaranteed(event.guarantee.resources)
+            self._set_guarantee(event.guarantee.resources)
         elif event.type == Event.REFUSED and event.refused.call == Call.KILL:
             self._tasks.kills.pop(event.refused.value, None)
 
@@ -283,7 +288,7 @@ class SchedulerSession:
         if self.subscribed and doubtful and self._heartbeats > 1:
             self.reconcile(list(doubtful.items()))
 
-    def _guaranteed(self, share: Iterable[Resource]) -> None:
+    def _set_guarantee(self, share: Iterable[Resource]) -> None:
         try:
             self.guaranteed_share = Resources.from_proto("guaranteed_share", share)
         except InvalidResources:
@@ -306,7 +311,7 @@ class SchedulerSession:
         gone = self.offers.gone(offer_ids)
         if gone is not None:
             validation.settle_tasks(accept.operations, None)
-            self._answer_gone(accept, *gone)
+            self._fail_accept(accept, *gone)
             return
         held = self.offers.common(offer_ids)
         tasks = validation.settle_tasks(accept.operations, held.agent_id)
@@ -325,19 +330,19 @@ class SchedulerSession:
 
     def _decline(self, offer_ids: Iterable[str], filters: Filters | None) -> None:
         # Decline rescinded offers too, to show the master that the framework is responsive.
-        said = self.offers.decline(offer_ids)
-        if not said:
+        declined_ids = self.offers.decline(offer_ids)
+        if not declined_ids:
             return
         decline = Call.Decline(
-            offer_ids=[OfferID(value=offer_id) for offer_id in said], filters=filters
+            offer_ids=[OfferID(value=offer_id) for offer_id in declined_ids], filters=filters
         )
-        self._send(self._call(Call.DECLINE, decline=decline), 64 + 80 * len(said))
+        self._send(self._call(Call.DECLINE, decline=decline), 64 + 80 * len(declined_ids))
 
     def answer_inverse(self, offer_ids: list[str], accept: bool, filters: Filters | None) -> None:
         ids = [OfferID(value=offer_id) for offer_id in offer_ids]
         if accept:
-            taken = Call.AcceptInverseOffers(inverse_offer_ids=ids, filters=filters)
-            self.say(Call.ACCEPT_INVERSE_OFFERS, accept_inverse_offers=taken)
+            accepted = Call.AcceptInverseOffers(inverse_offer_ids=ids, filters=filters)
+            self.say(Call.ACCEPT_INVERSE_OFFERS, accept_inverse_offers=accepted)
         else:
             refused = Call.DeclineInverseOffers(inverse_offer_ids=ids, filters=filters)
             self.say(Call.DECLINE_INVERSE_OFFERS, decline_inverse_offers=refused)
@@ -373,7 +378,7 @@ class SchedulerSession:
 
     def message(self, message: pb.Call.Message) -> None:
         size = validation.checked_size("data", len(message.data), self._max_call_bytes)
-        self._send(self._call(Call.MESSAGE, message=message), _SMALL + size)
+        self._send(self._call(Call.MESSAGE, message=message), _BASE_CALL_BYTES + size)
 
     def say(self, kind: pb.Call.Type.ValueType, **parts: object) -> None:
         """Queue a call that does not affect the session's state."""
@@ -382,25 +387,25 @@ class SchedulerSession:
     # ---- Calls about the framework ------------------------------------------
 
     def set_needs_offers(self, needs: bool, roles: str | Iterable[str] | None) -> None:
-        named = self.wants.checked_roles(roles)
+        role_names = self.wants.checked_roles(roles)
         if needs:
-            self.wants.suppressed.difference_update(named)
-            self._send(self._call(Call.REVIVE, revive=Call.Revive(roles=named)))
-        elif not self.wants.suppressed.issuperset(named):
-            self.wants.suppressed.update(named)
-            self._send(self._call(Call.SUPPRESS, suppress=Call.Suppress(roles=named)))
+            self.wants.suppressed.difference_update(role_names)
+            self._send(self._call(Call.REVIVE, revive=Call.Revive(roles=role_names)))
+        elif not self.wants.suppressed.issuperset(role_names):
+            self.wants.suppressed.update(role_names)
+            self._send(self._call(Call.SUPPRESS, suppress=Call.Suppress(roles=role_names)))
 
     def request(self, stated: Iterable[needs.NeedLike]) -> None:
-        self._state(needs.requests_of(stated), self.wants.waiting)
+        self._set_needs(needs.requests_of(stated), self.wants.waiting)
 
     def wait_for(self, waiting: Iterable[needs.NeedLike]) -> None:
-        self._state(self.wants.needs, needs.requests_of(waiting, waiting=True))
+        self._set_needs(self.wants.needs, needs.requests_of(waiting, waiting=True))
 
-    def _state(self, stated: list[Request], waiting: list[Request]) -> None:
+    def _set_needs(self, stated: list[Request], waiting: list[Request]) -> None:
         """Update needs and waiting work together, because each REQUEST replaces both."""
         if len(stated) + len(waiting) > needs.MAX_NEEDS:
-            most = f"must be at most {needs.MAX_NEEDS} including waiting work"
-            raise InvalidValue("needs", len(stated) + len(waiting), most)
+            reason = f"must be at most {needs.MAX_NEEDS} including waiting work"
+            raise InvalidValue("needs", len(stated) + len(waiting), reason)
         size = Call.Request(requests=[*stated, *waiting]).ByteSize()
         validation.checked_size("needs", size, min(needs.MAX_BYTES, self._max_call_bytes))
         if (stated, waiting) != (self.wants.needs, self.wants.waiting):
@@ -452,47 +457,47 @@ class SchedulerSession:
             call.framework_id.value = self.wants.framework_id
         return call
 
-    def _send(self, call: pb.Call, size: int = _SMALL) -> None:
+    def _send(self, call: pb.Call, size: int = _BASE_CALL_BYTES) -> None:
         if self.closed:
             return
         if self.subscribed:
-            self._out.append((call, size))
+            self._outgoing.append((call, size))
         else:
-            why = _STANDS_BY if self.standing_by else "not connected to a master"
-            self._keep(call, size, why)
+            reason = _STANDBY_REASON if self.standing_by else "not connected to a master"
+            self._queue_or_fail(call, size, reason)
 
-    def _keep(self, call: pb.Call, size: int, why: str, taken: bool = False) -> None:
+    def _queue_or_fail(self, call: pb.Call, size: int, reason: str, requeued: bool = False) -> None:
         """Queue, fail or drop a call that cannot be sent now, depending on its type.
 
         `requeued` calls were accepted before the disconnect and are exempt from the queue limit.
         """
         kind = call.type
         if kind in STATE:
-            self._unsaid = True
+            self._settings_changed = True
         elif kind == Call.ACCEPT:
-            self._answer_gone(call.accept, call.accept.offer_ids[0].value, why)
+            self._fail_accept(call.accept, call.accept.offer_ids[0].value, reason)
         elif kind == Call.MESSAGE or (kind in KEPT and self.standing_by):
             if kind != Call.ACKNOWLEDGE:
                 self._items.append(
-                    local_updates.refused(kind, *local_updates.subject_of(call), why)
+                    local_updates.refused(kind, *local_updates.subject_of(call), reason)
                 )
         elif kind in KEPT:
-            if taken or len(self._out) < MAX_KEPT:
-                self._out.append((call, size))
+            if requeued or len(self._outgoing) < MAX_KEPT:
+                self._outgoing.append((call, size))
             elif kind != Call.ACKNOWLEDGE:
-                raise Unavailable(f"{why}, and {MAX_KEPT} calls are already queued")
+                raise Unavailable(f"{reason}, and {MAX_KEPT} calls are already queued")
 
-    def _answer_gone(self, accept: pb.Call.Accept, offer_id: str, why: str) -> None:
+    def _fail_accept(self, accept: pb.Call.Accept, offer_id: str, reason: str) -> None:
         """Fail an ACCEPT locally, with the events that the master sends for an invalid offer."""
         for status in local_updates.lost_launches(
             accept,
-            f"offer {offer_id} is gone: {why}",
+            f"offer {offer_id} is gone: {reason}",
             partition_aware=self.wants.partition_aware,
             wall_s=self._clock.now().wall_s,
         ):
-            self._settle(status)
+            self._resolve_pending(status)
             self._items.append(Event(type=Event.UPDATE, update=Event.Update(status=status)))
-        self._items.extend(local_updates.lost_others(accept, offer_id, f"is gone: {why}"))
+        self._items.extend(local_updates.lost_others(accept, offer_id, f"is gone: {reason}"))
         # Like the master, release the call's other offers without a filter.
         self._decline([item.value for item in accept.offer_ids], Filters(refuse_seconds=0))
 

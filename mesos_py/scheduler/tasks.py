@@ -36,7 +36,7 @@ class TaskBook:
         self.doubtful: dict[str, str] = {}
         # KILL calls by task id, until the task is known to have ended.
         self.kills: dict[str, pb.Call] = {}
-        self._shown: Recent[bytes, None] = Recent(REMEMBERED_ACKS)
+        self._delivered: Recent[bytes, None] = Recent(REMEMBERED_ACKS)
         self._acked: Recent[bytes, None] = Recent(REMEMBERED_ACKS)
 
     def wrote(self, accept: pb.Call.Accept) -> None:
@@ -55,14 +55,14 @@ class TaskBook:
             if uuid in self._acked:
                 return News.ACKNOWLEDGED
             if self._implicit:
-                if uuid in self._shown:
+                if uuid in self._delivered:
                     return News.SHOWN
-                self._shown.add(uuid, None)
+                self._delivered.add(uuid, None)
         return News.NEW
 
     def acknowledged(self, status: TaskStatus) -> None:
         self._acked.add(status.uuid, None)
-        self._shown.discard(status.uuid)
+        self._delivered.discard(status.uuid)
 
     def heard(self, status: TaskStatus) -> None:
         """Confirm the task's launch, and drop its pending kill if it has ended or is unknown."""

@@ -130,9 +130,9 @@ class HttpLine(Line):
         await self._connections.close()
 
 
-def _refused(call: pb.Call, why: str) -> pb.Event:
+def _refused(call: pb.Call, reason: str) -> pb.Event:
     """Convert a rejected HTTP call to the REFUSED event that gRPC would deliver."""
-    event = pb.Event.Refused(call=call.type, code=Refused.code, message=why)
+    event = pb.Event.Refused(call=call.type, code=Refused.code, message=reason)
     return pb.Event(type=pb.Event.REFUSED, refused=event)
 
 
@@ -159,7 +159,7 @@ def parse(master: str | Detector) -> tuple[Detector, Dial]:
             reason = "must be host:port, http://..., zk://... or http+zk://..."
             raise InvalidValue("master", "...@" + text.rpartition("@")[2], reason)
         return parse_master(master), RpcLine
-    credentials, at, places = text[len(HTTP) :].rpartition("@")
+    credentials, at, addresses = text[len(HTTP) :].rpartition("@")
     headers: dict[str, str] = {}
     if at:
         if credentials.count(":") != 1 or credentials.startswith(":"):
@@ -167,7 +167,7 @@ def parse(master: str | Detector) -> tuple[Detector, Dial]:
             raise InvalidValue("master", hide_credentials(text), reason)
         encoded = base64.b64encode(credentials.encode()).decode()
         headers["Authorization"] = f"Basic {encoded}"
-    return parse_master(places.removesuffix("/")), partial(HttpLine, headers=headers)
+    return parse_master(addresses.removesuffix("/")), partial(HttpLine, headers=headers)
 
 
 __all__ = ["Dial", "HttpLine", "Line", "RpcLine", "parse"]

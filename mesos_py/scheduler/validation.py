@@ -80,8 +80,8 @@ def _distinct(field: str, ids: list[str]) -> list[str]:
     if not ids:
         raise InvalidValue(field, "[]", "must name at least one offer")
     if len(set(ids)) != len(ids):
-        twice = next(offer_id for offer_id in ids if ids.count(offer_id) > 1)
-        raise InvalidValue(field, twice, "is in the call twice")
+        duplicate = next(offer_id for offer_id in ids if ids.count(offer_id) > 1)
+        raise InvalidValue(field, duplicate, "is in the call twice")
     return ids
 
 
@@ -100,11 +100,11 @@ def settle_tasks(operations: Iterable[Offer.Operation], agent_id: str | None) ->
     `agent_id` is None if the offers are no longer known, which leaves agent ids unchanged. Raises
     InvalidValue for an invalid or duplicate task id, or a task for a different agent.
     """
-    found: dict[str, TaskInfo] = {}
+    tasks: dict[str, TaskInfo] = {}
     for operation in operations:
         for task in tasks_of(operation):
             task_id = check_id("task_id", task.task_id.value)
-            if task_id in found:
+            if task_id in tasks:
                 raise InvalidValue("task_id", task_id, "is in this call twice")
             if agent_id is not None and not task.agent_id.value:
                 task.agent_id.value = agent_id
@@ -114,8 +114,8 @@ def settle_tasks(operations: Iterable[Offer.Operation], agent_id: str | None) ->
                     task.agent_id.value,
                     f"the offers are from agent {agent_id}",
                 )
-            found[task_id] = task
-    return list(found.values())
+            tasks[task_id] = task
+    return list(tasks.values())
 
 
 def reconcile_entries(tasks: Iterable[ReconcileLike]) -> list[pb.Call.Reconcile.Task]:
@@ -144,13 +144,13 @@ def operation_entries(
     for item in operations:
         agent: AgentLike | None = None
         if isinstance(item, OperationStatus):
-            named, agent = item.operation_id.value, item.agent_id
+            operation_id, agent = item.operation_id.value, item.agent_id
         elif isinstance(item, tuple):
-            named, agent = text_of(item[0]), item[1]
+            operation_id, agent = text_of(item[0]), item[1]
         else:
-            named = text_of(item)
+            operation_id = text_of(item)
         entry = pb.Call.ReconcileOperations.Operation()
-        entry.operation_id.value = check_id("operation_id", named)
+        entry.operation_id.value = check_id("operation_id", operation_id)
         if agent is not None and text_of(agent):
             entry.agent_id.value = text_of(agent)
         entries.append(entry)
@@ -228,22 +228,22 @@ def complete_framework(given: FrameworkInfo, user: str, hostname: str) -> Framew
         info.checkpoint = True
     if info.roles and info.HasField("role"):
         raise InvalidValue("framework.role", info.role, "set either role or roles")
-    if info.roles and not _has(info, Capability.MULTI_ROLE):
+    if info.roles and not _has_capability(info, Capability.MULTI_ROLE):
         info.capabilities.add(type=Capability.MULTI_ROLE)
     return info
 
 
 def roles_of(info: FrameworkInfo) -> tuple[str, ...]:
-    if _has(info, Capability.MULTI_ROLE):
+    if _has_capability(info, Capability.MULTI_ROLE):
         return tuple(info.roles)
     return (info.role if info.HasField("role") else "*",)
 
 
 def is_partition_aware(info: FrameworkInfo) -> bool:
-    return _has(info, Capability.PARTITION_AWARE)
+    return _has_capability(info, Capability.PARTITION_AWARE)
 
 
-def _has(info: FrameworkInfo, capability: Capability.Type.ValueType) -> bool:
+def _has_capability(info: FrameworkInfo, capability: Capability.Type.ValueType) -> bool:
     return any(item.type == capability for item in info.capabilities)
 
 

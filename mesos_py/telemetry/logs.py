@@ -143,7 +143,7 @@ def level() -> str:
     """Return the name of the current mesos-py log level."""
     number = logging.getLogger(ROOT).getEffectiveLevel()
     known = {each: logging.getLevelNamesMapping()[each.upper()] for each in LEVELS}
-    return next((each for each, least in known.items() if number <= least), LEVELS[-1])
+    return next((each for each, threshold in known.items() if number <= threshold), LEVELS[-1])
 
 
 class _Handler(logging.StreamHandler[TextIO]):
@@ -155,8 +155,8 @@ class TextFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         text = str(record.msg) if isinstance(record.msg, Event) else one_line(_message(record))
-        parts = [_moment(record), record.levelname, record.name.removeprefix(f"{ROOT}."), text]
-        parts += [f"{name}={quoted(value)}" for name, value in _trouble(record).items()]
+        parts = [_timestamp(record), record.levelname, record.name.removeprefix(f"{ROOT}."), text]
+        parts += [f"{name}={quoted(value)}" for name, value in _exception_fields(record).items()]
         return " ".join(parts)
 
 
@@ -165,7 +165,7 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         line: dict[str, object] = {
-            "time": _moment(record),
+            "time": _timestamp(record),
             "level": record.levelname.lower(),
             "logger": record.name.removeprefix(f"{ROOT}."),
         }
@@ -174,10 +174,10 @@ class JsonFormatter(logging.Formatter):
             for name, value in record.msg.fields.items():
                 # Rename fields that collide with the standard keys.
                 key = f"{name}_" if name in line else name
-                line[key] = HIDDEN if _SECRET.search(name) else _plain(value)
+                line[key] = HIDDEN if _SECRET.search(name) else _json_value(value)
         else:
             line["message"] = _message(record)
-        line.update(_trouble(record))
+        line.update(_exception_fields(record))
         # ASCII output keeps log shippers from treating U+2028 as a line break.
         return json.dumps(line)
 
@@ -202,7 +202,7 @@ def _name(name: str) -> str:
 def _text(name: str, value: object) -> str:
     if _SECRET.search(name):
         return HIDDEN
-    match _plain(value):
+    match _json_value(value):
         case str() as plain:
             return quoted(plain)
         case list() as items:
@@ -213,7 +213,7 @@ def _text(name: str, value: object) -> str:
             return json.dumps(other)
 
 
-def _plain(value: object) -> object:
+def _json_value(value: object) -> object:
     """Convert a field value to a size-limited JSON value, masking secret keys in mappings."""
     if value is None or isinstance(value, bool):
         return value
@@ -225,16 +225,16 @@ def _plain(value: object) -> object:
         return value if math.isfinite(value) else str(value)
     if isinstance(value, Mapping):
         return {
-            (name := _clipped(_safe_str(key))): (
-                HIDDEN if _SECRET.search(name) else _clipped(_safe_str(each))
+            (name := _truncate(_safe_str(key))): (
+                HIDDEN if _SECRET.search(name) else _truncate(_safe_str(each))
             )
             for key, each in islice(value.items(), MAX_ITEMS)
         }
     if isinstance(value, (list, tuple, set, frozenset)):
-        return [_clipped(_safe_str(each)) for each in islice(value, MAX_ITEMS)]
+        return [_truncate(_safe_str(each)) for each in islice(value, MAX_ITEMS)]
     if isinstance(value, (bytes, bytearray)):
-        return _clipped(value.hex())
-    return _clipped(_safe_str(value))
+        return _truncate(value.hex())
+    return _truncate(_safe_str(value))
 
 
 def _safe_str(value: object) -> str:
@@ -245,11 +245,11 @@ def _safe_str(value: object) -> str:
         return f"<unprintable {type(value).__name__}>"
 
 
-def _clipped(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= MAX_VALUE_CHARS else text[: MAX_VALUE_CHARS - 1] + "…"
 
 
-def _moment(record: logging.LogRecord) -> str:
+def _timestamp(record: logging.LogRecord) -> str:
     seconds = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
     return f"{seconds}.{int(record.msecs):03d}Z"
 
@@ -262,7 +262,7 @@ def _message(record: logging.LogRecord) -> str:
         return _safe_str(record.msg)
 
 
-def _trouble(record: logging.LogRecord) -> dict[str, str]:
+def _exception_fields(record: logging.LogRecord) -> dict[str, str]:
     """Return `error` and `traceback` fields for the record's exception, if it has one."""
     if not record.exc_info or record.exc_info[1] is None:
         return {}
@@ -271,4 +271,4 @@ def _trouble(record: logging.LogRecord) -> dict[str, str]:
     traceback.print_exception(error, file=out)
     # Keep the end, which has the innermost frame and the error.
     trace = out.getvalue().strip()[-MAX_TRACEBACK_CHARS:]
-    return {"error": _clipped(f"{type(error).__name__}: {_safe_str(error)}"), "traceback": trace}
+    return {"error": _truncate(f"{type(error).__name__}: {_safe_str(error)}"), "traceback": trace}

@@ -35,7 +35,7 @@ class Metrics:
     def __init__(self, registry: CollectorRegistry | None = None, prefix: str = "") -> None:
         self.registry = CollectorRegistry() if registry is None else registry
         self._prefix = prefix
-        self._made: dict[str, tuple[MetricWrapperBase, tuple[str, ...]]] = {}
+        self._metrics: dict[str, tuple[MetricWrapperBase, tuple[str, ...]]] = {}
         self._drops = self.counter("drops_total", "Inputs that were ignored", ("reason",))
         self._reasons: dict[str, Counter] = {}
 
@@ -92,9 +92,9 @@ class Metrics:
         """Count ignored inputs. `reason` becomes a label, so it must be a constant string."""
         child = self._reasons.get(reason)
         if child is None:
-            kept = reason if len(self._reasons) < MAX_DROP_REASONS else OTHER
-            child = self._drops.labels(kept)
-            if kept == reason:
+            label = reason if len(self._reasons) < MAX_DROP_REASONS else OTHER
+            child = self._drops.labels(label)
+            if label == reason:
                 self._reasons[reason] = child
         child.inc(count)
 
@@ -103,14 +103,14 @@ class Metrics:
 
         Histograms contribute only their count and sum. NaN values are omitted.
         """
-        numbers: dict[str, float] = {}
+        samples: dict[str, float] = {}
         for metric in self.registry.collect():
             for sample in metric.samples:
                 if sample.name.endswith(("_created", "_bucket")) or sample.value != sample.value:
                     continue
                 labels = ",".join(f'{key}="{value}"' for key, value in sample.labels.items())
-                numbers[f"{sample.name}{{{labels}}}" if labels else sample.name] = sample.value
-        return numbers
+                samples[f"{sample.name}{{{labels}}}" if labels else sample.name] = sample.value
+        return samples
 
     def render(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
@@ -119,10 +119,10 @@ class Metrics:
     def _metric(
         self, kind: type[M], name: str, labels: Sequence[str], make: Callable[[str], M]
     ) -> M:
-        known = self._made.get(name)
+        known = self._metrics.get(name)
         if known is None:
             metric = make(self._prefix + name)
-            self._made[name] = (metric, tuple(labels))
+            self._metrics[name] = (metric, tuple(labels))
             return metric
         found, found_labels = known
         if not isinstance(found, kind) or found_labels != tuple(labels):
@@ -132,10 +132,10 @@ class Metrics:
 
 def rendered(families: Iterable[Metric]) -> bytes:
     """Render metric families that have no registry in the Prometheus text format."""
-    return generate_latest(_Made(families))
+    return generate_latest(_StaticRegistry(families))
 
 
-class _Made(CollectorRegistry):
+class _StaticRegistry(CollectorRegistry):
     def __init__(self, families: Iterable[Metric]) -> None:
         super().__init__()
         self._families = list(families)

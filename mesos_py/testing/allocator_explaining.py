@@ -61,8 +61,8 @@ class ExplainingContract:
         h.agent("a")
         (grant,) = h.cycle()
         h.give_back(grant)
-        told = {name: self._codes(h, name) for name in ("f", "g")}
-        assert sorted(map(sorted, told.values())) == [[], ["outranked"]]
+        codes = {name: self._codes(h, name) for name in ("f", "g")}
+        assert sorted(map(sorted, codes.values())) == [[], ["outranked"]]
 
     def test_explain_changes_nothing(self) -> None:
         assert self._history(11) == self._history(11, explain=True)

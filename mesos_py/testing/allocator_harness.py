@@ -225,12 +225,12 @@ class AllocatorHarness:
     def revive(self, framework_id: str, *roles: str) -> None:
         """Revive offers and clear refusals in the given roles, by default all of them."""
         row = self.frameworks[framework_id]
-        meant = roles or row.roles
-        if row.suppressed & set(meant):
-            self.change_framework(framework_id, suppressed=row.suppressed - set(meant))
-        for role in meant:
+        selected = roles or row.roles
+        if row.suppressed & set(selected):
+            self.change_framework(framework_id, suppressed=row.suppressed - set(selected))
+        for role in selected:
             self._forget_refusals(framework_id=framework_id, role=role)
-        self.allocator.tell(Revived(framework_id, tuple(meant)))
+        self.allocator.tell(Revived(framework_id, tuple(selected)))
 
     def rule(self, role: str, **fields: Any) -> RolePolicy:
         """Replace a role's policy with `RolePolicy(**fields)`."""
@@ -339,7 +339,7 @@ class AllocatorHarness:
         assert grant.resources, f"an empty grant: {grant}"
         assert free.contains(grant.resources), f"only {free} is free: {grant}"
         before = self._free_before.get(grant.agent_id, EMPTY)
-        why_not = self.hindrance(
+        violation = self.hindrance(
             grant.framework_id,
             grant.role,
             grant.agent_id,
@@ -348,7 +348,7 @@ class AllocatorHarness:
             before,
             lacking=self._lacks(grant.framework_id, grant.role),
         )
-        assert not why_not, f"{why_not}: {grant}"
+        assert not violation, f"{violation}: {grant}"
 
     def hindrance(
         self,
@@ -392,7 +392,7 @@ class AllocatorHarness:
             rules = replace(self.rules, options=replace(self.options, max_offer=EMPTY))
         may_have = (rules or self.rules).bundles(role, agent, row.refines)
         lengths = {length_s: bundle for bundle, length_s in may_have}
-        return _against_rules(
+        return _policy_violation(
             rules or self.rules, role, agent, offered, max_task_s, before, lengths
         )
 
@@ -422,7 +422,7 @@ class AllocatorHarness:
                 ):
                     if (
                         bundle
-                        and not self._had_its_part(framework_id, agent_id, length_s)
+                        and not self._got_capped_grant(framework_id, agent_id, length_s)
                         and not self.hindrance(
                             framework_id, role, agent_id, bundle, length_s, rules=rules
                         )
@@ -440,7 +440,7 @@ class AllocatorHarness:
         finally:
             self._just_granted = just_granted
 
-    def _had_its_part(self, framework_id: str, agent_id: str, length_s: float | None) -> bool:
+    def _got_capped_grant(self, framework_id: str, agent_id: str, length_s: float | None) -> bool:
         """Return whether the framework already got its one capped grant in this cycle."""
         granted = (framework_id, agent_id, length_s) in self._just_granted
         return bool(self.options.max_offer) and granted
@@ -508,7 +508,7 @@ def _competes(row: FrameworkRow, role: str) -> bool:
     return row.active and role in row.roles and role not in row.suppressed
 
 
-def _against_rules(
+def _policy_violation(
     rules: Rules,
     role: str,
     agent: AgentRow,

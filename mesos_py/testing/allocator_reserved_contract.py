@@ -25,13 +25,13 @@ class ReservedRun(RuledRun):
     """A random run whose agents have static reservations."""
 
     def _add_agent(self) -> None:
-        self._born += 1
+        self._last_id += 1
         parts = [f"cpus:{self.dice.randint(1, 8)};mem:{self.dice.choice((16, 512, 4096))}"]
         for role in self.dice.sample(self.roles, self.dice.randint(0, 2)):
             parts.append(f"cpus({role}):{self.dice.randint(1, 4)}")
             if self.dice.random() < 0.5:
                 parts.append(f"mem({role}):512;ports({role}):[1-9]")
-        self.harness.agent(f"r{self._born}", ";".join(parts), rack=self.dice.choice("xyz"))
+        self.harness.agent(f"r{self._last_id}", ";".join(parts), rack=self.dice.choice("xyz"))
 
 
 class ConvertedRun(ReservedRun):
@@ -262,14 +262,14 @@ class AllocatorReservedContract:
 
     def test_random_histories_in_which_reservations_change_keep_the_rules(self) -> None:
         for seed in self.reserved_seeds[:4]:
-            dice = random.Random(seed)
-            options = random_options(dice)
+            rng = random.Random(seed)
+            options = random_options(rng)
             h = AllocatorHarness(self.make(options), options)
-            ConvertedRun(h, dice).go(self.reserved_steps)
+            ConvertedRun(h, rng).go(self.reserved_steps)
 
     def test_random_histories_with_reserved_agents_keep_the_rules(self) -> None:
         for seed in self.reserved_seeds:
-            dice = random.Random(seed)
-            options = random_options(dice)
+            rng = random.Random(seed)
+            options = random_options(rng)
             h = AllocatorHarness(self.make(options), options)
-            ReservedRun(h, dice).go(self.reserved_steps)
+            ReservedRun(h, rng).go(self.reserved_steps)

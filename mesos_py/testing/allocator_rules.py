@@ -62,30 +62,32 @@ class Rules:
         if any(most.get(name) == 0 for name in _ESSENTIAL):
             return EMPTY
         piece = self.options.max_offer.scalars
-        return _cut(_cut(free, most), piece)
+        return _cap(_cap(free, most), piece)
 
     # ---- Short tasks ------------------------------------------------------
 
     def for_long(self, agent: AgentRow) -> Resources:
         """Return the agent's free unreserved resources for tasks of any duration."""
-        return _cut(self.cluster.free(agent.agent_id).unreserved, self._long_room(agent))
+        return _cap(self.cluster.free(agent.agent_id).unreserved, self._long_capacity(agent))
 
     def for_short(self, agent: AgentRow) -> Resources:
         """Return the agent's free resources that are set aside for short tasks."""
-        free, room = self.cluster.free(agent.agent_id).unreserved, self._long_room(agent)
-        return _cut(free, {name: max(free.scalars[name] - room[name], 0) for name in free.scalars})
+        free, capacity = self.cluster.free(agent.agent_id).unreserved, self._long_capacity(agent)
+        return _cap(
+            free, {name: max(free.scalars[name] - capacity[name], 0) for name in free.scalars}
+        )
 
-    def _long_room(self, agent: AgentRow) -> dict[str, int]:
+    def _long_capacity(self, agent: AgentRow) -> dict[str, int]:
         held = self.cluster.held_for_long(agent.agent_id)
         # Dynamic reservations do not change the size of the short-task share.
         shared = agent.total.renamed(before_all).scalars
-        room = {}
+        capacity = {}
         for name, total in agent.total.scalars.items():
             kept = int(shared.get(name, 0) * self.options.short_share)
             if name in WHOLE_ONLY:
                 kept = kept // MILLI * MILLI
-            room[name] = max(total - kept - held.get(name, 0), 0)
-        return room
+            capacity[name] = max(total - kept - held.get(name, 0), 0)
+        return capacity
 
     # ---- Reservations -----------------------------------------------------
 
@@ -141,15 +143,15 @@ class Rules:
     def most(self, name: str, role: str, agent: AgentRow) -> int:
         """Return the largest grant of resource `name` that respects all limits and guarantees."""
         key = name, role, bool(self.owners(agent))
-        if key not in self._most:
-            self._most[key] = self._try_most(*key)
-        return self._most[key]
+        if key not in self._max_cache:
+            self._max_cache[key] = self._search_max(*key)
+        return self._max_cache[key]
 
     @cached_property
-    def _most(self) -> dict[tuple[str, str, bool], int]:
+    def _max_cache(self) -> dict[tuple[str, str, bool], int]:
         return {}
 
-    def _try_most(self, name: str, role: str, own: bool) -> int:
+    def _search_max(self, name: str, role: str, own: bool) -> int:
         low, high = 0, 1 + sum(one.total.plain.scalars.get(name, 0) for one in self.agents.values())
         while low + 1 < high:
             middle = (low + high) // 2
@@ -214,7 +216,7 @@ class Rules:
         return needed if limit is None else min(needed, max(limit - held, 0))
 
 
-def _cut(free: Resources, most: Mapping[str, int]) -> Resources:
+def _cap(free: Resources, most: Mapping[str, int]) -> Resources:
     scalars = {name: min(milli, most.get(name, milli)) for name, milli in free.scalars.items()}
     if scalars == free.scalars:
         return free

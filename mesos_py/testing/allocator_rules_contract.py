@@ -134,7 +134,7 @@ class AllocatorRulesContract:
 
     def test_guarantees_feasible_together_are_met_by_tasks_that_end(self) -> None:
         for seed in self.ruled_seeds:
-            dice = random.Random(seed)
+            rng = random.Random(seed)
             policies = {
                 "r": RolePolicy(guarantee=amounts(cpus=8)),
                 "s": RolePolicy(guarantee=amounts(cpus=3)),
@@ -145,27 +145,27 @@ class AllocatorRulesContract:
                 h.agent(f"a{number}", "cpus:4;mem:400")
             for name in ("greedy", "other"):
                 h.framework(name, "t")
-            running = self._play(h, dice, [], 20)
+            running = self._run_rounds(h, rng, [], 20)
             for name, role in (("g", "r"), ("x", "s/x"), ("y", "s/y")):
                 h.framework(name, role)
-            self._play(h, dice, running, 40)
+            self._run_rounds(h, rng, running, 40)
             for role, policy in policies.items():
                 held = h.cluster.held_under(role).get("cpus", 0)
                 assert held >= policy.guarantee["cpus"], f"{role} holds only {held}, seed {seed}"
 
-    def _play(
-        self, h: AllocatorHarness, dice: random.Random, running: list[Grant], rounds: int
+    def _run_rounds(
+        self, h: AllocatorHarness, rng: random.Random, running: list[Grant], rounds: int
     ) -> list[Grant]:
         """Run rounds in which one task ends and all offers are filled with new tasks."""
         for _ in range(rounds):
             if running:
-                h.give_back(running.pop(dice.randrange(len(running))))
+                h.give_back(running.pop(rng.randrange(len(running))))
             h.advance(5)
             for grant in h.cycles():
-                running += self._filled(h, grant)
+                running += self._fill_with_tasks(h, grant)
         return running
 
-    def _filled(self, h: AllocatorHarness, grant: Grant) -> list[Grant]:
+    def _fill_with_tasks(self, h: AllocatorHarness, grant: Grant) -> list[Grant]:
         """Replace a grant with as many one-CPU tasks as fit."""
         h.held.remove(grant)
         h.cluster.release(grant)
@@ -386,7 +386,7 @@ class AllocatorRulesContract:
 
     def test_random_rules_are_kept_and_nobody_is_left_out(self) -> None:
         for seed in self.ruled_seeds:
-            dice = random.Random(seed)
-            options = random_options(dice)
+            rng = random.Random(seed)
+            options = random_options(rng)
             h = AllocatorHarness(self.make(options), options)
-            RuledRun(h, dice, explain=bool(seed % 2)).go(self.ruled_steps)
+            RuledRun(h, rng, explain=bool(seed % 2)).go(self.ruled_steps)

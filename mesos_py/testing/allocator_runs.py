@@ -34,7 +34,7 @@ class RandomRun:
         self.dice = dice
         self.explain = explain
         self.history: list[list[Grant]] = []
-        self._born = 0
+        self._last_id = 0
         # (weight, action)
         self._choices: list[tuple[int, Callable[[], None]]] = [
             (2, self._add_agent),
@@ -108,13 +108,13 @@ class RandomRun:
     def _add_agent(self) -> None:
         if len(self.harness.agents) >= _AGENTS:
             return
-        self._born += 1
+        self._last_id += 1
         text = f"cpus:{self.dice.randint(1, 8)};mem:{self.dice.choice((16, 512, 4096))}"
         if self.dice.random() < 0.2:
             text += ";gpus:1"
         if self.dice.random() < 0.5:
             text += ";ports:[31000-31009]"
-        self.harness.agent(f"a{self._born}", text, rack=self.dice.choice("xyz"))
+        self.harness.agent(f"a{self._last_id}", text, rack=self.dice.choice("xyz"))
 
     def _remove_agent(self) -> None:
         if self.harness.agents:
@@ -131,10 +131,10 @@ class RandomRun:
 
     def _add_framework(self) -> None:
         if len(self.harness.frameworks) < _FRAMEWORKS:
-            self._born += 1
+            self._last_id += 1
             roles = self.dice.sample(self.roles, self.dice.randint(1, 3))
             gpu_capable = self.dice.random() < 0.3
-            self.harness.framework(f"f{self._born}", *roles, gpu_capable=gpu_capable)
+            self.harness.framework(f"f{self._last_id}", *roles, gpu_capable=gpu_capable)
 
     def _remove_framework(self) -> None:
         if self.harness.frameworks:

@@ -40,11 +40,11 @@ class VolumesRun(ConvertedRun):
         self._choices += [(6, self._change_volume), (6, self._use_volume)]
 
     def _add_agent(self) -> None:
-        self._born += 1
+        self._last_id += 1
         parts = [f"cpus:{self.dice.randint(1, 8)};mem:512;disk:{self.dice.choice((50, 500))}"]
         for role in self.dice.sample(self.roles, 2):
             parts.append(f"disk({role}):100;mem({role}):{self.dice.choice((16, 512))}")
-        self.harness.agent(f"v{self._born}", ";".join(parts), rack=self.dice.choice("xyz"))
+        self.harness.agent(f"v{self._last_id}", ";".join(parts), rack=self.dice.choice("xyz"))
 
     def _change_volume(self) -> None:
         """Create a volume from free disk, or destroy, grow or shrink an unused one."""
@@ -58,20 +58,22 @@ class VolumesRun(ConvertedRun):
         key = self.dice.choice(sorted(disks))
         disk = disk_of(key)
         if not is_volume(key):
-            self._born += 1
+            self._last_id += 1
             milli = min(free[key], 1000 * self.dice.randint(1, 60))
-            made = key_of("disk", stack_of(key), Volume(f"v{self._born}", "data"))
-            self._become(agent_id, {key: milli}, {made: milli})
+            made = key_of("disk", stack_of(key), Volume(f"v{self._last_id}", "data"))
+            self._convert_scalars(agent_id, {key: milli}, {made: milli})
         elif self.dice.random() < 0.3:
-            self._become(agent_id, {key: free[key]}, {disk: free[key]})
+            self._convert_scalars(agent_id, {key: free[key]}, {disk: free[key]})
         elif self.dice.random() < 0.5 and disk in free:
             more = min(free[disk], 5000)
-            self._become(agent_id, {key: free[key], disk: more}, {key: free[key] + more})
+            self._convert_scalars(agent_id, {key: free[key], disk: more}, {key: free[key] + more})
         elif free[key] > 1000:
             left = {key: free[key] - 1000, disk: 1000}
-            self._become(agent_id, {key: free[key]}, left)
+            self._convert_scalars(agent_id, {key: free[key]}, left)
 
-    def _become(self, agent_id: str, consumed: dict[str, int], converted: dict[str, int]) -> None:
+    def _convert_scalars(
+        self, agent_id: str, consumed: dict[str, int], converted: dict[str, int]
+    ) -> None:
         self.harness.convert(agent_id, Resources(consumed), Resources(converted))
 
     def _use_volume(self) -> None:
@@ -99,7 +101,7 @@ class AllocatorVolumesContract:
         """Return a new instance of the allocator under test. A test may call this repeatedly."""
         raise NotImplementedError
 
-    def _scene(self, **options: Any) -> AllocatorHarness:
+    def _harness_with_volume(self, **options: Any) -> AllocatorHarness:
         """Return a harness with one agent that has a volume for role "a"."""
         chosen = AllocatorOptions(**options)
         h = AllocatorHarness(self.make(chosen), chosen)
@@ -107,7 +109,7 @@ class AllocatorVolumesContract:
         return h
 
     def test_a_volume_goes_to_its_role_alone(self) -> None:
-        h = self._scene()
+        h = self._harness_with_volume()
         h.framework("other", "b")
         (grant,) = h.cycle()
         assert grant.resources == amounts_of("cpus:4;mem:400;disk:100")
@@ -126,7 +128,7 @@ class AllocatorVolumesContract:
         assert winners(h.cycle()) == [("below", "one")]
 
     def test_no_rule_about_sizes_takes_a_part_of_it(self) -> None:
-        h = self._scene(
+        h = self._harness_with_volume(
             max_offer=Resources.of(cpus=1, disk=5),
             short_share=0.5,
             short_max_s=60.0,
@@ -139,7 +141,7 @@ class AllocatorVolumesContract:
         assert grant.max_task_s is None
 
     def test_needs_do_not_take_a_part_of_it(self) -> None:
-        h = self._scene()
+        h = self._harness_with_volume()
         need = Need("a", Resources.of(cpus=1, disk=5), mandatory=True)
         h.framework("f", "a", needs=(need,))
         h.framework("g", "b")
@@ -149,7 +151,7 @@ class AllocatorVolumesContract:
         assert grant.resources.contains(volume(40))
 
     def test_what_is_left_when_a_task_uses_it_is_offered_without_it(self) -> None:
-        h = self._scene()
+        h = self._harness_with_volume()
         h.framework("f", "a")
         (grant,) = h.cycle()
         used = h.use(grant, volume(40) + Resources.of(cpus=1), seconds=0)
@@ -161,7 +163,7 @@ class AllocatorVolumesContract:
         assert whole.resources.contains(volume(40))
 
     def test_a_refusal_is_of_the_volume_as_it_was(self) -> None:
-        h = self._scene()
+        h = self._harness_with_volume()
         h.framework("f", "a")
         (grant,) = h.cycle()
         h.decline(grant, seconds=60)
@@ -175,7 +177,7 @@ class AllocatorVolumesContract:
         assert h.cycle() == []
 
     def test_it_counts_as_disk_in_the_share_of_who_holds_it(self) -> None:
-        h = self._scene()
+        h = self._harness_with_volume()
         h.framework("f", "a")
         h.framework("g", "b")
         h.suppress("g")
@@ -209,7 +211,7 @@ class AllocatorVolumesContract:
 
     def test_random_histories_in_which_volumes_come_and_go_keep_the_rules(self) -> None:
         for seed in self.volumes_seeds:
-            dice = random.Random(seed)
-            options = random_options(dice)
+            rng = random.Random(seed)
+            options = random_options(rng)
             h = AllocatorHarness(self.make(options), options)
-            VolumesRun(h, dice).go(self.volumes_steps)
+            VolumesRun(h, rng).go(self.volumes_steps)

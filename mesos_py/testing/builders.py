@@ -50,14 +50,14 @@ def make_offer(
     executor_ids: Iterable[str] = (),
 ) -> Offer:
     """Build an offer, by default with a new id, 4 CPUs, 1024 MB and ports 31000-31999."""
-    what = resources or Resources.parse("cpus:4;mem:1024;ports:[31000-31999]")
+    capacity = resources or Resources.parse("cpus:4;mem:1024;ports:[31000-31999]")
     allocation = Resource.AllocationInfo(role=role)
     offer = Offer(
         id=OfferID(value=offer_id or f"offer-{next(_numbers)}"),
         framework_id=FrameworkID(value=framework_id),
         agent_id=AgentID(value=agent_id),
         hostname=hostname,
-        resources=what.to_proto(),
+        resources=capacity.to_proto(),
         allocation_info=allocation,
         executor_ids=[ExecutorID(value=item) for item in executor_ids],
     )

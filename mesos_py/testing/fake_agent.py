@@ -85,16 +85,16 @@ class FakeAgent(FakeServer[Call, Event]):
     @property
     def environ(self) -> dict[str, str]:
         """The environment variables for an executor that runs as a subprocess."""
-        known = self.environment
+        env = self.environment
         return {
-            "MESOS_PY_EXECUTOR_ENDPOINT": known.agent_endpoint,
-            "MESOS_FRAMEWORK_ID": known.framework_id,
-            "MESOS_EXECUTOR_ID": known.executor_id,
-            "MESOS_CHECKPOINT": "1" if known.checkpoint else "0",
-            "MESOS_RECOVERY_TIMEOUT": f"{known.recovery_timeout_s}secs",
-            "MESOS_SUBSCRIPTION_BACKOFF_MAX": f"{known.backoff_max_s}secs",
-            "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD": f"{known.shutdown_grace_s}secs",
-            "MESOS_SANDBOX": known.sandbox,
+            "MESOS_PY_EXECUTOR_ENDPOINT": env.agent_endpoint,
+            "MESOS_FRAMEWORK_ID": env.framework_id,
+            "MESOS_EXECUTOR_ID": env.executor_id,
+            "MESOS_CHECKPOINT": "1" if env.checkpoint else "0",
+            "MESOS_RECOVERY_TIMEOUT": f"{env.recovery_timeout_s}secs",
+            "MESOS_SUBSCRIPTION_BACKOFF_MAX": f"{env.backoff_max_s}secs",
+            "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD": f"{env.shutdown_grace_s}secs",
+            "MESOS_SANDBOX": env.sandbox,
         }
 
     # --- Received calls --------------------------------------------------------------------------

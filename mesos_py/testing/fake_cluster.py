@@ -72,7 +72,7 @@ class FakeCluster(FakeMaster):
         heartbeat_s: float = 15.0,
     ) -> None:
         super().__init__(heartbeat_s=heartbeat_s)
-        self._agents = {agent_id: _Agent(what) for agent_id, what in agents.items()}
+        self._agents = {agent_id: _Agent(capacity) for agent_id, capacity in agents.items()}
         self._outcome = outcome
         self._tasks: dict[str, _Task] = {}
         self._offered: dict[str, tuple[str, Resources]] = {}
@@ -82,7 +82,7 @@ class FakeCluster(FakeMaster):
 
     def _on_subscribed(self) -> None:
         for agent in self._agents.values():
-            self._take_back(agent)
+            self._reclaim_offer(agent)
             agent.refused = False  # filters end with their subscription
         for task in self._tasks.values():
             # Resend unacknowledged updates, as a real agent does.
@@ -127,7 +127,7 @@ class FakeCluster(FakeMaster):
         if offers:
             self.reply(Event(type=Event.OFFERS, offers=Event.Offers(offers=offers)))
 
-    def _take_back(self, agent: _Agent) -> None:
+    def _reclaim_offer(self, agent: _Agent) -> None:
         """Return the agent's outstanding offer, if any, to its free resources."""
         if agent.offer_id is not None:
             _, resources = self._offered.pop(agent.offer_id)
@@ -138,7 +138,7 @@ class FakeCluster(FakeMaster):
         for offer_id in offer_ids:
             if offer_id in self._offered:
                 agent = self._agents[self._offered[offer_id][0]]
-                self._take_back(agent)
+                self._reclaim_offer(agent)
                 agent.refused = True
 
     def _accept(self, accept: Call.Accept) -> None:
@@ -147,17 +147,17 @@ class FakeCluster(FakeMaster):
         if known:
             agent_id = self._offered[offer_ids[0]][0]
             agent = self._agents[agent_id]
-            self._take_back(agent)
+            self._reclaim_offer(agent)
             agent.refused = True
         for operation in accept.operations:
             for info in operation.launch.task_infos:
                 if not known:
-                    self._lose(info, "an offer is unknown")
+                    self._report_lost(info, "an offer is unknown")
                     continue
                 try:
                     self._launch(info, agent_id, agent)
                 except MesosPyError as error:
-                    self._lose(info, error.message)
+                    self._report_lost(info, error.message)
 
     # ---- Tasks ---------------------------------------------------------------
 
@@ -174,13 +174,13 @@ class FakeCluster(FakeMaster):
         self.launched.append((info.task_id.value, agent_id))
         self._report(task)
 
-    def _lose(self, info: TaskInfo, why: str) -> None:
+    def _report_lost(self, info: TaskInfo, reason: str) -> None:
         status = make_status(
             info.task_id.value,
             TASK_LOST,
             agent_id=info.agent_id.value,
             acknowledged=False,
-            message=why,
+            message=reason,
             reason=TaskStatus.REASON_INVALID_OFFERS,
         )
         self.reply(update_event(status))

@@ -62,7 +62,7 @@ class FakeMaster(FakeServer[Call, Event]):
         self.guaranteed_share = list(guaranteed_share)
         self._port = 0
         self._frameworks = 0
-        self._stood_by = Log()
+        self._standby_log = Log()
 
     def __enter__(self) -> Self:
         self._enter()
@@ -139,7 +139,7 @@ class FakeMaster(FakeServer[Call, Event]):
 
     def wait_for_standby(self, count: int = 1, timeout_s: float = PATIENCE_S) -> None:
         """Wait until a total of `count` streams have received STANDBY."""
-        self._stood_by.wait(lambda _: True, count, timeout_s)
+        self._standby_log.wait(lambda _: True, count, timeout_s)
 
     # ---- On the loop ---------------------------------------------------------
 
@@ -168,15 +168,15 @@ class FakeMaster(FakeServer[Call, Event]):
             Event(type=Event.HEARTBEAT),
         ]
 
-    def _waits(self, call: Call) -> bool:
+    def _is_standby(self, call: Call) -> bool:
         return call.subscribe.standby and self._current is not None
 
-    def _tell_waiting(self) -> None:
+    def _notify_standbys(self) -> None:
         for ahead, stream in enumerate(self._waiting):
             if stream.told == ahead:
                 continue
             if stream.told is None:
-                self._stood_by.add(stream)
+                self._standby_log.add(stream)
             stream.told = ahead
             standby = Event.Standby(
                 framework_id=stream.call.subscribe.framework_info.id,
@@ -188,7 +188,7 @@ class FakeMaster(FakeServer[Call, Event]):
             events = [Event(type=Event.STANDBY, standby=standby)]
             stream.queue.put_nowait(self._batch(events))
 
-    def _on_waiting_call(self, stream: Stream, call: Call) -> None:
+    def _on_standby_call(self, stream: Stream, call: Call) -> None:
         refused = Event.Refused(
             call=call.type, code="refused", message="this instance is a standby"
         )

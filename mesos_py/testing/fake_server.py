@@ -49,7 +49,7 @@ class FakeServer(ABC, Generic[Call, Event]):
         self._thread: LoopThread | None = None
         self._server: grpc.aio.Server | None = None
         self._log = Log()
-        self._answered = Log()
+        self._subscriptions = Log()
         self._current: Stream | None = None
         # Standby streams, in order of promotion.
         self._waiting: list[Stream] = []
@@ -111,7 +111,7 @@ class FakeServer(ABC, Generic[Call, Event]):
 
     def wait_for_subscription(self, count: int = 1, timeout_s: float = PATIENCE_S) -> None:
         """Wait until a total of `count` streams have received SUBSCRIBED."""
-        self._answered.wait(lambda _: True, count, timeout_s)
+        self._subscriptions.wait(lambda _: True, count, timeout_s)
 
     # --- Events ----------------------------------------------------------------------------------
 
@@ -143,10 +143,10 @@ class FakeServer(ABC, Generic[Call, Event]):
         if self._current is not None:
             self._current.queue.put_nowait(self._batch(list(events)))
 
-    def _put(self, what: Any) -> None:
+    def _put(self, item: Any) -> None:
         if self._current is None:
             raise AssertionError("no client is subscribed")
-        self._current.queue.put_nowait(what)
+        self._current.queue.put_nowait(item)
 
     # ---- For subclasses: on the fake's loop ----------------------------------
 
@@ -168,14 +168,14 @@ class FakeServer(ABC, Generic[Call, Event]):
     def _on_subscribed(self) -> None:
         """Handle a new subscription, after its response was sent."""
 
-    def _waits(self, call: Call) -> bool:
+    def _is_standby(self, call: Call) -> bool:
         """Return whether the stream opened by `call` should become a standby."""
         return False
 
-    def _tell_waiting(self) -> None:
+    def _notify_standbys(self) -> None:
         """Send new positions to the standby streams after the queue has changed."""
 
-    def _on_waiting_call(self, stream: Stream, call: Call) -> None:
+    def _on_standby_call(self, stream: Stream, call: Call) -> None:
         """Handle a call from a standby stream."""
 
     def _end_after(self, call: Call) -> bool:
@@ -195,32 +195,32 @@ class FakeServer(ABC, Generic[Call, Event]):
             yield self._batch([self.refusal])
             return
         stream = Stream(first.calls[0])
-        waits = self._waits(stream.call)
+        waits = self._is_standby(stream.call)
         if waits:
             self._waiting.append(stream)
-            self._tell_waiting()
+            self._notify_standbys()
         else:
             self._current = stream
         reader = asyncio.create_task(self._read(requests, stream))
         try:
             if not self.silent and not waits:
                 yield self._batch(self._answer(first.calls[0]))
-                self._answered.add(stream)
+                self._subscriptions.add(stream)
                 self._on_subscribed()
-            while (what := await stream.queue.get()) is not None:
-                if isinstance(what, MesosPyError):
-                    await rpc.abort(context, what)
-                yield what
+            while (item := await stream.queue.get()) is not None:
+                if isinstance(item, MesosPyError):
+                    await rpc.abort(context, item)
+                yield item
         finally:
-            self._left(stream)
+            self._on_stream_closed(stream)
             reader.cancel()
             await asyncio.gather(reader, return_exceptions=True)
 
-    def _left(self, stream: Stream) -> None:
+    def _on_stream_closed(self, stream: Stream) -> None:
         """Remove a closed stream, and promote the next standby if it was the active one."""
         if stream in self._waiting:
             self._waiting.remove(stream)
-            self._tell_waiting()
+            self._notify_standbys()
         if self._current is not stream:
             return
         self._current = None
@@ -228,16 +228,16 @@ class FakeServer(ABC, Generic[Call, Event]):
         if self._waiting and self._server is not None:
             following = self._current = self._waiting.pop(0)
             following.queue.put_nowait(self._batch(self._answer(following.call)))
-            self._answered.add(following)
+            self._subscriptions.add(following)
             self._on_subscribed()
-            self._tell_waiting()
+            self._notify_standbys()
 
     async def _read(self, requests: AsyncIterator[Any], stream: Stream) -> None:
         async for batch in requests:
             for call in batch.calls:
                 self._log.add(call)
                 if stream in self._waiting:
-                    self._on_waiting_call(stream, call)
+                    self._on_standby_call(stream, call)
                     continue
                 self._on_call(call)
                 if self._end_after(call):

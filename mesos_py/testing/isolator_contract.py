@@ -64,9 +64,9 @@ class IsolatorContract:
     @pytest.fixture
     def isolator(self, h: IsolatorHarness) -> Any:
         """Provide an isolator for an agent with no containers to recover."""
-        made = h.isolator()
-        made.recover([])
-        return made
+        instance = h.isolator()
+        instance.recover([])
+        return instance
 
     # --- Container lifecycle ---------------------------------------------------------------------
 
@@ -200,25 +200,25 @@ class IsolatorContract:
 
     def test_an_agent_may_start_twice_in_a_row(self, h: IsolatorHarness) -> None:
         for _ in range(2):
-            made = h.isolator()
-            made.recover([])
-            h.finish(made, h.start(made, h.container(), "exit 0"))
-            h.stop(made)
+            instance = h.isolator()
+            instance.recover([])
+            h.finish(instance, h.start(instance, h.container(), "exit 0"))
+            h.stop(instance)
 
     def test_a_container_that_goes_on_is_taken_up(self, h: IsolatorHarness, isolator: Any) -> None:
         running = h.start(isolator, h.container(), SLEEP)
         known = set(isolator.usage("c1"))
         h.stop(isolator)
         assert runs(running.pid)
-        again = h.isolator()
-        again.recover([h.recovered(running)])
-        again.watch("c1", running.told.append)
-        assert set(again.usage("c1")) == known
-        again.update("c1", Resources.parse("cpus:1;mem:128;disk:64"))
+        restarted = h.isolator()
+        restarted.recover([h.recovered(running)])
+        restarted.watch("c1", running.told.append)
+        assert set(restarted.usage("c1")) == known
+        restarted.update("c1", Resources.parse("cpus:1;mem:128;disk:64"))
         assert runs(running.pid)
-        h.finish(again, running)
+        h.finish(restarted, running)
         assert running.told == []
-        h.stop(again)
+        h.stop(restarted)
         assert self.traces(h.agent_id) == []
 
     def test_orphans_are_removed_and_those_that_are_known_stay(
@@ -230,12 +230,12 @@ class IsolatorContract:
         if not self.reaches_all:
             os.killpg(orphan.pid, signal.SIGKILL)
             orphan.wait()
-        again = h.isolator()
-        again.recover([h.recovered(known)])
+        restarted = h.isolator()
+        restarted.recover([h.recovered(known)])
         if self.reaches_all:
             assert orphan.wait() == -signal.SIGKILL
         assert runs(known.pid)
-        h.finish(again, known)
+        h.finish(restarted, known)
         assert self.traces(h.agent_id) == before
 
     def test_what_other_agents_have_is_not_touched(self, h: IsolatorHarness) -> None:
@@ -246,12 +246,12 @@ class IsolatorContract:
             other.recover([])
             others.append((other, h.start(other, h.container(f"of-{agent_id}"), SLEEP)))
         traces = [self.traces(agent_id) for agent_id in lookalikes]
-        made = h.isolator()
-        made.recover([])
+        instance = h.isolator()
+        instance.recover([])
         for _, running in others:
-            made.end(running.container_id)
-            made.cleanup(running.container_id)
-        h.stop(made)
+            instance.end(running.container_id)
+            instance.cleanup(running.container_id)
+        h.stop(instance)
         assert [runs(running.pid) for _, running in others] == [True] * 3
         assert [self.traces(agent_id) for agent_id in lookalikes] == traces
 

@@ -74,7 +74,7 @@ class IsolatorHarness:
         self._scratch = scratch
         self._flags = flags
         self._running: list[tuple[Any, Running]] = []
-        self._made: list[Any] = []
+        self._isolators: list[Any] = []
         # Unique among all tests and agents on this machine.
         self.agent_id = f"contract-{os.getpid()}-{os.urandom(4).hex()}-S0"
 
@@ -86,9 +86,9 @@ class IsolatorHarness:
             Resources.parse("cpus:4;mem:1024;disk:1024;ports:[31000-31099]"),
             dict(self._flags),
         )
-        made = self._make(facts)
-        self._made.append(made)
-        return made
+        instance = self._make(facts)
+        self._isolators.append(instance)
+        return instance
 
     def container(
         self,
@@ -151,14 +151,14 @@ class IsolatorHarness:
 
     def stop(self, isolator: Any) -> None:
         """Close an isolator as in a clean agent shutdown."""
-        self._made.remove(isolator)
+        self._isolators.remove(isolator)
         isolator.close()
 
     def close(self) -> None:
         """Kill the remaining containers and close all isolators."""
         for isolator, running in self._running.copy():
             self.finish(isolator, running)
-        for isolator in reversed(self._made.copy()):
+        for isolator in reversed(self._isolators.copy()):
             self.stop(isolator)
 
 

@@ -31,13 +31,13 @@ class CallbackDriver(ABC, Generic[Item]):
         self._name = name
         self._inbox: SimpleQueue[list[Item] | None] = SimpleQueue()
         # No lock is needed: the connection thread writes the first, the callback thread the second.
-        self._taken_in = 0
+        self._enqueued = 0
         self._done = 0
         self._started = threading.Lock()
         self._ended = threading.Event()
         self._failure: BaseException | None = None
         # Once set, no more callbacks run.
-        self._quiet = False
+        self._stopping = False
         self._callback_thread: int | None = None
         self._after_callback: list[Callable[[], None]] = []
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -105,23 +105,23 @@ class CallbackDriver(ABC, Generic[Item]):
         Not called if the user stopped the driver or a callback raised.
         """
 
-    async def _take_in(self, batch: list[Item]) -> None:
+    async def _enqueue(self, batch: list[Item]) -> None:
         """Queue a batch for the callback thread, waiting while the backlog is full."""
         assert self._drained is not None
-        self._taken_in += len(batch)
+        self._enqueued += len(batch)
         self._inbox.put(batch)
-        while self._taken_in - self._done >= MAX_WAITING and not self._quiet:
+        while self._enqueued - self._done >= MAX_WAITING and not self._stopping:
             self._drained.clear()
             await self._drained.wait()
 
-    def _outside_callback(self, work: Callable[[], None]) -> None:
+    def _run_or_defer(self, work: Callable[[], None]) -> None:
         """Run `work` now or, from a callback, after it returns and its update is acknowledged."""
         if threading.get_ident() == self._callback_thread:
             self._after_callback.append(work)
         else:
             work()
 
-    def _settle_callback(self) -> None:
+    def _run_deferred(self) -> None:
         """Run the work that `_run_or_defer` postponed."""
         while self._after_callback:
             self._after_callback.pop(0)()
@@ -134,7 +134,7 @@ class CallbackDriver(ABC, Generic[Item]):
             asyncio.run(self._link_main())
         except BaseException as raised:
             error = raised
-        if error is not None and self._failure is None and not self._quiet:
+        if error is not None and self._failure is None and not self._stopping:
             self._failure = error
         self._inbox.put(None)
 
@@ -148,31 +148,31 @@ class CallbackDriver(ABC, Generic[Item]):
         self._callback_thread = threading.get_ident()
         try:
             while (batch := self._inbox.get()) is not None:
-                if not self._quiet:
-                    self._guarded(self._dispatch, batch)
-                self._done_with(len(batch))
-            if not self._quiet:
-                self._guarded(self._link_ended, self._failure)
+                if not self._stopping:
+                    self._call_guarded(self._dispatch, batch)
+                self._mark_dispatched(len(batch))
+            if not self._stopping:
+                self._call_guarded(self._link_ended, self._failure)
         finally:
             self._callback_thread = None
             self._ended.set()
 
-    def _guarded(self, callbacks: Callable[[Any], None], given: Any) -> None:
+    def _call_guarded(self, callbacks: Callable[[Any], None], argument: Any) -> None:
         try:
-            callbacks(given)
+            callbacks(argument)
         except BaseException as error:
             log.exception("stopping the driver because a callback failed")
             if self._failure is None:
                 self._failure = error
-            self._quiet = True
+            self._stopping = True
             self._cut()
 
-    def _done_with(self, count: int) -> None:
+    def _mark_dispatched(self, count: int) -> None:
         self._done += count
         loop, drained = self._loop, self._drained
         if loop is None or drained is None or drained.is_set():
             return
-        if self._quiet or self._taken_in - self._done < MAX_WAITING:
+        if self._stopping or self._enqueued - self._done < MAX_WAITING:
             try:
                 loop.call_soon_threadsafe(drained.set)
             except RuntimeError:

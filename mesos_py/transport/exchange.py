@@ -49,20 +49,20 @@ class Conversation(ABC, Generic[Calls, Events]):
         self._opening = opening
         self._take = take
         self._receive = receive
-        self._answer_s = answer_s
-        self._silence_s: float | None = None
+        self._response_timeout_s = answer_s
+        self._idle_timeout_s: float | None = None
         self._loop = asyncio.get_running_loop()
         self._wake = asyncio.Event()
-        self._cut: MesosPyError | None = None
-        self._over = False
+        self._abort_error: MesosPyError | None = None
+        self._closed = False
         self._finishing = False
-        self._timer: asyncio.TimerHandle | None = None
-        self._heard = self._loop.time()
-        self._held = False
-        self._watch: asyncio.TimerHandle | None = None
+        self._close_timer: asyncio.TimerHandle | None = None
+        self._last_received_s = self._loop.time()
+        self._delivering = False
+        self._liveness_timer: asyncio.TimerHandle | None = None
         # Start of the current idle period, and the number of checks since then.
-        self._since = self._heard
-        self._quiet = 0
+        self._idle_since_s = self._last_received_s
+        self._idle_checks = 0
         # Whether the first response timed out.
         self.unanswered = False
 
@@ -72,27 +72,27 @@ class Conversation(ABC, Generic[Calls, Events]):
 
     def expect(self, silence_s: float | None) -> None:
         """Abort the stream if nothing arrives for `silence_s`. None disables the timeout."""
-        self._silence_s = silence_s
-        if self._watch is not None:
-            self._watch.cancel()
+        self._idle_timeout_s = silence_s
+        if self._liveness_timer is not None:
+            self._liveness_timer.cancel()
         if silence_s is not None:
-            self._watch_from(self._loop.time())
+            self._reset_liveness(self._loop.time())
 
     def finish(self, within_s: float) -> None:
         """Flush pending calls, half-close, and allow the peer `within_s` to close the stream."""
         if self._finishing:
             return
         self._finishing = True
-        late = Unavailable(f"{self._peer} did not end the stream in {within_s:g} s")
-        self._timer = self._loop.call_later(within_s, self.cut, late)
+        timed_out = Unavailable(f"{self._peer} did not end the stream in {within_s:g} s")
+        self._close_timer = self._loop.call_later(within_s, self.cut, timed_out)
         self._wake.set()
 
     def cut(self, error: MesosPyError | None) -> None:
         """Abort the stream and make `run` return `error`. Later calls have no effect."""
-        if self._over:
+        if self._closed:
             return
-        self._over = True
-        self._cut = error
+        self._closed = True
+        self._abort_error = error
         self._break()
 
     @abstractmethod
@@ -105,50 +105,50 @@ class Conversation(ABC, Generic[Calls, Events]):
 
     # --- For subclasses --------------------------------------------------------------------------
 
-    def _begin_watch(self) -> None:
-        self._watch_from(self._heard)
+    def _start_liveness_checks(self) -> None:
+        self._reset_liveness(self._last_received_s)
 
-    async def _hear(self, batch: Events) -> None:
+    async def _deliver(self, batch: Events) -> None:
         """Pass a batch to `receive`, suspending the liveness timeout while it runs."""
-        self._heard = self._loop.time()
-        self._held = True
+        self._last_received_s = self._loop.time()
+        self._delivering = True
         await self._receive(batch)
-        self._held = False
-        self._heard = self._loop.time()
+        self._delivering = False
+        self._last_received_s = self._loop.time()
 
-    def _end_watch(self) -> None:
-        self._over = True
-        for timer in (self._watch, self._timer):
+    def _mark_closed(self) -> None:
+        self._closed = True
+        for timer in (self._liveness_timer, self._close_timer):
             if timer is not None:
                 timer.cancel()
 
     @property
     def _limit_s(self) -> float:
-        return self._answer_s if self._silence_s is None else self._silence_s
+        return self._response_timeout_s if self._idle_timeout_s is None else self._idle_timeout_s
 
-    def _watch_from(self, since: float) -> None:
-        self._since, self._quiet = since, 0
-        self._look_after(since)
+    def _reset_liveness(self, since: float) -> None:
+        self._idle_since_s, self._idle_checks = since, 0
+        self._schedule_check(since)
 
-    def _look_after(self, moment: float) -> None:
-        when = moment + self._limit_s / LOOKS
-        self._watch = self._loop.call_at(when, self._look, when)
+    def _schedule_check(self, after_s: float) -> None:
+        when = after_s + self._limit_s / LOOKS
+        self._liveness_timer = self._loop.call_at(when, self._check_liveness, when)
 
-    def _look(self, planned: float) -> None:
+    def _check_liveness(self, planned: float) -> None:
         now = self._loop.time()
-        if self._held or now - planned > LATE_S:
-            self._watch_from(now)
+        if self._delivering or now - planned > LATE_S:
+            self._reset_liveness(now)
             return
-        if self._heard > self._since:
-            self._watch_from(self._heard)
+        if self._last_received_s > self._idle_since_s:
+            self._reset_liveness(self._last_received_s)
             return
-        self._quiet += 1
-        if self._quiet < LOOKS:
-            self._look_after(now)
+        self._idle_checks += 1
+        if self._idle_checks < LOOKS:
+            self._schedule_check(now)
             return
-        self.unanswered = self._silence_s is None
-        what, limit = "no response" if self.unanswered else "no messages", self._limit_s
-        self.cut(Unavailable(f"{what} from {self._peer} for {limit:g} s", address=self._peer))
+        self.unanswered = self._idle_timeout_s is None
+        problem, limit = "no response" if self.unanswered else "no messages", self._limit_s
+        self.cut(Unavailable(f"{problem} from {self._peer} for {limit:g} s", address=self._peer))
 
 
 def closed_by(peer: str) -> Unavailable:

@@ -38,15 +38,15 @@ class RpcConversation(Conversation[Calls, Events]):
         self._call: grpc.aio.StreamStreamCall[Calls, Events] | None = None
 
     async def run(self) -> MesosPyError | None:
-        if self._over:
-            return self._cut
+        if self._closed:
+            return self._abort_error
         self._call = self._method(wait_for_ready=False)
         writer = asyncio.create_task(self._write(self._call))
-        self._begin_watch()
+        self._start_liveness_checks()
         try:
             ended = await self._read(self._call)
         finally:
-            self._end_watch()
+            self._mark_closed()
             # An unfinished call leaks its tasks unless it is cancelled.
             self._call.cancel()
             writer.cancel()
@@ -62,10 +62,10 @@ class RpcConversation(Conversation[Calls, Events]):
             # call.read() drops buffered messages once the status has arrived, including an ERROR
             # event that explains why the stream ended.
             async for batch in call:
-                await self._hear(batch)
+                await self._deliver(batch)
         except grpc.aio.AioRpcError as error:
-            if self._over:
-                return self._cut
+            if self._closed:
+                return self._abort_error
             if error.code() is grpc.StatusCode.INTERNAL and error.details() == _CORE_ERROR:
                 # A failed write has replaced the real status.
                 return closed_by(self._peer)
@@ -75,9 +75,9 @@ class RpcConversation(Conversation[Calls, Events]):
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            return self._cut if self._over else closed_by(self._peer)
-        if self._over:
-            return self._cut
+            return self._abort_error if self._closed else closed_by(self._peer)
+        if self._closed:
+            return self._abort_error
         return None if self._finishing else closed_by(self._peer)
 
     async def _write(self, call: grpc.aio.StreamStreamCall[Calls, Events]) -> None:
@@ -94,9 +94,9 @@ class RpcConversation(Conversation[Calls, Events]):
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError, asyncio.CancelledError):
             return  # the reader reports the cause
         except Exception as error:
-            broken = InternalError(f"cannot write to {self._peer}: {error!r}")
-            broken.__cause__ = error
-            self.cut(broken)
+            write_error = InternalError(f"cannot write to {self._peer}: {error!r}")
+            write_error.__cause__ = error
+            self.cut(write_error)
 
 
 __all__ = ["RpcConversation"]

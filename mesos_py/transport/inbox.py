@@ -19,60 +19,60 @@ class Inbox(Generic[Item]):
     def __init__(self) -> None:
         self._batches: deque[list[Item]] = deque()
         self._waiting = 0
-        self._some = asyncio.Event()
-        self._room = asyncio.Event()
-        self._quiet = False
+        self._not_empty = asyncio.Event()
+        self._not_full = asyncio.Event()
+        self._stopped = False
         self._ended = False
         self._failure: BaseException | None = None
 
     def put(self, items: list[Item]) -> None:
         self._batches.append(items)
         self._waiting += len(items)
-        self._some.set()
+        self._not_empty.set()
 
     async def room(self) -> None:
         """Wait until the backlog is below MAX_WAITING or the inbox is closed."""
-        while self._waiting >= MAX_WAITING and not (self._quiet or self._ended):
-            self._room.clear()
-            await self._room.wait()
+        while self._waiting >= MAX_WAITING and not (self._stopped or self._ended):
+            self._not_full.clear()
+            await self._not_full.wait()
 
     def quiet(self) -> None:
         """Stop `batches` without delivering the queued events."""
-        self._quiet = True
-        self._some.set()
-        self._room.set()
+        self._stopped = True
+        self._not_empty.set()
+        self._not_full.set()
 
     def end(self, failure: BaseException | None) -> None:
         """Close the inbox. `batches` yields the queued events, then raises `failure` if set."""
         self._ended = True
         self._failure = failure
-        self._some.set()
-        self._room.set()
+        self._not_empty.set()
+        self._not_full.set()
 
     async def batches(self) -> AsyncIterator[list[Item]]:
-        while not self._quiet:
+        while not self._stopped:
             if self._batches:
                 batch = self._batches.popleft()
                 self._waiting -= len(batch)
                 if self._waiting < MAX_WAITING:
-                    self._room.set()
+                    self._not_full.set()
                 yield batch
             elif self._ended:
                 if self._failure is not None:
                     raise self._failure
                 return
             else:
-                self._some.clear()
-                await self._some.wait()
+                self._not_empty.clear()
+                await self._not_empty.wait()
 
 
 class Doorbell:
     """A thread-safe wake-up that coalesces `ring` calls into one `answer` call on an event loop."""
 
     def __init__(self, answer: Callable[[], None]) -> None:
-        self._answer = answer
+        self._callback = answer
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._rung = False
+        self._scheduled = False
 
     def connect(self, loop: asyncio.AbstractEventLoop) -> None:
         """Attach the event loop. Earlier rings are dropped, so check for pending work
@@ -82,9 +82,9 @@ class Doorbell:
 
     def ring(self) -> None:
         """Schedule `answer` unless it is already scheduled. Thread-safe."""
-        if self._loop is not None and not self._rung:
-            self._rung = True
-            self.call(self._come)
+        if self._loop is not None and not self._scheduled:
+            self._scheduled = True
+            self.call(self._run)
 
     def call(self, work: Callable[[], None]) -> None:
         """Schedule `work` on the loop. Does nothing if the loop is missing or closed."""
@@ -95,10 +95,10 @@ class Doorbell:
         except RuntimeError:
             pass  # the loop is closed
 
-    def _come(self) -> None:
+    def _run(self) -> None:
         # Clear the flag first, so that a ring during `answer` schedules another call.
-        self._rung = False
-        self._answer()
+        self._scheduled = False
+        self._callback()
 
 
 __all__ = ["Doorbell", "Inbox"]

@@ -114,7 +114,7 @@ class Outbox(Generic[T]):
                     raise errors.Unavailable(self.overflow)
                 if self.closed is not None:
                     return
-                await self._some()
+                await self._wait_for_items()
             yield self.take(max_items, max_bytes)
 
     def take(self, max_items: int = 10_000, max_bytes: int = 4 * 1024 * 1024) -> list[T]:
@@ -139,7 +139,7 @@ class Outbox(Generic[T]):
         self._bytes -= total
         return batch
 
-    async def _some(self) -> None:
+    async def _wait_for_items(self) -> None:
         if self._waiter is not None:
             raise RuntimeError("an outbox has one reader at a time")
         self._waiter = asyncio.get_running_loop().create_future()

@@ -35,14 +35,14 @@ def negotiate(peer_version: int) -> int:
     version = peer_version or 1
     if OLDEST_PROTOCOL_VERSION <= version <= PROTOCOL_VERSION:
         return version
-    ours = (
+    supported = (
         str(PROTOCOL_VERSION)
         if OLDEST_PROTOCOL_VERSION == PROTOCOL_VERSION
         else f"{OLDEST_PROTOCOL_VERSION} to {PROTOCOL_VERSION}"
     )
     older = "the peer" if version < OLDEST_PROTOCOL_VERSION else "this side"
     raise errors.UnsupportedProtocol(
-        f"the peer speaks protocol version {version}, mesos-py {VERSION} here speaks {ours}: "
+        f"the peer speaks protocol version {version}, mesos-py {VERSION} here speaks {supported}: "
         f"update {older}",
         peer_version=version,
         oldest=OLDEST_PROTOCOL_VERSION,
@@ -84,7 +84,7 @@ KEEPALIVE_S: Final = 10
 MAX_MESSAGE_BYTES: Final = 32 * 1024 * 1024
 MAX_PENDING_STREAMS: Final = 100_000
 
-_BOTH_SIDES: Final[Options] = [
+_COMMON_OPTIONS: Final[Options] = [
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
     # TCP alone takes minutes to detect a dead machine.
@@ -101,7 +101,7 @@ _BOTH_SIDES: Final[Options] = [
 def channel_options() -> Options:
     """Return the options for gRPC client channels."""
     return [
-        *_BOTH_SIDES,
+        *_COMMON_OPTIONS,
         ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.primary_user_agent", f"mesos-py/{VERSION}"),
         # Cluster traffic must not go through $http_proxy.
@@ -119,7 +119,7 @@ def channel_options() -> Options:
 def server_options() -> Options:
     """Return the options for gRPC servers."""
     return [
-        *_BOTH_SIDES,
+        *_COMMON_OPTIONS,
         # Otherwise a second daemon on a used port starts and gets half the calls.
         ("grpc.so_reuseport", 0),
         # Do not disconnect clients with "too many pings".
@@ -209,8 +209,8 @@ _MAX_DETAILS: Final = 1000
 _MAX_FIELD: Final = 150
 
 _WRITE_FAILED: Final = "Internal error from Core"
-_LOOK_S: Final = 0.005
-_LOOKS: Final = 40
+_STATUS_POLL_S: Final = 0.005
+_STATUS_POLLS: Final = 40
 
 # Constructor arguments of the error classes that do not take a plain message.
 _PARTS: Final[dict[type[errors.MesosPyError], tuple[str, ...]]] = {
@@ -248,11 +248,11 @@ def to_status(error: BaseException) -> Status:
             status_code(error), f"internal error: {type(error).__name__}; see the log", ()
         )
     parts = {name: _part(getattr(error, name)) for name in _parts_of(type(error))}
-    packed = json.dumps({"code": error.code, "parts": parts}, ensure_ascii=False).encode()
-    metadata: list[tuple[str, str | bytes]] = [(ERROR_KEY, packed)]
+    encoded = json.dumps({"code": error.code, "parts": parts}, ensure_ascii=False).encode()
+    metadata: list[tuple[str, str | bytes]] = [(ERROR_KEY, encoded)]
     if isinstance(error, errors.NotLeader):
         metadata.append((LEADER_KEY, error.leader or ""))
-    return Status(status_code(error), _clipped(error.message, _MAX_DETAILS), tuple(metadata))
+    return Status(status_code(error), _truncate(error.message, _MAX_DETAILS), tuple(metadata))
 
 
 async def abort(context: grpc.aio.ServicerContext[Any, Any], error: BaseException) -> NoReturn:
@@ -272,12 +272,12 @@ def from_rpc_error(error: grpc.aio.AioRpcError, peer: str | Address) -> errors.M
     code, details = error.code(), error.details() or ""
     if code is grpc.StatusCode.FAILED_PRECONDITION and LEADER_KEY in metadata:
         return errors.NotLeader(_leader(metadata[LEADER_KEY]))
-    packed = metadata.get(ERROR_KEY)
-    if isinstance(packed, bytes):
-        remade = _remade(packed, details)
-        if remade is not None:
-            return remade
-    return _by_code(code, details, str(peer))
+    encoded = metadata.get(ERROR_KEY)
+    if isinstance(encoded, bytes):
+        decoded = _decode_error(encoded, details)
+        if decoded is not None:
+            return decoded
+    return _error_from_code(code, details, str(peer))
 
 
 def messages(call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address) -> AsyncIterator[M]:
@@ -285,11 +285,11 @@ def messages(call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address) -> As
 
     Call this before the first write, so that a failed write cannot hide the peer's status.
     """
-    return _messages(call, peer, _End(call))
+    return _messages(call, peer, _PeerStatus(call))
 
 
 async def _messages(
-    call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address, end: _End
+    call: grpc.aio.StreamStreamCall[Any, M], peer: str | Address, peer_status: _PeerStatus
 ) -> AsyncIterator[M]:
     try:
         # call.read() drops buffered messages once the status has arrived, including an ERROR event
@@ -297,10 +297,10 @@ async def _messages(
         async for message in call:
             yield message
     except grpc.aio.AioRpcError as error:
-        told = await end.told() if error.details() == _WRITE_FAILED else None
-        if told is not None and told.code() is grpc.StatusCode.OK:
+        status = await peer_status.wait() if error.details() == _WRITE_FAILED else None
+        if status is not None and status.code() is grpc.StatusCode.OK:
             return
-        raise from_rpc_error(told or error, peer) from error
+        raise from_rpc_error(status or error, peer) from error
     except asyncio.CancelledError as error:
         # grpc.aio also raises this when it cancels the call itself. Propagating that would end the
         # task silently.
@@ -310,7 +310,7 @@ async def _messages(
         raise errors.Unavailable(f"the connection to {peer} was lost", address=str(peer)) from error
 
 
-class _End:
+class _PeerStatus:
     """A watcher that captures the status with which the peer ended a call.
 
     If the peer ends a call during a write, grpc.aio records both the write failure and the peer's
@@ -319,38 +319,38 @@ class _End:
 
     def __init__(self, call: grpc.aio.StreamStreamCall[Any, Any]) -> None:
         self._call = call
-        self._told: grpc.aio.AioRpcError | None = None
+        self._status: grpc.aio.AioRpcError | None = None
         # The callback fires only for the first status; the second must be polled.
-        call.add_done_callback(self._look)
+        call.add_done_callback(self._capture)
 
-    async def told(self) -> grpc.aio.AioRpcError | None:
+    async def wait(self) -> grpc.aio.AioRpcError | None:
         """Poll briefly for the peer's status. Return None if it does not arrive."""
-        for _ in range(_LOOKS):
-            self._look()
-            if self._told is not None:
+        for _ in range(_STATUS_POLLS):
+            self._capture()
+            if self._status is not None:
                 break
-            await asyncio.sleep(_LOOK_S)
-        return self._told
+            await asyncio.sleep(_STATUS_POLL_S)
+        return self._status
 
-    def _look(self, _call: object = None) -> None:
+    def _capture(self, _call: object = None) -> None:
         call = self._call
-        details = _now(call.details())
-        if self._told is None and details != _WRITE_FAILED:
-            self._told = grpc.aio.AioRpcError(
-                _now(call.code()),
-                _now(call.initial_metadata()),
-                _now(call.trailing_metadata()),
+        details = _result_now(call.details())
+        if self._status is None and details != _WRITE_FAILED:
+            self._status = grpc.aio.AioRpcError(
+                _result_now(call.code()),
+                _result_now(call.initial_metadata()),
+                _result_now(call.trailing_metadata()),
                 details,
             )
 
 
-def _now(answer: Coroutine[Any, Any, M]) -> M:
+def _result_now(coroutine: Coroutine[Any, Any, M]) -> M:
     """Get the result of a ready coroutine without yielding, before the status can change."""
     try:
-        answer.send(None)
+        coroutine.send(None)
     except StopIteration as stop:
         return cast("M", stop.value)
-    answer.close()
+    coroutine.close()
     raise RuntimeError("the status of a finished call is unavailable")
 
 
@@ -367,10 +367,10 @@ async def write(call: grpc.aio.StreamStreamCall[M, Any], message: M) -> bool:
     return True
 
 
-def _by_code(code: grpc.StatusCode, details: str, peer: str) -> errors.MesosPyError:
-    said = _clipped(details, _MAX_DETAILS) or "no reason given"
+def _error_from_code(code: grpc.StatusCode, details: str, peer: str) -> errors.MesosPyError:
+    message = _truncate(details, _MAX_DETAILS) or "no reason given"
     match code:
-        case grpc.StatusCode.UNAVAILABLE if "parsing HTTP/2" in said or "http1.x" in said:
+        case grpc.StatusCode.UNAVAILABLE if "parsing HTTP/2" in message or "http1.x" in message:
             return errors.Unavailable(
                 f"cannot reach {peer}: it does not speak gRPC; if this is the HTTP port "
                 "(--http-port), use the gRPC port instead (--port, 5060 by default on a master)",
@@ -378,30 +378,30 @@ def _by_code(code: grpc.StatusCode, details: str, peer: str) -> errors.MesosPyEr
             )
         case grpc.StatusCode.UNAVAILABLE:
             # gRPC nests its messages, with the OS error last.
-            reason = said.rsplit("Failed to connect to remote host: ", 1)[-1]
+            reason = message.rsplit("Failed to connect to remote host: ", 1)[-1]
             return errors.Unavailable(f"cannot reach {peer}: {reason}", address=peer)
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return errors.Unavailable(f"{peer} did not respond in time", address=peer)
         case grpc.StatusCode.CANCELLED:
-            return errors.Unavailable(f"the connection to {peer} was lost: {said}", address=peer)
+            return errors.Unavailable(f"the connection to {peer} was lost: {message}", address=peer)
         # _WRITE_FAILED is a local status; see `_PeerStatus`.
-        case grpc.StatusCode.INTERNAL if "RST_STREAM" in said or said == _WRITE_FAILED:
-            return errors.Unavailable(f"the connection to {peer} was lost: {said}", address=peer)
+        case grpc.StatusCode.INTERNAL if "RST_STREAM" in message or message == _WRITE_FAILED:
+            return errors.Unavailable(f"the connection to {peer} was lost: {message}", address=peer)
         case grpc.StatusCode.RESOURCE_EXHAUSTED:
-            return errors.TooLarge(f"{peer}: {said}", address=peer, limit=MAX_MESSAGE_BYTES)
+            return errors.TooLarge(f"{peer}: {message}", address=peer, limit=MAX_MESSAGE_BYTES)
         case grpc.StatusCode.UNIMPLEMENTED:
-            return errors.UnsupportedProtocol(f"{peer} does not support this call: {said}")
+            return errors.UnsupportedProtocol(f"{peer} does not support this call: {message}")
         case grpc.StatusCode.INTERNAL | grpc.StatusCode.UNKNOWN | grpc.StatusCode.DATA_LOSS:
-            return errors.InternalError(f"{peer} failed: {said}", address=peer)
+            return errors.InternalError(f"{peer} failed: {message}", address=peer)
         case _:
-            return errors.Refused(f"{peer} refused ({code.name}): {said}", address=peer)
+            return errors.Refused(f"{peer} refused ({code.name}): {message}", address=peer)
 
 
-def _remade(packed: bytes, details: str) -> errors.MesosPyError | None:
+def _decode_error(encoded: bytes, details: str) -> errors.MesosPyError | None:
     # The metadata is untrusted. If it is malformed, the caller falls back to the status code.
     try:
-        content = json.loads(packed)
-        cls, parts = _BY_WORD[content["code"]], content["parts"]
+        content = json.loads(encoded)
+        cls, parts = _CLASS_BY_CODE[content["code"]], content["parts"]
         names = _parts_of(cls)
         if names:
             return cls(*(parts[name] for name in names))
@@ -417,10 +417,10 @@ def _parts_of(cls: type[errors.MesosPyError]) -> tuple[str, ...]:
 def _part(value: object) -> object:
     if value is None or isinstance(value, (bool, int, float)):
         return value
-    return _clipped(str(value), _MAX_FIELD)
+    return _truncate(str(value), _MAX_FIELD)
 
 
-def _clipped(text: str, limit: int) -> str:
+def _truncate(text: str, limit: int) -> str:
     """Truncate `text` to at most `limit` bytes of valid UTF-8."""
     encoded = text.encode("utf-8", "replace")
     if len(encoded) > limit:
@@ -435,14 +435,14 @@ def _leader(value: str | bytes) -> str | None:
         return None
 
 
-def _words(cls: type[errors.MesosPyError]) -> dict[str, type[errors.MesosPyError]]:
-    words = {cls.code: cls}
+def _classes_by_code(cls: type[errors.MesosPyError]) -> dict[str, type[errors.MesosPyError]]:
+    classes = {cls.code: cls}
     for sub in cls.__subclasses__():
-        words.update(_words(sub))
-    return words
+        classes.update(_classes_by_code(sub))
+    return classes
 
 
-_BY_WORD: Final = _words(errors.MesosPyError)
+_CLASS_BY_CODE: Final = _classes_by_code(errors.MesosPyError)
 
 
 __all__ = [

@@ -39,7 +39,7 @@ class Candidacy:
         self._node: str | None = None
         # Whether a probe was answered since the connection was last lost.
         self._confirmed = False
-        self._over: MesosPyError | None = None
+        self._end_error: MesosPyError | None = None
         self._prober: asyncio.Task[None] | None = None
 
     async def win(self) -> None:
@@ -48,11 +48,11 @@ class Candidacy:
         Raises SessionLost if a new candidacy may succeed, or Refused if retrying is pointless.
         """
         self._session.open()
-        await self._connected()
-        self._node = await self._stand()
+        await self._wait_connected()
+        self._node = await self._create_node()
         log.info("entered the leader election", node=self._node)
         self._prober = asyncio.create_task(self._probe(self._node))
-        await self._until_first(self._node)
+        await self._wait_until_first(self._node)
         while self.standing() is not Standing.LEADING:
             await self._wait(self.changed)
         log.info("elected", node=self._node)
@@ -75,14 +75,14 @@ class Candidacy:
     def standing(self) -> Standing:
         """Return the leadership status. Only meaningful after `win` has returned."""
         now_s = time.monotonic()
-        if self._why_over(now_s) is not None:
+        if self._check_ended(now_s) is not None:
             return Standing.LOST
-        sure = self._confirmed and now_s < self.certain_until_s
-        return Standing.LEADING if sure else Standing.DOUBTFUL
+        lease_valid = self._confirmed and now_s < self.certain_until_s
+        return Standing.LEADING if lease_valid else Standing.DOUBTFUL
 
     @property
     def certain_until_s(self) -> float:
-        if self._lease is None or self._over is not None:
+        if self._lease is None or self._end_error is not None:
             return -math.inf
         return self._lease.certain_until_s
 
@@ -96,17 +96,17 @@ class Candidacy:
 
     def why_over(self) -> MesosPyError | None:
         """Return the error that ended the candidacy, or None if it is still active."""
-        return self._why_over(time.monotonic())
+        return self._check_ended(time.monotonic())
 
-    def _why_over(self, now_s: float) -> MesosPyError | None:
-        if self._over is None and self._lease is not None and now_s >= self._lease.lost_at_s:
+    def _check_ended(self, now_s: float) -> MesosPyError | None:
+        if self._end_error is None and self._lease is not None and now_s >= self._lease.lost_at_s:
             # Another master may already be elected, so a late response must not revive this one.
             self._end(SessionLost("no response from zookeeper within the session timeout"))
-        return self._over
+        return self._end_error
 
-    def _end(self, why: MesosPyError) -> None:
-        if self._over is None:
-            self._over = why
+    def _end(self, error: MesosPyError) -> None:
+        if self._end_error is None:
+            self._end_error = error
             self._wake()
 
     def _wake(self) -> None:
@@ -127,9 +127,9 @@ class Candidacy:
 
     # ---- Waiting ---------------------------------------------------------------------
 
-    async def _wait(self, event: asyncio.Event, at_most_s: float = math.inf) -> None:
+    async def _wait(self, event: asyncio.Event, timeout_s: float = math.inf) -> None:
         """Wait for `event` or a timeout, then clear the event. Raise if the candidacy has ended."""
-        limit_s = time.monotonic() + at_most_s
+        limit_s = time.monotonic() + timeout_s
         if self._lease is not None:
             limit_s = min(limit_s, max(self.next_change_s, time.monotonic()))
         within_s = None if limit_s == math.inf else limit_s - time.monotonic()
@@ -137,21 +137,21 @@ class Candidacy:
             async with asyncio.timeout(within_s):
                 await event.wait()
         event.clear()
-        if (over := self.why_over()) is not None:
-            raise over
+        if (error := self.why_over()) is not None:
+            raise error
 
-    async def _connected(self) -> None:
+    async def _wait_connected(self) -> None:
         while self._session.link is not Link.CONNECTED:
             await self._wait(self._children_changed)
 
     # --- Election --------------------------------------------------------------------------------
 
-    async def _stand(self) -> str:
+    async def _create_node(self) -> str:
         """Create the candidate node, retrying as needed, and return its name."""
         tried = False
         while True:
             try:
-                if tried and (found := await self._own_node()) is not None:
+                if tried and (found := await self._find_own_node()) is not None:
                     return found
                 await self._session.make_path(self._path)
                 tried = True
@@ -164,9 +164,9 @@ class Candidacy:
                 # Either the create succeeded without a response, or the parent was deleted.
                 log.warning("retrying creation of the candidate node", why=error.message)
                 await self._wait(self._children_changed, _RETRY_S)
-                await self._connected()
+                await self._wait_connected()
 
-    async def _own_node(self) -> str | None:
+    async def _find_own_node(self) -> str | None:
         """Return the candidate node that this session already created, if any."""
         await self._session.catch_up(self._path)
         for name in await self._session.children(self._path, self._children_changed.set):
@@ -176,7 +176,7 @@ class Candidacy:
                     return name
         return None
 
-    async def _until_first(self, node: str) -> None:
+    async def _wait_until_first(self, node: str) -> None:
         while True:
             self._children_changed.clear()
             try:
@@ -187,7 +187,7 @@ class Candidacy:
                 names = []  # the parent was deleted, including the candidate node
             except Unavailable:
                 await self._wait(self._children_changed, _RETRY_S)
-                await self._connected()
+                await self._wait_connected()
                 continue
             if node not in names:
                 raise SessionLost(f"the candidate node {node} is gone")
@@ -200,7 +200,7 @@ class Candidacy:
     async def _probe(self, node: str) -> None:
         """Renew the lease by probing the candidate node until this session no longer owns it."""
         path = f"{self._path}/{node}"
-        while self._over is None:
+        while self._end_error is None:
             self._node_changed.clear()
             sent_s = time.monotonic()
             if self._session.link is Link.CONNECTED:
@@ -214,10 +214,10 @@ class Candidacy:
                     self._end(error)
                     return
                 else:
-                    self._answered(path, owner, sent_s)
-            await self._until_next_probe(sent_s)
+                    self._on_probe_response(path, owner, sent_s)
+            await self._wait_for_next_probe(sent_s)
 
-    def _answered(self, path: str, owner: int | None, sent_s: float) -> None:
+    def _on_probe_response(self, path: str, owner: int | None, sent_s: float) -> None:
         assert self._lease is not None
         if owner != self._session.session_id:
             self._end(SessionLost(f"the candidate node {path} is gone"))
@@ -226,7 +226,7 @@ class Candidacy:
             self._confirmed = True
             self.changed.set()
 
-    async def _until_next_probe(self, sent_s: float) -> None:
+    async def _wait_for_next_probe(self, sent_s: float) -> None:
         assert self._lease is not None
         next_s = sent_s + self._lease.probe_interval_s
         with contextlib.suppress(TimeoutError):

@@ -31,7 +31,7 @@ class ZooKeeperContender(Contender):
         # None until elected.
         self._standing: Standing | None = None
         self._candidacy: Candidacy | None = None
-        self._keeper: asyncio.Task[None] | None = None
+        self._monitor_task: asyncio.Task[None] | None = None
         self._watchers: set[asyncio.Event] = set()
         self._resigned = False
 
@@ -49,8 +49,8 @@ class ZooKeeperContender(Contender):
                 await candidacy.close()
                 raise
             else:
-                self._set(Standing.LEADING)
-                self._keeper = asyncio.create_task(self._keep(candidacy))
+                self._set_standing(Standing.LEADING)
+                self._monitor_task = asyncio.create_task(self._monitor(candidacy))
                 return
         raise Unavailable("resigned before the election")
 
@@ -76,30 +76,32 @@ class ZooKeeperContender(Contender):
 
     async def resign(self) -> None:
         self._resigned = True
-        self._set(Standing.LOST)
+        self._set_standing(Standing.LOST)
         if self._candidacy is not None:
             self._candidacy.give_up()
-        if self._keeper is not None:
-            await asyncio.wait({self._keeper})
+        if self._monitor_task is not None:
+            await asyncio.wait({self._monitor_task})
         elif self._candidacy is not None:
             await self._candidacy.close()
 
-    async def _keep(self, candidacy: Candidacy) -> None:
+    async def _monitor(self, candidacy: Candidacy) -> None:
         """Publish leadership status changes to watchers until leadership is lost."""
         while self._standing is not Standing.LOST:
             candidacy.changed.clear()
             standing = candidacy.standing()
             if standing is not self._standing:
-                why = candidacy.why_over()
-                log.warning("leadership", standing=standing.value, why=why.message if why else None)
-                self._set(standing)
+                error = candidacy.why_over()
+                log.warning(
+                    "leadership", standing=standing.value, why=error.message if error else None
+                )
+                self._set_standing(standing)
                 continue
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(candidacy.next_change_s - time.monotonic()):
                     await candidacy.changed.wait()
         await candidacy.close()
 
-    def _set(self, standing: Standing) -> None:
+    def _set_standing(self, standing: Standing) -> None:
         if self._standing is not Standing.LOST:
             self._standing = standing
             for changed in self._watchers:

@@ -40,12 +40,12 @@ class ZooKeeperDetector(Detector):
         # The node that `_leader` was read from.
         self._node: str | None = None
         self._watchers: set[asyncio.Event] = set()
-        self._looking: asyncio.Task[None] | None = None
+        self._detect_task: asyncio.Task[None] | None = None
         self._session: Session | None = None
         self._stale = asyncio.Event()
-        self._suspect = False
-        self._forgetting: asyncio.TimerHandle | None = None
-        self._skips_told: set[str] = set()
+        self._needs_sync = False
+        self._expiry_timer: asyncio.TimerHandle | None = None
+        self._logged_skips: set[str] = set()
         # Number of candidate nodes that failed to parse.
         self.unreadable = 0
 
@@ -79,8 +79,8 @@ class ZooKeeperDetector(Detector):
     @contextlib.contextmanager
     def _watching(self) -> Iterator[asyncio.Event]:
         """Provide an event that is set on every leader change, starting detection if necessary."""
-        if self._looking is None:
-            self._looking = asyncio.create_task(self._look())
+        if self._detect_task is None:
+            self._detect_task = asyncio.create_task(self._detect())
         changed = asyncio.Event()
         self._watchers.add(changed)
         try:
@@ -93,19 +93,19 @@ class ZooKeeperDetector(Detector):
 
     def failed(self, address: Address) -> None:
         if address == self._leader:
-            self._suspect = True
+            self._needs_sync = True
             self._stale.set()
 
     async def close(self) -> None:
-        looking, self._looking = self._looking, None
-        if looking is not None:
-            looking.cancel()
-            await asyncio.gather(looking, return_exceptions=True)
-        self._contact()
+        task, self._detect_task = self._detect_task, None
+        if task is not None:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+        self._cancel_expiry()
 
     # --- Reading ZooKeeper -----------------------------------------------------------------------
 
-    async def _look(self) -> None:
+    async def _detect(self) -> None:
         """Watch the election indefinitely, opening a new session whenever one ends."""
         while True:
             session = self._session = Session(self._url, self._timeout_s, self._link_changed)
@@ -126,7 +126,7 @@ class ZooKeeperDetector(Detector):
     async def _follow(self, session: Session) -> None:
         """Track the leader until the session ends, then raise the cause."""
         loop = asyncio.get_running_loop()
-        give_up_s: float | None = None
+        deadline_s: float | None = None
         # A rebuilt ensemble reuses node names.
         self._node = None
         while True:
@@ -137,16 +137,16 @@ class ZooKeeperDetector(Detector):
             if session.link is Link.SUSPENDED:
                 # A restored server drops clients that have seen a newer zxid, and never
                 # reports their session as expired. Only a new client can connect.
-                if give_up_s is None:
-                    give_up_s = loop.time() + session.timeout_s
-                within_s = give_up_s - loop.time()
+                if deadline_s is None:
+                    deadline_s = loop.time() + session.timeout_s
+                within_s = deadline_s - loop.time()
                 if within_s <= 0:
                     raise SessionLost("disconnected for longer than the session timeout")
             elif session.link is Link.CONNECTED:
-                give_up_s = None
+                deadline_s = None
                 try:
                     await self._read(session)
-                    self._contact()
+                    self._cancel_expiry()
                 except SessionLost:
                     raise
                 except Unavailable as error:
@@ -158,8 +158,8 @@ class ZooKeeperDetector(Detector):
 
     async def _read(self, session: Session) -> None:
         path = self._url.path
-        if self._suspect:
-            self._suspect = False
+        if self._needs_sync:
+            self._needs_sync = False
             self._node = None
             with contextlib.suppress(NotFound):
                 await session.catch_up(path)
@@ -170,10 +170,10 @@ class ZooKeeperDetector(Detector):
             if await session.owner(path, self._stale.set) is not None:
                 self._stale.set()
             names = []
-        self._tell_skipped(names)
+        self._log_skipped(names)
         node = layout.leader_of(names)
         if node is None:
-            self._believe(None, None)
+            self._set_leader(None, None)
         elif node != self._node:
             await self._read_candidate(session, node)
 
@@ -188,18 +188,20 @@ class ZooKeeperDetector(Detector):
         except InvalidValue as error:
             self.unreadable += 1
             log.error("cannot parse the leader's candidate node", node=node, why=str(error))
-        self._believe(node, address)
+        self._set_leader(node, address)
 
-    def _tell_skipped(self, names: list[str]) -> None:
+    def _log_skipped(self, names: list[str]) -> None:
         for name in names:
-            why = layout.why_skipped(name)
-            if why is not None and why not in self._skips_told:
-                self._skips_told.add(why)
-                log.warning("ignoring non-candidate node", path=self._url.path, node=name, why=why)
+            reason = layout.why_skipped(name)
+            if reason is not None and reason not in self._logged_skips:
+                self._logged_skips.add(reason)
+                log.warning(
+                    "ignoring non-candidate node", path=self._url.path, node=name, why=reason
+                )
 
     # --- Current leader --------------------------------------------------------------------------
 
-    def _believe(self, node: str | None, leader: Address | None) -> None:
+    def _set_leader(self, node: str | None, leader: Address | None) -> None:
         self._node = node
         if leader == self._leader:
             return
@@ -210,16 +212,16 @@ class ZooKeeperDetector(Detector):
 
     def _link_changed(self) -> None:
         session = self._session
-        if session is not None and session.link is not Link.CONNECTED and not self._forgetting:
+        if session is not None and session.link is not Link.CONNECTED and not self._expiry_timer:
             # The timer runs from the first disconnect; reconnect attempts do not reset it.
             loop = asyncio.get_running_loop()
-            self._forgetting = loop.call_later(session.timeout_s, self._believe, None, None)
+            self._expiry_timer = loop.call_later(session.timeout_s, self._set_leader, None, None)
         self._stale.set()
 
-    def _contact(self) -> None:
-        if self._forgetting is not None:
-            self._forgetting.cancel()
-            self._forgetting = None
+    def _cancel_expiry(self) -> None:
+        if self._expiry_timer is not None:
+            self._expiry_timer.cancel()
+            self._expiry_timer = None
 
 
 def find_leader(url: ZooKeeperUrl, session_timeout_s: float, within_s: float) -> Address:
@@ -229,7 +231,7 @@ def find_leader(url: ZooKeeperUrl, session_timeout_s: float, within_s: float) ->
     """
     found: list[Address] = []
 
-    async def look() -> None:
+    async def detect() -> None:
         detector = ZooKeeperDetector(url, session_timeout_s)
         try:
             with contextlib.suppress(TimeoutError):
@@ -238,7 +240,7 @@ def find_leader(url: ZooKeeperUrl, session_timeout_s: float, within_s: float) ->
         finally:
             await detector.close()
 
-    thread = threading.Thread(target=asyncio.run, args=(look(),), daemon=True)
+    thread = threading.Thread(target=asyncio.run, args=(detect(),), daemon=True)
     thread.start()
     thread.join()
     if not found:

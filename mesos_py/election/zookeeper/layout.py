@@ -88,21 +88,21 @@ def decode(data: bytes) -> MasterAddress:
         raise InvalidValue("MasterInfo", data[:100], f"is not valid JSON: {error}") from None
     address = content.get("address") if isinstance(content, dict) else None
     if not isinstance(address, dict):
-        raise InvalidValue("MasterInfo.address", _shown(content), "must be an object")
+        raise InvalidValue("MasterInfo.address", _excerpt(content), "must be an object")
     host, port = address.get("ip") or address.get("hostname"), address.get("port")
     if not isinstance(host, str) or type(port) is not int:
         reason = "must have an ip or a hostname, and a port"
-        raise InvalidValue("MasterInfo.address", _shown(address), reason)
-    named = address.get("hostname")
+        raise InvalidValue("MasterInfo.address", _excerpt(address), reason)
+    hostname = address.get("hostname")
     http = parse_address(str(Address(host, port)), "MasterInfo.address")
     grpc_port = content.get("grpc_port")
     if type(grpc_port) is not int:
         grpc_port = port
-    found = MasterAddress(*parse_address(str(Address(host, grpc_port)), "MasterInfo.grpc_port"))
+    master = MasterAddress(*parse_address(str(Address(host, grpc_port)), "MasterInfo.grpc_port"))
     # Redirect HTTP clients to the host name, which may have to match a certificate.
-    found.http = Address(named, port) if isinstance(named, str) and named else http
-    return found
+    master.http = Address(hostname, port) if isinstance(hostname, str) and hostname else http
+    return master
 
 
-def _shown(content: object) -> str:
+def _excerpt(content: object) -> str:
     return json.dumps(content)[:200]

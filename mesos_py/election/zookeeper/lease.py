@@ -21,9 +21,9 @@ from typing import Final
 
 # Fraction of the timeout reserved for clock drift.
 MARGIN: Final = 0.1
-_PASSED_ON_WITHIN: Final = 0.25
+_PROPAGATION_FRACTION: Final = 0.25
 # Two probe intervals slightly exceed the propagation delay.
-_PROBES_EVERY: Final = 0.13
+_PROBE_INTERVAL_FRACTION: Final = 0.13
 
 
 class Lease:
@@ -33,25 +33,25 @@ class Lease:
         if not 0 < timeout_s < math.inf:
             raise ValueError(f"timeout must be positive and finite, got {timeout_s}")
         self.timeout_s = timeout_s
-        self.probe_interval_s = timeout_s * _PROBES_EVERY
+        self.probe_interval_s = timeout_s * _PROBE_INTERVAL_FRACTION
         # No other master can be elected before this time.
         self.certain_until_s = -math.inf
         # Without a response by this time, the session is treated as expired.
         self.lost_at_s = -math.inf
-        self._answered: deque[float] = deque()
+        self._unconfirmed_probes: deque[float] = deque()
 
     def connected(self, sent_s: float) -> None:
         """Extend the lease after a connect or reconnect whose handshake was sent at `sent_s`."""
-        self._vouched(sent_s)
+        self._extend(sent_s)
         self.lost_at_s = max(self.lost_at_s, sent_s + self.timeout_s)
 
     def answered(self, sent_s: float) -> None:
         """Record a successful probe that was sent at `sent_s`. Send times must increase."""
-        newest_passed_on_s = sent_s - self.timeout_s * _PASSED_ON_WITHIN
-        while self._answered and self._answered[0] <= newest_passed_on_s:
-            self._vouched(self._answered.popleft())
-        self._answered.append(sent_s)
+        confirmed_up_to_s = sent_s - self.timeout_s * _PROPAGATION_FRACTION
+        while self._unconfirmed_probes and self._unconfirmed_probes[0] <= confirmed_up_to_s:
+            self._extend(self._unconfirmed_probes.popleft())
+        self._unconfirmed_probes.append(sent_s)
         self.lost_at_s = max(self.lost_at_s, sent_s + self.timeout_s)
 
-    def _vouched(self, sent_s: float) -> None:
+    def _extend(self, sent_s: float) -> None:
         self.certain_until_s = max(self.certain_until_s, sent_s + self.timeout_s * (1 - MARGIN))

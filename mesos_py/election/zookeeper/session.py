@@ -50,7 +50,7 @@ _FIRST_RECONNECT_S: Final = 0.1
 _MAX_RECONNECT_S: Final = 1.0
 _REPEAT_LOG_S: Final = 60.0
 # Lower bound of the handshake timeout.
-_GREETING_S: Final = 1.0
+_MIN_HANDSHAKE_S: Final = 1.0
 # kazoo warnings that duplicate `Link` changes or result from closing.
 _NOISE: Final = (
     "Transition to CONNECTING",
@@ -75,7 +75,7 @@ class Link(enum.Enum):
     OVER = "over"
 
 
-class _Seen(NamedTuple):
+class _StateChange(NamedTuple):
     """A snapshot of the client state, taken on kazoo's thread."""
 
     state: str
@@ -97,7 +97,7 @@ class Session:
         self._url = url
         self._notify = notify
         self._loop = asyncio.get_running_loop()
-        self._asked: set[asyncio.Future[Any]] = set()
+        self._pending: set[asyncio.Future[Any]] = set()
         self._opened = False
         self._client = _Client(url, timeout_s)
         # With credentials, only the creator may modify a node.
@@ -149,19 +149,19 @@ class Session:
 
     async def make_path(self, path: str) -> None:
         """Create a node and its ancestors if they do not exist."""
-        made = ""
+        prefix = ""
         for name in path.strip("/").split("/"):
-            made = f"{made}/{name}"
-            if await self.owner(made) is None:
+            prefix = f"{prefix}/{name}"
+            if await self.owner(prefix) is None:
                 with contextlib.suppress(AlreadyExists):
-                    await self._make(made)
+                    await self._create(prefix)
 
-    async def _make(self, path: str) -> None:
-        await self._ask(path, lambda: self._client.create_async(path, b"", self._acl))
+    async def _create(self, path: str) -> None:
+        await self._request(path, lambda: self._client.create_async(path, b"", self._acl))
 
     async def create_candidate(self, prefix: str, data: bytes) -> str:
         """Create an ephemeral sequential node and return its path."""
-        created = await self._ask(
+        created = await self._request(
             prefix,
             lambda: self._client.create_async(
                 prefix, data, self._acl, ephemeral=True, sequence=True
@@ -175,15 +175,15 @@ class Session:
         `changed` is called on the loop when the children change or the connection is lost.
         """
         watch = self._watch(changed)
-        return list(await self._ask(path, lambda: self._client.get_children_async(path, watch)))
+        return list(await self._request(path, lambda: self._client.get_children_async(path, watch)))
 
     async def read(self, path: str) -> bytes:
-        data, _ = await self._ask(path, lambda: self._client.get_async(path))
+        data, _ = await self._request(path, lambda: self._client.get_async(path))
         return bytes(data)
 
     async def read_versioned(self, path: str) -> tuple[bytes, int]:
         """Return the data and version of a node. Each Put increments the version."""
-        data, stat = await self._ask(path, lambda: self._client.get_async(path))
+        data, stat = await self._request(path, lambda: self._client.get_async(path))
         return bytes(data), int(stat.version)
 
     async def commit(self, steps: Sequence[Step]) -> None:
@@ -201,17 +201,17 @@ class Session:
                         transaction.delete(path)
             return transaction.commit_async()
 
-        answers = await self._ask(steps[0].path, transact)
-        for step, answer in zip(steps, answers, strict=True):
+        results = await self._request(steps[0].path, transact)
+        for step, result in zip(steps, results, strict=True):
             # Report the step that failed; the other steps only report the rollback.
-            if isinstance(answer, (BadVersionError, NoNodeError, NodeExistsError, NotEmptyError)):
+            if isinstance(result, (BadVersionError, NoNodeError, NodeExistsError, NotEmptyError)):
                 raise Conflict(
-                    f"zookeeper node {step.path}: {type(answer).__name__}", path=step.path
+                    f"zookeeper node {step.path}: {type(result).__name__}", path=step.path
                 )
-            if isinstance(answer, (RolledBackError, RuntimeInconsistency)):
+            if isinstance(result, (RolledBackError, RuntimeInconsistency)):
                 continue
-            if isinstance(answer, Exception):
-                raise _converted(answer, step.path)
+            if isinstance(result, Exception):
+                raise _convert_error(result, step.path)
 
     async def owner(self, path: str, changed: Callable[[], None] | None = None) -> int | None:
         """Return the id of the session that owns a node: 0 if persistent, None if missing.
@@ -219,12 +219,12 @@ class Session:
         `changed` is a one-shot watch, as in `children`, for creation, deletion and data changes.
         """
         watch = None if changed is None else self._watch(changed)
-        stat = await self._ask(path, lambda: self._client.exists_async(path, watch))
+        stat = await self._request(path, lambda: self._client.exists_async(path, watch))
         return None if stat is None else int(stat.ephemeralOwner)
 
     async def catch_up(self, path: str) -> None:
         """Sync the connected server with the ensemble leader, so that later reads are current."""
-        await self._ask(path, lambda: self._client.sync_async(path))
+        await self._request(path, lambda: self._client.sync_async(path))
 
     async def probe(self, path: str, changed: Callable[[], None]) -> int | None:
         """Confirm with a quorum that the node exists, then return its `owner`.
@@ -237,28 +237,28 @@ class Session:
             transaction.check(path, -1)
             return transaction.commit_async()
 
-        (answer,) = await self._ask(path, check)
-        if isinstance(answer, NoNodeError):
+        (result,) = await self._request(path, check)
+        if isinstance(result, NoNodeError):
             return None
-        if isinstance(answer, Exception):
-            raise _converted(answer, path)
+        if isinstance(result, Exception):
+            raise _convert_error(result, path)
         return await self.owner(path, changed)
 
-    async def _ask(self, path: str, request: Callable[[], Any]) -> Any:
+    async def _request(self, path: str, request: Callable[[], Any]) -> Any:
         if self.over is not None:
             raise self.over
         future: asyncio.Future[Any] = self._loop.create_future()
-        self._asked.add(future)
+        self._pending.add(future)
         try:
             async with asyncio.timeout(self.timeout_s):
-                request().rawlink(functools.partial(self._answered, future))
+                request().rawlink(functools.partial(self._on_response, future))
                 return await future
         except TimeoutError:
             raise Unavailable(f"no response from {self._url.servers} for {path}") from None
         except (KazooException, RuntimeError) as error:
-            raise _converted(error, path) from error
+            raise _convert_error(error, path) from error
         finally:
-            self._asked.discard(future)
+            self._pending.discard(future)
 
     # ---- In kazoo's threads ----------------------------------------------------------
 
@@ -266,62 +266,66 @@ class Session:
         with contextlib.suppress(RuntimeError):  # the loop has been closed
             self._loop.call_soon_threadsafe(callback, *args)
 
-    def _answered(self, future: asyncio.Future[Any], result: Any) -> None:
-        self._post(_settle, future, result.exception, result.value)
+    def _on_response(self, future: asyncio.Future[Any], result: Any) -> None:
+        self._post(_resolve_future, future, result.exception, result.value)
 
     def _state_changed(self, state: str) -> None:
         client = self._client
         session_id = client.client_id[0] if client.client_id is not None else 0
-        seen = _Seen(state, client.client_state, session_id, client.granted_s, client.greeted_s)
-        self._post(self._take, seen)
+        change = _StateChange(
+            state, client.client_state, session_id, client.granted_s, client.greeted_s
+        )
+        self._post(self._apply_state_change, change)
 
     def _watch(self, changed: Callable[[], None]) -> Callable[[object], None]:
         return _Watch(self._post, changed)
 
     # ---- On the loop -----------------------------------------------------------------
 
-    def _take(self, seen: _Seen) -> None:
+    def _apply_state_change(self, change: _StateChange) -> None:
         if self.link is Link.OVER:
             return
-        if seen.state == KazooState.CONNECTED:
-            self._connected(seen)
-        elif seen.state == KazooState.SUSPENDED:
+        if change.state == KazooState.CONNECTED:
+            self._connected(change)
+        elif change.state == KazooState.SUSPENDED:
             self.link = Link.SUSPENDED
             log.warning("zookeeper connection lost", servers=self._url.servers)
             self._notify()
-        elif seen.client_state == KeeperState.AUTH_FAILED:
+        elif change.client_state == KeeperState.AUTH_FAILED:
             self._end("the servers rejected the credentials", Refused)
         else:
             self._end("expired")
 
-    def _connected(self, seen: _Seen) -> None:
-        if self.session_id not in (0, seen.session_id):
+    def _connected(self, change: _StateChange) -> None:
+        if self.session_id not in (0, change.session_id):
             # kazoo has silently opened a new session.
             self._end("expired")
             return
-        self.session_id, self.timeout_s = seen.session_id, seen.timeout_s
-        self.greeted_s = seen.greeted_s
+        self.session_id, self.timeout_s = change.session_id, change.timeout_s
+        self.greeted_s = change.greeted_s
         self.link = Link.CONNECTED
         log.info(
             "zookeeper connected",
             servers=self._url.servers,
-            session=f"{seen.session_id:#x}",
-            timeout_s=seen.timeout_s,
+            session=f"{change.session_id:#x}",
+            timeout_s=change.timeout_s,
         )
         self._notify()
 
-    def _end(self, why: str, kind: type[MesosPyError] = SessionLost) -> None:
+    def _end(self, reason: str, kind: type[MesosPyError] = SessionLost) -> None:
         if self.over is not None:
             return
         self.link = Link.OVER
-        self.over = kind(f"the session with {self._url.servers} has ended: {why}")
-        for future in self._asked:
+        self.over = kind(f"the session with {self._url.servers} has ended: {reason}")
+        for future in self._pending:
             if not future.done():
                 future.set_exception(self.over)
         self._notify()
 
 
-def _settle(future: asyncio.Future[Any], error: BaseException | None, value: object) -> None:
+def _resolve_future(
+    future: asyncio.Future[Any], error: BaseException | None, value: object
+) -> None:
     # kazoo may complete a request twice when the connection drops.
     if future.done():
         return
@@ -348,7 +352,7 @@ class _Watch:
         return hash(self._changed)
 
 
-def _converted(error: Exception, path: str) -> MesosPyError:
+def _convert_error(error: Exception, path: str) -> MesosPyError:
     """Convert a kazoo exception to a MesosPyError."""
     if isinstance(error, NoNodeError):
         return NotFound("zookeeper node", path)
@@ -402,12 +406,12 @@ class _Connection(ConnectionHandler):  # type: ignore[misc]
         if isinstance(request, Connect):
             # A starting server may accept a connection and never respond. kazoo's default timeout
             # would let the session expire.
-            timeout = min(timeout, max(_GREETING_S, timeout / 3))
-        answer = super()._invoke(timeout, request, xid)
+            timeout = min(timeout, max(_MIN_HANDSHAKE_S, timeout / 3))
+        result = super()._invoke(timeout, request, xid)
         if isinstance(request, Connect):
             self.client.greeted_s = sent_s
-            self.client.granted_s = answer[0].time_out / 1000
-        return answer
+            self.client.granted_s = result[0].time_out / 1000
+        return result
 
 
 class _KazooFilter(logging.Filter):

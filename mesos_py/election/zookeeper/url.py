@@ -42,23 +42,23 @@ def is_zookeeper(text: str) -> bool:
 
 def parse_url(text: str, field: str = "zk") -> ZooKeeperUrl:
     """Parse a `zk://` URL. Raises InvalidValue naming `field`, with credentials masked."""
-    shown = hide_credentials(text)
+    masked = hide_credentials(text)
     if not is_zookeeper(text):
-        raise InvalidValue(field, shown, "must be zk://[user:password@]host:port,.../path")
+        raise InvalidValue(field, masked, "must be zk://[user:password@]host:port,.../path")
     rest = text.strip()[len(SCHEME) :]
     # Split at the last "@", because a password may contain any delimiter.
     credentials, at, rest = rest.rpartition("@")
     user, colon, password = credentials.partition(":")
     if at and not (user and colon and password):
-        raise InvalidValue(field, shown, "credentials must be user:password")
+        raise InvalidValue(field, masked, "credentials must be user:password")
     servers, _, path = rest.partition("/")
     hosts: list[Address] = []
     for part in servers.split(","):
-        host = _host(part, field, shown)
+        host = _parse_host(part, field, masked)
         if host in hosts:
-            raise InvalidValue(field, shown, f"names {host} twice")
+            raise InvalidValue(field, masked, f"names {host} twice")
         hosts.append(host)
-    return ZooKeeperUrl(tuple(hosts), _path(path, field, shown), credentials if at else None)
+    return ZooKeeperUrl(tuple(hosts), _parse_path(path, field, masked), credentials if at else None)
 
 
 def hide_credentials(text: str) -> str:
@@ -66,23 +66,23 @@ def hide_credentials(text: str) -> str:
     return re.sub(r"//.*@", "//***@", text.strip(), flags=re.DOTALL)
 
 
-def _host(text: str, field: str, shown: str) -> Address:
+def _parse_host(text: str, field: str, masked: str) -> Address:
     part = text.strip()
     if not part:
-        raise InvalidValue(field, shown, "must name servers, as host:port,host:port")
+        raise InvalidValue(field, masked, "must name servers, as host:port,host:port")
     if not _HAS_PORT.search(part):
         part = f"{part}:{DEFAULT_PORT}"
     try:
         return parse_address(part, field)
     except InvalidValue as error:
-        raise InvalidValue(field, shown, error.reason) from None
+        raise InvalidValue(field, masked, error.reason) from None
 
 
-def _path(text: str, field: str, shown: str) -> str:
+def _parse_path(text: str, field: str, masked: str) -> str:
     path = text.strip().rstrip("/")
     if not path:
-        raise InvalidValue(field, shown, "must end with a path, such as /mesos")
+        raise InvalidValue(field, masked, "must end with a path, such as /mesos")
     for name in path.split("/"):
         if not _NAME.fullmatch(name) or name in (".", ".."):
-            raise InvalidValue(field, shown, f"{name!r} is not a valid path component")
+            raise InvalidValue(field, masked, f"{name!r} is not a valid path component")
     return f"/{path}"

@@ -106,7 +106,7 @@ def test_what_is_kept_is_that_of_the_same_resource_only() -> None:
 
 
 def test_no_more_is_kept_than_the_bound() -> None:
-    kept = jsontext._plan(pb.Resource.DESCRIPTOR, False).kept
+    kept = jsontext._plan(pb.Resource.DESCRIPTOR, False).cache
     assert kept is not None
     for number in range(jsontext.MAX_KEPT + 10):
         text_of(pb.Offer(resources=[pb.Resource(name=f"r{number}")]))

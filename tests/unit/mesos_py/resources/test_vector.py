@@ -376,7 +376,7 @@ def test_the_same_wire_form_is_read_once():
     assert of_wire(scalar("cpus", 0.1), scalar("mem", 32)) is first
     for number in range(1, 3000):
         of_wire(scalar("cpus", number))
-    assert len(resources._seen) <= resources._SEEN_MAX
+    assert len(resources._proto_cache) <= resources._CACHE_MAX_ENTRIES
     again = of_wire(scalar("cpus", 0.1), scalar("mem", 32))
     assert again == first
 

@@ -195,9 +195,9 @@ async def test_no_silence_is_seen_while_the_receiver_holds_the_peer_back():
     peer.holding.clear()
     peer.call.arriving.put_nowait("x")
     await peer.got.wait()
-    peer.conversation._silence_s = 0
+    peer.conversation._idle_timeout_s = 0
     now = asyncio.get_running_loop().time()
-    peer.conversation._look(now)
+    peer.conversation._check_liveness(now)
     assert not running.done()
     peer.holding.set()
     peer.conversation.cut(None)
@@ -209,12 +209,12 @@ async def test_watch_that_comes_late_proves_nothing_since_this_process_was_stopp
     running = asyncio.create_task(peer.ended())
     await asyncio.sleep(0)
     now = asyncio.get_running_loop().time()
-    peer.conversation._heard = now - 5000
-    peer.conversation._look(now - 30)
+    peer.conversation._last_received_s = now - 5000
+    peer.conversation._check_liveness(now - 30)
     await asyncio.sleep(0)
     assert not running.done()
     for _ in range(LOOKS):
-        peer.conversation._look(now)
+        peer.conversation._check_liveness(now)
     assert isinstance(await running, Unavailable)
 
 
@@ -225,9 +225,9 @@ async def test_a_machine_that_stood_still_for_longer_than_the_silence_proves_not
     peer.conversation.expect(2.0)
     now = asyncio.get_running_loop().time()
     # Its last word, and then nothing of the machine ran for 2.3 s.
-    peer.conversation._heard = peer.conversation._since = now - 2.3
-    peer.conversation._look(now - 0.3)
+    peer.conversation._last_received_s = peer.conversation._idle_since_s = now - 2.3
+    peer.conversation._check_liveness(now - 0.3)
     assert peer.call.arriving.empty()  # nobody has cut it
     for _ in range(LOOKS - 1):
-        peer.conversation._look(now)
+        peer.conversation._check_liveness(now)
     assert isinstance(await running, Unavailable)

@@ -422,7 +422,7 @@ class Ending:
 
 
 async def how_it_ended(monkeypatch: pytest.MonkeyPatch, *statuses) -> errors.MesosPyError | None:
-    monkeypatch.setattr(rpc, "_LOOK_S", 0)
+    monkeypatch.setattr(rpc, "_STATUS_POLL_S", 0)
     call: Any = Ending(*statuses)
     try:
         async for _ in rpc.messages(call, "peer:1"):
