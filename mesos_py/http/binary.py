@@ -16,6 +16,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.descriptor import Descriptor, FileDescriptor
 from google.protobuf.message import DecodeError, Message
 
+from mesos_py.base.descriptors import is_repeated, is_required
 from mesos_py.errors import InvalidValue
 from mesos_py.http.presence import REQUIRED
 
@@ -99,14 +100,14 @@ def _needs(descriptor: Descriptor) -> _Needs:
     for field in descriptor.fields:
         message = field.message_type
         if message is None:
-            if field.is_required:
+            if is_required(field):
                 needs.scalars.append((field.name, field.default_value))
         elif message.GetOptions().map_entry:
             value = message.fields_by_name["value"].message_type
             if value is not None and _lacking(value):
                 needs.maps.append(field.name)
         elif _lacking(message):
-            (needs.many if field.is_repeated else needs.one).append(field.name)
+            (needs.many if is_repeated(field) else needs.one).append(field.name)
     return needs
 
 
@@ -123,7 +124,7 @@ def _lacking(descriptor: Descriptor) -> bool:
         for field in each.fields:
             if field.message_type is not None:
                 waiting.append(field.message_type)
-            elif field.is_required:
+            elif is_required(field):
                 return True
     return False
 

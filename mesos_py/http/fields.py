@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
+from mesos_py.base.descriptors import is_repeated
 from mesos_py.http.presence import DEFAULTS, REQUIRED
 
 # Field numbers from here on are mesos-py extensions.
@@ -91,7 +92,7 @@ def _field(of: FieldDescriptor, required: bool) -> Field:
         name=of.name,
         number=of.number,
         type=value.type,
-        repeated=of.is_repeated and key is None,
+        repeated=is_repeated(of) and key is None,
         required=required,
         key=key,
         bounds=_INTEGERS.get(value.type),

@@ -10,6 +10,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from hypothesis import given
 from hypothesis import strategies as st
 
+from mesos_py.base.descriptors import is_repeated
 from mesos_py.http import jsonpb, jsontext
 from mesos_py.http.jsontext import text_of
 from mesos_py.v1 import agent_operator_pb2, executor_pb2, operator_pb2
@@ -64,14 +65,14 @@ def fill(message: Any, chance: random.Random, depth: int) -> None:
                 else:
                     fill(getattr(message, field.name)[key], chance, depth - 1)
         elif inner is not None:
-            if depth > 0 and field.is_repeated:
+            if depth > 0 and is_repeated(field):
                 for _ in range(chance.choice((1, 2))):
                     fill(getattr(message, field.name).add(), chance, depth - 1)
             elif depth > 0:
                 child = getattr(message, field.name)
                 child.SetInParent()
                 fill(child, chance, depth - 1)
-        elif field.is_repeated:
+        elif is_repeated(field):
             getattr(message, field.name).extend(single(field, chance) for _ in range(2))
         else:
             setattr(message, field.name, single(field, chance))
