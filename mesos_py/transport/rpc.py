@@ -436,9 +436,11 @@ def _leader(value: str | bytes) -> str | None:
 
 
 def _classes_by_code(cls: type[errors.MesosPyError]) -> dict[str, type[errors.MesosPyError]]:
-    classes = {cls.code: cls}
+    classes: dict[str, type[errors.MesosPyError]] = {}
     for sub in cls.__subclasses__():
         classes.update(_classes_by_code(sub))
+    # A subclass that inherits this code must not replace its base.
+    classes[cls.code] = cls
     return classes
 
 

@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 
 from mesos_py import errors
 from mesos_py.base.address import Address
+from mesos_py.formats import UnsupportedFormat
 from mesos_py.transport import rpc
 from mesos_py.version import VERSION
 
@@ -86,6 +87,10 @@ def ended(code: grpc.StatusCode, details: str | None = None, *metadata: tuple[st
 def returned(error: BaseException) -> errors.MesosPyError:
     status = rpc.to_status(error)
     return rpc.from_rpc_error(ended(status.code, status.details, *status.metadata), "peer:1")
+
+
+def test_an_inherited_code_decodes_to_the_base_class() -> None:
+    assert rpc._classes_by_code(errors.MesosPyError)[UnsupportedFormat.code] is errors.InvalidValue
 
 
 @pytest.mark.parametrize("error", [*SPECIAL, *PLAIN], ids=repr)
