@@ -13,6 +13,6 @@ else:
 
     def __getattr__(name: str) -> object:
         # `from package import submodule` also lands here, possibly while `flags` is loading.
-        if PathFinder.find_spec(name, __path__) is not None:
+        if PathFinder.find_spec(name, __path__) is not None:  # noqa: F405
             return importlib.import_module(f"{__name__}.{name}")
         return getattr(importlib.import_module(f"{__name__}.flags"), name)

@@ -24,63 +24,63 @@ M = TypeVar("M", bound=Message)
 
 _POOL: Final = descriptor_pool.DescriptorPool()
 _ADDED: Final[set[str]] = set()
-_ADDING: Final = threading.Lock()
+_POOL_LOCK: Final = threading.Lock()
 
 
 def dumps(message: Message) -> bytes:
     """Serialize `message`, including required scalar fields that have their zero value."""
     data = message.SerializeToString()
-    twin = _twin(message.DESCRIPTOR)
-    if not _needs(twin):
+    descriptor = _proto2_descriptor(message.DESCRIPTOR)
+    if not _required_fields(descriptor):
         return data
-    made: Any = message_factory.GetMessageClass(twin)()
-    made.MergeFromString(data)
-    if made.IsInitialized():
+    proto2: Any = message_factory.GetMessageClass(descriptor)()
+    proto2.MergeFromString(data)
+    if proto2.IsInitialized():
         return data
-    _complete(made)
+    _fill_required(proto2)
     # Required submessages have no default and may still be missing.
-    return bytes(made.SerializePartialToString())
+    return bytes(proto2.SerializePartialToString())
 
 
 def loads(kind: type[M], data: bytes, where: str = "body") -> M:
     """Parse a protobuf body. Raises InvalidValue if it is malformed or lacks a required field."""
     try:
         message = kind.FromString(data)
-        made: Any = message_factory.GetMessageClass(_twin(kind.DESCRIPTOR))()
-        made.MergeFromString(data)
+        proto2: Any = message_factory.GetMessageClass(_proto2_descriptor(kind.DESCRIPTOR))()
+        proto2.MergeFromString(data)
     except DecodeError as error:
         reason = f"is not a valid {kind.DESCRIPTOR.name}: {error}"
         raise InvalidValue(where, f"{len(data)} bytes", reason) from None
-    missing = made.FindInitializationErrors()
+    missing = proto2.FindInitializationErrors()
     if missing:
         raise InvalidValue(missing[0], "", "is missing")
     return message
 
 
-def _complete(message: Any) -> None:
-    needs = _needs(message.DESCRIPTOR)
-    made_up = False
-    for name, value in needs.scalars:
+def _fill_required(message: Any) -> None:
+    required = _required_fields(message.DESCRIPTOR)
+    filled = False
+    for name, value in required.scalars:
         if not message.HasField(name):
             setattr(message, name, value)
-            made_up = True
+            filled = True
     # The native check is faster than walking the submessages in Python.
-    if made_up and message.IsInitialized():
+    if filled and message.IsInitialized():
         return
-    for name in needs.one:
+    for name in required.one:
         if message.HasField(name):
             child = getattr(message, name)
             if not child.IsInitialized():
-                _complete(child)
-    for name in needs.many:
+                _fill_required(child)
+    for name in required.many:
         for item in getattr(message, name):
-            _complete(item)
-    for name in needs.maps:
+            _fill_required(item)
+    for name in required.maps:
         for item in getattr(message, name).values():
-            _complete(item)
+            _fill_required(item)
 
 
-class _Needs:
+class _RequiredFields:
     """The fields of a message type that may need default values filled in."""
 
     def __init__(self) -> None:
@@ -95,35 +95,35 @@ class _Needs:
 
 
 @cache
-def _needs(descriptor: Descriptor) -> _Needs:
-    needs = _Needs()
+def _required_fields(descriptor: Descriptor) -> _RequiredFields:
+    required = _RequiredFields()
     for field in descriptor.fields:
         message = field.message_type
         if message is None:
             if is_required(field):
-                needs.scalars.append((field.name, field.default_value))
+                required.scalars.append((field.name, field.default_value))
         elif message.GetOptions().map_entry:
             value = message.fields_by_name["value"].message_type
-            if value is not None and _lacking(value):
-                needs.maps.append(field.name)
-        elif _lacking(message):
-            (needs.many if is_repeated(field) else needs.one).append(field.name)
-    return needs
+            if value is not None and _has_required_scalar(value):
+                required.maps.append(field.name)
+        elif _has_required_scalar(message):
+            (required.many if is_repeated(field) else required.one).append(field.name)
+    return required
 
 
 @cache
-def _lacking(descriptor: Descriptor) -> bool:
+def _has_required_scalar(descriptor: Descriptor) -> bool:
     """Return whether this message type or a nested one has a required scalar."""
     seen: set[Descriptor] = set()
-    waiting = [descriptor]
-    while waiting:
-        each = waiting.pop()
+    stack = [descriptor]
+    while stack:
+        each = stack.pop()
         if each in seen:
             continue
         seen.add(each)
         for field in each.fields:
             if field.message_type is not None:
-                waiting.append(field.message_type)
+                stack.append(field.message_type)
             elif is_required(field):
                 return True
     return False
@@ -133,9 +133,9 @@ def _lacking(descriptor: Descriptor) -> bool:
 
 
 @cache
-def _twin(descriptor: Descriptor) -> Descriptor:
+def _proto2_descriptor(descriptor: Descriptor) -> Descriptor:
     # Worker threads also serialize messages.
-    with _ADDING:
+    with _POOL_LOCK:
         _add(descriptor.file)
     return _POOL.FindMessageTypeByName(descriptor.full_name)
 
@@ -159,16 +159,18 @@ def _as_proto2(messages: Iterable[descriptor_pb2.DescriptorProto], prefix: str) 
     for message in messages:
         required = REQUIRED.get(prefix + message.name, ())
         # The synthetic oneofs of proto3 `optional` come last, so other indexes stay valid.
-        alone = {f.oneof_index for f in message.field if f.proto3_optional}
+        synthetic = {f.oneof_index for f in message.field if f.proto3_optional}
         for field in message.field:
             if field.proto3_optional:
                 field.ClearField("proto3_optional")
                 field.ClearField("oneof_index")
             if field.name in required:
                 field.label = descriptor_pb2.FieldDescriptorProto.LABEL_REQUIRED
-        kept = [each for at, each in enumerate(message.oneof_decl) if at not in alone]
+        real_oneofs = [
+            each for index, each in enumerate(message.oneof_decl) if index not in synthetic
+        ]
         del message.oneof_decl[:]
-        message.oneof_decl.extend(kept)
+        message.oneof_decl.extend(real_oneofs)
         _as_proto2(message.nested_type, f"{prefix}{message.name}.")
 
 

@@ -53,46 +53,46 @@ class Fields:
     written: tuple[tuple[Field, Any], ...] = ()
 
 
-_KNOWN: Final[dict[Descriptor, Fields]] = {}
+_CACHE: Final[dict[Descriptor, Fields]] = {}
 
 
 def fields_of(descriptor: Any) -> Fields:
     """Return the cached field metadata for a message descriptor."""
-    known = _KNOWN.get(descriptor)
-    if known is None:
-        known = _KNOWN[descriptor] = _gathered(descriptor)
-    return known
+    cached = _CACHE.get(descriptor)
+    if cached is None:
+        cached = _CACHE[descriptor] = _collect_fields(descriptor)
+    return cached
 
 
-def _gathered(descriptor: Descriptor) -> Fields:
+def _collect_fields(descriptor: Descriptor) -> Fields:
     required = REQUIRED.get(descriptor.full_name, ())
     defaults = DEFAULTS.get(descriptor.full_name, {})
     fields = Fields()
     written: list[tuple[Field, Any]] = []
     for each in descriptor.fields:
-        made = _field(each, each.name in required)
-        fields.by_name[made.name] = fields.by_number[made.number] = made
-        if made.name in defaults:
-            written.append((made, _value(made, defaults[made.name])))
-        elif made.required and made.message is None:
-            written.append((made, each.default_value))
+        info = _field(each, each.name in required)
+        fields.by_name[info.name] = fields.by_number[info.number] = info
+        if info.name in defaults:
+            written.append((info, _parse_default(info, defaults[info.name])))
+        elif info.required and info.message is None:
+            written.append((info, each.default_value))
     fields.required = tuple(name for name in required if name in fields.by_name)
     fields.written = tuple(written)
     return fields
 
 
-def _field(of: FieldDescriptor, required: bool) -> Field:
-    key, value = None, of
-    message = of.message_type
+def _field(descriptor: FieldDescriptor, required: bool) -> Field:
+    key, value = None, descriptor
+    message = descriptor.message_type
     if message is not None and message.GetOptions().map_entry:
-        key = _key(message.fields_by_name["key"])
+        key = _key_parser(message.fields_by_name["key"])
         value = message.fields_by_name["value"]
     enum = value.enum_type
     return Field(
-        name=of.name,
-        number=of.number,
+        name=descriptor.name,
+        number=descriptor.number,
         type=value.type,
-        repeated=is_repeated(of) and key is None,
+        repeated=is_repeated(descriptor) and key is None,
         required=required,
         key=key,
         bounds=_INTEGERS.get(value.type),
@@ -102,17 +102,17 @@ def _field(of: FieldDescriptor, required: bool) -> Field:
     )
 
 
-def _key(of: FieldDescriptor) -> Callable[[str], Any]:
-    return str if of.type == FieldDescriptor.TYPE_STRING else int
+def _key_parser(descriptor: FieldDescriptor) -> Callable[[str], Any]:
+    return str if descriptor.type == FieldDescriptor.TYPE_STRING else int
 
 
-def _value(of: Field, text: str) -> Any:
+def _parse_default(info: Field, text: str) -> Any:
     """Convert a default from `presence.DEFAULTS` to the field's type."""
-    if of.type == FieldDescriptor.TYPE_BOOL:
+    if info.type == FieldDescriptor.TYPE_BOOL:
         return text == "true"
-    if of.type == FieldDescriptor.TYPE_ENUM:
-        return of.enum_numbers[text]
-    return int(text) if of.bounds is not None else float(text)
+    if info.type == FieldDescriptor.TYPE_ENUM:
+        return info.enum_numbers[text]
+    return int(text) if info.bounds is not None else float(text)
 
 
 __all__ = ["OURS", "Field", "Fields", "fields_of"]

@@ -54,27 +54,35 @@ class BookedCluster:
         self.offers: dict[str, list[Tenant]] = {}
 
     def free(self, agent_id: str) -> Resources:
+        """Return the agent's resources that no grant holds."""
         return self._free.get(agent_id, EMPTY)
 
     def held(self, framework_id: str, role: str) -> Mapping[str, int]:
+        """Return the scalars that a framework holds in one role, in thousandths."""
         return self._by_pair.get((framework_id, role), {})
 
     def held_by_role(self, role: str) -> Mapping[str, int]:
+        """Return the scalars held in a role, in thousandths."""
         return self._by_role.get(role, {})
 
     def held_under(self, role: str) -> Mapping[str, int]:
+        """Return the scalars held in a role and its descendants, in thousandths."""
         return self._under.get(role, {})
 
     def held_for_long(self, agent_id: str) -> Mapping[str, int]:
+        """Return the scalars held on an agent, excluding short-task grants."""
         return self._long.get(agent_id, {})
 
     def tenants(self, agent_id: str) -> Sequence[Tenant]:
+        """Return the revocable tasks that the test put in `tasks` for this agent."""
         return self.tasks.get(agent_id, ())
 
     def on_offer(self, agent_id: str) -> Sequence[Tenant]:
+        """Return the offers that the test put in `offers` for this agent."""
         return self.offers.get(agent_id, ())
 
     def cluster_total(self) -> Mapping[str, int]:
+        """Return the capacity of all agents, in thousandths."""
         return self._cluster
 
     def add_agent(self, agent_id: str, total: Resources) -> None:
@@ -542,4 +550,5 @@ class RaisingConstraint(Constraint):
     """A constraint that always raises, for testing fault isolation."""
 
     def allows(self, host: Host) -> bool:
+        """Raise RuntimeError for any host."""
         raise RuntimeError("constraint failed")
