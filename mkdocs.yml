@@ -21,7 +21,7 @@ plugins:
         python:
           paths: [.]
           options:
-            docstring_style: null
+            docstring_style: google
             # Omit private names and protobuf boilerplate.
             filters: ["!^_", "!_FIELD_NUMBER$", "!^(DESCRIPTOR|HasField|ClearField|WhichOneof)$"]
             inherited_members: true
