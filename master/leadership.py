@@ -163,7 +163,7 @@ class Leadership:
             term.end(NotLeader(None))
             self.term = self.registrar = None
             await registrar.stop()
-            log.info("no longer leading", **who, monotonic_s=time.monotonic())
+            log.info("not leading any more", **who, monotonic_s=time.monotonic())
 
 
 def _raise_epoch_above(term: Term, registrar: Registrar, seen: int) -> None:

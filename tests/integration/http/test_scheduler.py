@@ -40,10 +40,15 @@ async def test_another_method_is_refused_whatever_comes_with_it(method: str, pat
         ({}, b"{", 400, "Content-Type: is missing"),
         ({"Content-Type": "text/plain"}, b"{", 415, "Content-Type: 'text/plain'"),
         ({"Content-Type": "application/json; charset=utf-8"}, b"{}", 415, "charset"),
-        ({"Content-Type": "application/json", "Accept": "text/html"}, b"{", 400, "is no JSON"),
+        (
+            {"Content-Type": "application/json", "Accept": "text/html"},
+            b"{",
+            400,
+            "is not valid JSON",
+        ),
         ({"Content-Type": "application/json", "Accept": "text/html"}, b"{}", 400, "type: "),
-        ({"Content-Type": "application/json"}, b'{"type":1}', 400, "type: 1: must be the name"),
-        ({"Content-Type": "application/x-protobuf"}, b"{}", 400, "is no Call"),
+        ({"Content-Type": "application/json"}, b'{"type":1}', 400, "type: 1: must be an enum name"),
+        ({"Content-Type": "application/x-protobuf"}, b"{}", 400, "is not a valid Call"),
         ({"Content-Type": "application/x-protobuf"}, b"", 400, "type: "),
         ({"Content-Type": "application/json"}, b'{"type":"UNKNOWN"}', 400, "framework_id: "),
         (
@@ -70,7 +75,7 @@ async def test_the_first_fault_counts(
     ("headers", "more", "status", "says"),
     [
         ({"Accept": "text/html"}, {}, 406, "Accept: 'text/html'"),
-        ({"Mesos_Stream_Id": "x"}, {}, 400, "Mesos-Stream-Id: 'x': must not come"),
+        ({"Mesos_Stream_Id": "x"}, {}, 400, "Mesos-Stream-Id: 'x': must not be sent"),
         ({}, {"framework_id": F}, 400, "framework_id: 'nobody': differs"),
     ],
 )
@@ -216,7 +221,7 @@ async def test_a_body_of_several_hundred_kilobytes_in_chunks() -> None:
 async def test_a_body_over_the_bound_is_refused() -> None:
     async with serving(http_max_body=2000) as master, master.client() as client:
         head, body = await client.ask({**SUBSCRIBE, "padding": "x" * 2000})
-    assert (head.status, body) == (413, b"body: allowed are 2000 bytes\n")
+    assert (head.status, body) == (413, b"body: exceeds the limit of 2000 bytes\n")
 
 
 async def test_json_is_the_default() -> None:

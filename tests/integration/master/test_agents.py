@@ -143,7 +143,7 @@ def test_a_way_that_swallows_everything_is_noticed_by_both_ends(tmp_path):
             way.block()
             framework.status(running.task_id.value, TASK_UNREACHABLE)
             (agent,) = cluster.agents
-            until(lambda: "silence from" in agent.log)
+            until(lambda: "no messages from" in agent.log)
             way.restore()
             framework.status(running.task_id.value, TASK_RUNNING, back)
             assert not gone(pid_of(running))

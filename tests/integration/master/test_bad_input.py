@@ -121,7 +121,7 @@ def test_offers_of_two_agents_are_not_merged(framework):
 def test_a_call_over_the_limit_of_a_message_is_refused_and_the_link_stays(framework):
     offer = framework.offer("a")
     task = framework.task("true", offer, labels={"large": "x" * rpc.MAX_MESSAGE_BYTES})
-    with pytest.raises(TooLarge, match="at most"):
+    with pytest.raises(TooLarge, match="the message limit is"):
         framework.driver.launch_tasks(offer, task)
     framework.driver.launch_tasks(offer, framework.task("exec sleep 600", offer, task_id="good"))
     framework.status("good", TASK_RUNNING)
@@ -246,7 +246,7 @@ BAD_TASKS: dict[str, tuple[Callable[[TaskInfo], object], str, str]] = {
     "too much in all": (
         lambda t: t.labels.labels.add(key="large", value="x" * (5 << 20)),
         "",
-        "at most 4194304",
+        "the limit is 4194304",
     ),
     "executor without command": (executor_only(command=None), "executor.command", "''"),
     "executor without id": (

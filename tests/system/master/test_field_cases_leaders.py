@@ -44,7 +44,7 @@ def works_on(cluster: ChaosCluster, since_s: float) -> None:
 
 def gave_up(master: HostDaemon) -> int:
     """How many leaderships it has ended by itself."""
-    return master.log.count("no longer leading")
+    return master.log.count("not leading any more")
 
 
 def has_given_up(master: HostDaemon, before: int) -> bool:
@@ -74,10 +74,10 @@ def test_a_leader_that_loses_zookeeper_stops_before_another_one_can_lead(tmp_pat
         assert cluster.offers_between(cut_s + SESSION_S, begun_s) == []
         assert old.alive
         cluster.sleep(SESSION_S)
-        stood = old.log.count("standing for election")
+        stood = old.log.count("entered the leader election")
         cluster.wires.remove(blocked)
         healed_s = boottime_s()
-        cluster.wait_until(lambda: old.log.count("standing for election") > stood)
+        cluster.wait_until(lambda: old.log.count("entered the leader election") > stood)
         works_on(cluster, healed_s)
         assert untouched(cluster)
         cluster.prove()

@@ -103,7 +103,7 @@ def test_a_leader_that_stood_still_is_followed_by_another_and_does_nothing_when_
         framework.wait_for("reregistered")
         works(framework)
         old.resume()
-        until(lambda: "no longer leading" in old.log)
+        until(lambda: "not leading any more" in old.log)
         assert masters.leader() is not old
         works(framework)
         still_there(masters, framework, running)
@@ -117,8 +117,8 @@ def test_without_zookeeper_nothing_is_decided_and_afterwards_all_goes_on(masters
         running = long_tasks(framework, "a")
         leader = masters.leader()
         masters.zookeeper.kill()
-        until(lambda: "leadership in doubt" in leader.log or "no longer leading" in leader.log)
-        until(lambda: "no longer leading" in leader.log)
+        until(lambda: "leadership in doubt" in leader.log or "not leading any more" in leader.log)
+        until(lambda: "not leading any more" in leader.log)
         assert masters.leaders() == []
         masters.zookeeper.start()
         masters.wait_for_leader()

@@ -111,7 +111,7 @@ async def test_with_credentials_others_read_and_do_not_write(zk, path, admin) ->
         acl, _ = admin.get_acls(f"{path}{SUFFIX}/{below}")
         assert {(each.id.scheme, each.perms) for each in acl} == {("digest", 31), ("world", 1)}
     async with opened(zk.url(path)) as stranger:
-        with pytest.raises(Refused, match="refuses access"):
+        with pytest.raises(Refused, match="denied access"):
             await stranger.claim()
     assert await stored(zk.url(path, "us:secret")) == {"agent/1": b"a"}
 
@@ -307,7 +307,7 @@ async def test_a_leader_that_was_cut_off_changes_nothing_afterwards(zk, path) ->
             claimed = await new.claim()
             await new.write([{"agent/2": b"new"}])
             way.restore()
-            with pytest.raises(Refused, match="the leadership of epoch 1 is over: epoch 2"):
+            with pytest.raises(Refused, match="leader epoch 1 was superseded by epoch 2"):
                 await late
     assert claimed.records["agent/1"] in (b"old", b"late")
     assert await stored(zk.url(path)) == claimed.records | {"agent/2": b"new"}

@@ -163,7 +163,7 @@ def test_a_broken_record_is_told():
     h.agent("a")
     (skip,) = told(h)
     assert skip.code == "error"
-    assert "it burst" in skip.message
+    assert "constraint failed" in skip.message
     assert h.allocator.failures() == {}
 
 

@@ -166,7 +166,7 @@ async def test_volumes_come_and_go_by_forms(master):
     assert (made["scalar"]["value"], made["disk"]) == (10.0, a_volume()["disk"])
     assert row["reserved_resources"]["ads"]["disk"] == 30.0
     status, why = await change(master, "/create-volumes", **form)
-    assert (status, "has a volume of that id there already" in why) == (400, True)
+    assert (status, "already has a volume with this id" in why) == (400, True)
     much = {**form, "volumes": json.dumps([a_volume(50, "v2")])}
     assert (await change(master, "/create-volumes", **much))[0] == 409
     assert await change(master, "/master/destroy-volumes", **form) == (202, "")
@@ -182,7 +182,7 @@ async def test_volumes_come_and_go_by_forms(master):
         ({"slaveId": "{agent}", "resources": "[]"}, "volumes: '': is missing"),
         ({"slaveId": "{agent}", "volumes": "x"}, "volumes.*is not valid JSON"),
         ({"slaveId": "{agent}", "volumes": "[]"}, "volumes: '': must not be empty"),
-        ({"slaveId": "{agent}", "volumes": json.dumps([mine(1)])}, "is no persistent volume"),
+        ({"slaveId": "{agent}", "volumes": json.dumps([mine(1)])}, "is not a persistent volume"),
         ({"slaveId": "nobody", "volumes": json.dumps([a_volume()])}, "agent 'nobody'"),
     ],
 )

@@ -82,9 +82,9 @@ def test_offers_of_something_else_stay(world, agent):
 @pytest.mark.parametrize(
     ("operation", "error", "why"),
     [
-        (create(MADE), InvalidValue, "has a volume of that id there already"),
-        (create(volume(by("ops"), 1)), InvalidValue, "has a volume of that id there already"),
-        (create(volume(OPS, 1, principal="x")), InvalidValue, "of that id there already"),
+        (create(MADE), InvalidValue, "already has a volume with this id"),
+        (create(volume(by("ops"), 1)), InvalidValue, "already has a volume with this id"),
+        (create(volume(OPS, 1, principal="x")), InvalidValue, "already has a volume"),
         (
             create(volume(OPS, 70, "v2")),
             Conflict,

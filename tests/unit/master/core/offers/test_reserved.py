@@ -147,7 +147,7 @@ def test_needs_and_policies_are_of_what_is_not_reserved(world):
     asked = sched.Call.Request(requests=[pb.Request(resources=amount("cpus(ads):1").to_proto())])
     framework.call(type=sched.Call.REQUEST, request=asked)
     (refused,) = framework.refusals()
-    assert "cannot be named here" in refused.message
+    assert "are not allowed here" in refused.message
 
 
 def test_what_is_reserved_for_a_role_counts_in_its_quota_once(world):

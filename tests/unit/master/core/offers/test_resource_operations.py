@@ -118,7 +118,7 @@ def test_labels_and_principals_keep_reservations_apart(world, agent, framework):
     other = amount(by("ads", "alice", {"a": "2"}), cpus=1)
     framework.accept([again], [unreserve(other)])
     (refused,) = framework.refusals()
-    assert "wanted" in refused.message
+    assert "requested" in refused.message
 
 
 def test_labels_count_in_any_order(agent, framework):
@@ -189,15 +189,15 @@ def refined(*pairs):
         (reserve(amount(by("web", "alice"), cpus=1)), "the offers are for role ads"),
         (reserve(amount(by("ads", "bob"), cpus=1)), "must be the framework's principal"),
         (reserve(amount(by("ads"), cpus=1)), "must be the framework's principal"),
-        (reserve(amount(ADS, cpus=5)), "5 wanted, 4 there"),
-        (unreserve(amount(ADS, cpus=1)), "1 wanted, 0 there"),
+        (reserve(amount(ADS, cpus=5)), "5 requested, 4 available"),
+        (unreserve(amount(ADS, cpus=1)), "1 requested, 0 available"),
         (reserve(TWO, source=amount(cpus=2)), "is for operators only"),
         (Operation(type=Operation.RESERVE), "is missing"),
         (reserve(EMPTY), "must not be empty"),
         (unreserve(EMPTY), "must not be empty"),
         (Operation(type=Operation.CREATE), "is missing"),
         (Operation(type=Operation.CREATE_DISK), "is not supported by this master"),
-        (reserve(amount(ADS, ports=(5, 11))), "wanted"),
+        (reserve(amount(ADS, ports=(5, 11))), "requested"),
     ],
 )
 def test_what_cannot_be_is_refused_and_the_rest_goes_on(world, agent, framework, operation, why):
@@ -316,7 +316,7 @@ def test_what_an_agent_has_to_say_of_reservations_is_bounded(monkeypatch, agent,
     framework.accept([offer], [reserve(amount(ADS, cpus=1)), reserve(wordy), unreserve(TWO)])
     first, second = framework.refusals()
     assert "the limit is 250" in first.message
-    assert "2 wanted, 1 there" in second.message
+    assert "2 requested, 1 available" in second.message
     assert len(ordered(agent)) == 1
 
 
@@ -443,4 +443,4 @@ def test_what_an_agent_names_as_reserved_must_be_there(world):
         for event in agent.register(reserved=amount(by("ads"), cpus=5).to_proto())
         if event.type == agent_pb2.Event.REFUSED
     ]
-    assert "5 wanted, 4 there" in refused.message
+    assert "5 requested, 4 available" in refused.message

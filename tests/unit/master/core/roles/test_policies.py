@@ -160,7 +160,7 @@ def test_the_flags_of_this_master_hold_where_operators_say_nothing(scene):
         ),
         (
             change("web", guarantee={"gpus": 0.5}),
-            "changes[web].policy.guarantees.gpus: 0.5: must be a whole number",
+            "changes[web].policy.guarantees.gpus: 0.5: must be an integer",
         ),
         (
             change("web", need_limit={"cpus": float("nan")}),
@@ -168,7 +168,7 @@ def test_the_flags_of_this_master_hold_where_operators_say_nothing(scene):
         ),
         (
             change("web", limit={"c:d": 1}),
-            "changes[web].policy.limits.name: 'c:d': is no resource name",
+            "changes[web].policy.limits.name: 'c:d': is not a valid resource name",
         ),
         (
             change("web", guarantee={"cpus": 2}, limit={"cpus": 1}),

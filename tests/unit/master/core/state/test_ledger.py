@@ -83,7 +83,7 @@ def test_two_frameworks_of_one_role_are_summed_up_by_the_role(ledger):
 
 def test_what_is_not_free_cannot_be_offered(ledger):
     ledger.offer("a", "o1", "f", "*", Resources.of(cpus=3))
-    with pytest.raises(InsufficientResources, match="cpus: 2 wanted, 1 there"):
+    with pytest.raises(InsufficientResources, match="cpus: 2 requested, 1 available"):
         ledger.offer("a", "o2", "g", "*", Resources.of(cpus=2))
     assert ledger.free("a").scalar("cpus") == 1
 
