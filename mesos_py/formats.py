@@ -12,8 +12,6 @@ FORMAT_KEY: Final = "format"
 class UnsupportedFormat(InvalidValue):
     """The data has a format version that this release cannot read. Leave the file unchanged."""
 
-    code = "unsupported-format"
-
 
 def check_format(source: object, version: object, supported: int = 1) -> int:
     """Return `version`, or raise UnsupportedFormat naming `source` (a path or description)."""
