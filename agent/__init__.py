@@ -1,1 +1,1 @@
-"""The agent: offers what its machine has and runs tasks there."""
+"""The agent daemon, which advertises its host's resources and runs tasks on them."""

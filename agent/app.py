@@ -1,4 +1,4 @@
-"""The agent daemon: wiring, start and end."""
+"""The agent daemon: wiring, start-up and shutdown."""
 
 from __future__ import annotations
 
@@ -69,32 +69,31 @@ if TYPE_CHECKING:
 
 log = logs.get("agent")
 
-# At the end: how long to wait for the last updates to be acknowledged, and for the
-# master to hear that this agent leaves.
+# Shutdown timeouts for the last status acknowledgements and for sending UNREGISTER.
 LAST_ACKS_S: Final = 2.0
 LAST_WORDS_S: Final = 3.0
 
 
 class AgentDaemon:
-    """One agent, from start to stop.  Made on the event loop that it runs on."""
+    """Lifecycle of one agent. Must be created on the event loop that runs it."""
 
     def __init__(self, flags: AgentFlags) -> None:
         self.flags = flags
         self.work_dir = flags.work_dir.absolute()
         self.port = 0
-        # Done when nothing runs any more; with an error when that was nobody's wish.
+        # Resolved when the daemon should exit. `close` raises the failure, if any.
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._failure: MesosPyError | None = None
         self._created = SystemClock().now()
         self._recovery = Recovery()
         self._asked = 0
-        # The tasks go on without this process.
+        # Whether to leave tasks running on exit.
         self._leaving = False
-        # Nothing runs any more, and this agent is not to come back.
+        # Whether all tasks have exited and the agent id should be discarded.
         self._over = False
         self._started = False
         self._agent_id = ""
-        # Whether the port file is there: the agent has registered since it was started.
+        # Whether the agent has registered, and written its port file, since it started.
         self._shown = False
         self._registered = asyncio.Event()
         self._resources = Resources()
@@ -105,9 +104,9 @@ class AgentDaemon:
         self._docker: DockerLauncher | None = None
 
     async def start(self) -> None:
-        """Lock, bind, wire, and begin to look for the master.
+        """Lock the work directory, bind the ports, recover and start connecting to the master.
 
-        Raises Conflict, PortInUse and InvalidValue, having left nothing behind.
+        Raises Conflict, PortInUse or InvalidValue, after releasing everything acquired so far.
         """
         flags = self.flags
         told_ip = _told_ip(flags)
@@ -115,7 +114,7 @@ class AgentDaemon:
         domain = parse_domain(flags.domain) if flags.domain is not None else None
         isolation.resolve(flags.isolation)
         if flags.enforce_container_disk_quota and "disk" not in flags.isolation:
-            reason = "nothing is measured without --isolation disk"
+            reason = "requires --isolation disk"
             raise InvalidValue("enforce-container-disk-quota", "true", reason)
         containerizers.check(flags.containerizers)
         detector = parse_master(flags.master, session_timeout_s=flags.zk_session_timeout_s)
@@ -192,7 +191,7 @@ class AgentDaemon:
         shell.wire(link, router, executors, files, prober, nested, volumes)
         docker_saved, others = containerizers.split(saved, flags.containerizers)
         if self._docker is not None:
-            # An agent that comes back has other tasks to see to, and waits for dockerd.
+            # A recovering agent has other tasks to manage, so it starts even without dockerd.
             await self._docker.start(required=not self._agent_id)
         await launcher.start(others)
         keeper.keep(core.state.containers)
@@ -271,13 +270,13 @@ class AgentDaemon:
     def _core(
         self, settings: Settings, info: pb.AgentInfo, metrics: Metrics
     ) -> tuple[AgentCore, list[SavedContainer], VolumeKeeper]:
-        """It goes on from the checkpoint; the containers of the earlier run to look for."""
+        """Restore the core. Return it with the containers to recover and the volume manager."""
         store = VolumeStore(settings.work_dir)
         core = AgentCore(settings, info, RandomIds(), store)
         saved = self._restored(core, info, store)
         eraser = Eraser(store, metrics)
         if store.used:
-            # What the earlier run did not come to.
+            # Finish deletions that the previous run left incomplete.
             eraser.erase()
         return core, saved, VolumeKeeper(VolumeLinks(settings.work_dir), eraser)
 
@@ -290,7 +289,7 @@ class AgentDaemon:
             log.error("damaged record", record=text)
         self._recovery.errors = len(restored.damaged)
         for place in store.recover(*core.saved_volumes()):
-            log.warning("no volume is known for what is there; it is left alone", path=place)
+            log.warning("ignoring path that belongs to no known volume", path=place)
         if restored.info is None:
             return []
         self._agent_id = restored.info.id.value
@@ -305,7 +304,7 @@ class AgentDaemon:
 
     async def _end_launcher(self, launcher: Launcher) -> None:
         if not self._started and not self._asked and self.flags.tasks_on_exit == "keep":
-            self._leaving = True  # a start that fails is no reason to end what goes on
+            self._leaving = True  # a failed start must not kill running tasks
         if self._docker is not None:
             await (self._docker.leave() if self._leaving else self._docker.close())
         if self._leaving:
@@ -313,20 +312,22 @@ class AgentDaemon:
             return
         await launcher.close()
         if self._asked:
-            # Nothing is left that anybody could ask for.
+            # No tasks remain to recover.
             self._over = True
 
     def _end_checkpoint(self) -> None:
-        """When nobody writes any more."""
+        """Close the checkpoint, discarding the agent id after a full shutdown."""
         if not self._over:
             self._checkpoint.close()
             return
         try:
             self._checkpoint.end()
         except CheckpointUnwritable as error:
-            log.error("checkpoint cannot be written; the next start is the same agent", error=error)
+            log.error(
+                "checkpoint cannot be written; the next start reuses the agent id", error=error
+            )
 
-    # ---- What the shell tells (ShellEvents) -----------------------------------------
+    # --- ShellEvents -----------------------------------------------------------------------------
 
     def registered(self, agent_id: str) -> None:
         if self._shown or not agent_id:
@@ -367,43 +368,45 @@ class AgentDaemon:
             self.ended.set_result(None)
 
     def sent_away(self, reason: str) -> None:
-        """The id stays in the checkpoint, so that a supervisor that starts the agent again
-        does not make it a new one: who wants that forgets this one (`--recover cleanup`).
+        """Exit with an error because the master shut this agent down.
+
+        The id stays in the checkpoint, so that a supervisor's restart does not rejoin the cluster
+        as a new agent. That takes an explicit `--recover cleanup`.
         """
         if self._failure is None:
-            text = f"the master has sent this agent away: {reason}; its tasks have ended"
-            self._failure = Refused(f"{text} (`--recover cleanup` makes it a new agent)")
-            log.error("agent must end", error=self._failure)
+            text = f"the master shut down this agent: {reason}; its tasks have ended"
+            self._failure = Refused(f"{text} (run `--recover cleanup` to start as a new agent)")
+            log.error("agent must exit", error=self._failure)
         self._leaving = True
         if not self.ended.done():
             self.ended.set_result(None)
 
     def _link_ended(self, linking: asyncio.Task[None]) -> None:
         if not linking.cancelled() and (error := linking.exception()) is not None:
-            log.error("link to the master broke", error=error)
+            log.error("master link failed", error=error)
             self._fail(InternalError(f"link to the master: {type(error).__name__}: {error}"))
 
     def _fail(self, error: MesosPyError) -> None:
-        """The agent cannot go on: its tasks end, and then it does, with `error`."""
+        """Exit because of a fatal error, which `close` then raises."""
         if self._failure is None:
-            log.error("agent must end", error=error)
+            log.error("agent must exit", error=error)
             self._failure = error
             self.end()
 
-    # ---- The end ----------------------------------------------------------------------
+    # --- Shutdown --------------------------------------------------------------------------------
 
     def end(self) -> None:
-        """As `--tasks-on-exit` says: leave the tasks to the next run, or stop."""
+        """Exit, keeping or killing the tasks according to `--tasks-on-exit`."""
         if self.flags.tasks_on_exit == "end" or self._asked:
             self.stop()
             return
         self._leaving = True
-        log.info("agent leaving, tasks go on")
+        log.info("agent exiting; tasks keep running")
         if not self.ended.done():
             self.ended.set_result(None)
 
     def stop(self) -> None:
-        """End all tasks with their grace, then the agent; asked twice: at once."""
+        """Kill all tasks gracefully, then exit. A second call skips the grace period."""
         self._asked += 1
         if self._shell is None:
             if not self.ended.done():
@@ -413,7 +416,7 @@ class AgentDaemon:
         self._shell.stop(at_once=self._asked > 1)
 
     async def close(self) -> None:
-        """Tell the master, and leave nothing running.  Raises what made the agent end."""
+        """Unregister after a graceful stop and release all resources. Raise any fatal error."""
         if self._leaving:
             if self._shell is not None:
                 self._shell.close()
@@ -435,7 +438,7 @@ async def _cancelled(task: asyncio.Task[None]) -> None:
 
 
 def _files_url(info: pb.AgentInfo) -> str:
-    """Where others can read what is in sandboxes."""
+    """Return the advertised base URL for sandbox files."""
     return f"http://{Address(info.ip or info.hostname, info.http_port)}/files"
 
 
@@ -445,24 +448,24 @@ def _backoff(flags: AgentFlags) -> Backoff:
 
 
 def _told_ip(flags: AgentFlags) -> str | None:
-    """The address that the master is told; None: it goes by the host name.
+    """Return the IP address to advertise, or None to use the hostname.
 
-    Raises InvalidValue naming the flag.
+    Raises InvalidValue for an invalid `--ip` or `--advertise-ip`.
     """
     for name, text in (("ip", flags.ip), ("advertise-ip", flags.advertise_ip)):
         try:
             address = ipaddress.ip_address(text) if text is not None else None
         except ValueError:
-            raise InvalidValue(name, text, "is no IP address") from None
+            raise InvalidValue(name, text, "is not a valid IP address") from None
         if name == "advertise-ip" and address is not None and address.is_unspecified:
-            raise InvalidValue(name, text, "is no address that others could reach")
+            raise InvalidValue(name, text, "must not be a wildcard address")
     if flags.advertise_ip is not None:
         return flags.advertise_ip
     return None if ipaddress.ip_address(flags.ip).is_unspecified else flags.ip
 
 
 async def serve(flags: AgentFlags) -> None:
-    """Run an agent until SIGTERM, SIGINT or SIGUSR1, or until it may not go on (MesosPyError)."""
+    """Run an agent until SIGTERM, SIGINT or SIGUSR1. Raise MesosPyError on a fatal error."""
     if flags.recover in ("cleanup", "forget"):
         all_flags = dataclasses.asdict(flags)
         await cleanup.clean_up(
@@ -482,4 +485,4 @@ async def serve(flags: AgentFlags) -> None:
         await daemon.ended
     finally:
         await daemon.close()
-    log.info("agent ended", pid=os.getpid())
+    log.info("agent exited", pid=os.getpid())

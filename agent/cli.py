@@ -1,4 +1,4 @@
-"""`mesos-py agent`."""
+"""The `mesos-py agent` command."""
 
 from __future__ import annotations
 
@@ -36,11 +36,13 @@ _NEEDS: Final = {
 @click.command("agent", cls=mesos_compat.MesosCommand, short_help="Run an agent.")
 @config.click_options(AgentFlags, ENV_PREFIX)
 def command(**options: Any) -> None:
-    """Run an agent: it offers what this machine has and runs tasks here.
+    """Run an agent, which advertises this host's resources and runs tasks on them.
 
-    Ends on SIGTERM or SIGINT, after its tasks; asked a second time, at once.  Exit
-    codes: 0 ended as asked; 1 the work directory or port is taken, or the master will
-    never take this agent; 2 a flag is wrong; 70 a bug.
+    On SIGTERM, the agent exits and handles tasks according to --tasks-on-exit. SIGINT or SIGUSR1
+    kills the tasks first; a second signal skips their grace period.
+
+    Exit codes: 0 clean shutdown; 1 work directory or port in use, or permanently refused by the
+    master; 2 invalid flag; 70 internal error.
     """
     warnings: list[str] = []
     flags, useless = mesos_compat.from_command(

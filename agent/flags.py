@@ -1,4 +1,4 @@
-"""What `mesos-py agent` can be told."""
+"""Command-line flags of `mesos-py agent`."""
 
 from __future__ import annotations
 
@@ -19,15 +19,17 @@ ENV_PREFIX: Final = "MESOS_PY_AGENT_"
 
 @dataclass(frozen=True)
 class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
-    """What `mesos-py agent` can be told."""
+    """The agent's full configuration, with one field per flag."""
 
     master: str = flag(
         flags.REQUIRED,
         kind=flags.text,
         check=flags.not_empty,
         secret=True,
-        help="Where the master is: HOST:PORT, several, separated by commas, or where masters"
-        " elect their leader: zk://[user:pass@]h1:p1,h2:p2/path",
+        help=(
+            "Master address: HOST:PORT, a comma-separated list of them, or the ZooKeeper URL "
+            "used for leader election, zk://[user:pass@]h1:p1,h2:p2/path"
+        ),
     )
     zk_session_timeout_s: float = flag(
         10.0,
@@ -38,7 +40,7 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     work_dir: Path = flag(
         flags.REQUIRED,
         kind=flags.path,
-        help="Directory of this agent, which no second one may use; sandboxes are in it",
+        help="Directory for sandboxes, volumes and the checkpoint; each agent needs its own",
     )
     ip: str = flag(
         "127.0.0.1",
@@ -49,31 +51,35 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     port: int = flag(
         5061,
         kind=flags.port_number,
-        help="Port for masters (gRPC); 0 picks one",
+        help="gRPC port that the master connects to; 0 picks a free port",
     )
     advertise_ip: str | None = flag(
         None,
         kind=flags.text,
-        help="Address that the master is told (default: ip); behind address translation, or"
-        " when ip is 0.0.0.0",
+        help=(
+            "IP address to advertise to the master, for use behind NAT or when ip is 0.0.0.0 "
+            "(default: ip)"
+        ),
     )
     advertise_port: int | None = flag(
-        None, kind=flags.port_number, help="Port that the master is told (default: port)"
+        None, kind=flags.port_number, help="gRPC port to advertise to the master (default: port)"
     )
     hostname: str | None = flag(
-        None, kind=flags.text, help="Name that others are shown (default: this machine's)"
+        None, kind=flags.text, help="Hostname to advertise (default: the system hostname)"
     )
     port_file: Path | None = flag(
-        None, kind=flags.path, help="File that gets the port in it once the agent is registered"
+        None, kind=flags.path, help="File to write the gRPC port to once the agent has registered"
     )
     resources: str = flag(
         "",
         kind=flags.text,
-        help="What to offer, as cpus:4;cpus(role):2;ports:[31000-31099], or JSON; the rest is"
-        " detected",
+        help=(
+            "Resources to offer, as cpus:4;cpus(role):2;ports:[31000-31099] or JSON; "
+            "standard resources that are omitted are detected"
+        ),
     )
     attributes: str = flag(
-        "", kind=flags.text, help="What else to tell frameworks, as rack:r1;zones:{a,b}"
+        "", kind=flags.text, help="Attributes to include in offers, as rack:r1;zones:{a,b}"
     )
     default_role: str = flag(
         "*",
@@ -90,110 +96,133 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     switch_user: bool = flag(
         True,
         kind=flags.boolean,
-        help="Run tasks as the user that they or their framework name; if false, as the agent's",
+        help="Run tasks as the user set by the task or framework; if false, as the agent's user",
     )
     isolation: tuple[str, ...] = flag(
-        ("posix",), kind=flags.text_list, help="Isolators that keep tasks to what they were given"
+        ("posix",),
+        kind=flags.text_list,
+        help="Comma-separated isolators that enforce resource limits on tasks",
     )
     cgroups_root: str = flag(
         "mesos_py",
         kind=flags.text,
         check=flags.not_empty,
-        help="cgroups: group that holds this agent's, beneath the top of each hierarchy; v2:"
-        " beneath a group delegated to the agent, unless this starts with a slash",
+        help=(
+            "Parent cgroup of the agent's cgroups, relative to each hierarchy's root; on "
+            "cgroup v2, relative to the agent's delegated cgroup unless it starts with a "
+            "slash"
+        ),
     )
     cgroups_enable_cfs: bool = flag(
-        False, kind=flags.boolean, help="cgroups, docker: limit processor time hard, beside shares"
+        False,
+        kind=flags.boolean,
+        help="Enforce hard CPU limits (CFS quota) in addition to shares (cgroups, docker)",
     )
     cgroups_limit_swap: bool = flag(
-        False, kind=flags.boolean, help="cgroups: no swap beyond the limit of memory"
+        False, kind=flags.boolean, help="Count swap towards the memory limit (cgroups)"
     )
     cgroups_pids_limit: int = flag(
         0,
         kind=flags.integer,
         check=at_least(0),
-        help="cgroups, docker: processes and threads that one container may have; 0: no limit",
+        help=(
+            "Maximum number of processes and threads per container; 0 is unlimited (cgroups, "
+            "docker)"
+        ),
     )
     cgroups_io_max: str = flag(
         "",
         kind=flags.text,
-        help="cgroups: limits of each container's disk traffic, as '8:0 rbps=1048576 wiops=100;"
-        " * wbps=2097152'; * is the disk of the work directory",
+        help=(
+            "Disk I/O limits per container, as '8:0 rbps=1048576 wiops=100; * wbps=2097152', "
+            "where * is the work directory's disk (cgroups)"
+        ),
     )
     container_disk_watch_interval_s: float = flag(
         15.0,
         kind=flags.duration_s,
         check=between(0.01, 86400),
-        help="How often --isolation disk looks at what a container stores; ten times as often "
-        "when that is near its quota",
+        help=(
+            "Interval between disk usage checks with --isolation disk; a container near its "
+            "quota is checked ten times as often"
+        ),
     )
     network_range: str = flag(
         "10.213.0.0/16",
         kind=flags.text,
         check=check_range,
-        help="network: addresses for containers with a network of their own; each agent of one "
-        "machine needs others",
+        help=(
+            "IP range (CIDR) for containers with --isolation network; agents on the same "
+            "host need different ranges"
+        ),
     )
     enforce_container_disk_quota: bool = flag(
         False,
         kind=flags.boolean,
-        help="Kill containers that store more than the disk that they were given",
+        help="Kill containers that use more than their allocated disk space",
     )
     nested_containers: str = flag(
         "own-user",
         kind=flags.choice("off", "own-user", "any-user"),
-        help="What whoever reaches the agent's API may launch within containers of tasks: nothing,"
-        " what runs as the container's own user, or what runs as any, root included",
+        help=(
+            "Nested containers that API clients may launch: none, only as the parent "
+            "container's user, or as any user including root"
+        ),
     )
     executor_registration_timeout_s: float = flag(
         60.0,
         kind=flags.duration_s,
         check=at_least(0.01),
-        help="A custom executor that has not connected by then is killed",
+        help="Time for a custom executor to register before it is killed",
     )
     executor_shutdown_grace_period_s: float = flag(
         5.0,
         kind=flags.duration_s,
         check=at_least(0),
-        help="Time from telling tasks and executors to end to killing them",
+        help="Time for tasks and executors to shut down before they are killed",
     )
     tasks_on_exit: str = flag(
         "keep",
         kind=flags.choice("keep", "end"),
-        help="What becomes of tasks when the agent gets SIGTERM, or dies: they run on, and the"
-        " next start takes them up again, or they end.  SIGINT and SIGUSR1 always end them",
+        help=(
+            "Whether tasks keep running for the next agent to recover (keep) or are killed "
+            "(end) when the agent gets SIGTERM or crashes; SIGINT and SIGUSR1 always kill "
+            "them"
+        ),
     )
     recover: str = flag(
         "reconnect",
         kind=flags.choice("reconnect", "cleanup", "forget"),
-        help="What to do with tasks of an earlier run: go on with them (reconnect), or end them"
-        " all, forget that this agent was ever registered, and exit: keeping what is reserved"
-        " here (cleanup), or forgetting that as well (forget)",
+        help=(
+            "How to handle tasks from a previous run: reconnect recovers them; cleanup kills "
+            "them, discards the agent id and exits; forget also discards reservations"
+        ),
     )
     recovery_timeout_s: float = flag(
         900.0,
         kind=flags.duration_s,
         check=at_least(0),
-        help="Tasks end when no agent has come back for them within this time",
+        help="How long tasks keep running without an agent before they are killed",
     )
     executor_reregistration_timeout_s: float = flag(
         10.0,
         kind=flags.duration_s,
         check=at_least(0.01),
-        help="An executor that has not come back by then to an agent that was started again"
-        " is killed",
+        help="Time for an executor to re-register after an agent restart before it is killed",
     )
     registration_backoff_s: float = flag(
         1.0,
         kind=flags.duration_s,
         check=between(0.01, 3600),
-        help="First pause between two attempts to register; it doubles",
+        help="Initial delay between registration attempts; doubles after each failure",
     )
     max_completed_executors: int = flag(
         1000,
         kind=flags.integer,
         check=at_least(0),
-        help="How many ended tasks to remember; their sandboxes stay anyhow",
+        help="Maximum number of completed tasks to keep in memory; does not affect their sandboxes",
     )
-    log_level: str = flag("info", kind=flags.choice(*logs.LEVELS), help="What to log")
-    log_format: str = flag("text", kind=flags.choice(*logs.FORMATS), help="How to log")
+    log_level: str = flag(
+        "info", kind=flags.choice(*logs.LEVELS), help="Minimum level of log messages"
+    )
+    log_format: str = flag("text", kind=flags.choice(*logs.FORMATS), help="Format of log messages")

@@ -1,4 +1,4 @@
-"""Ids that agents give."""
+"""Generation of container ids and status update UUIDs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 
 
 class RandomIds:
-    """Ids that no other agent makes: UUIDs of version 4 (uuid.uuid4 takes ten times as long)."""
+    """Generator of version 4 UUIDs, about ten times faster than `uuid.uuid4`."""
 
     def container_id(self) -> str:
         text = self.uuid().hex()

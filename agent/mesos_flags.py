@@ -1,4 +1,4 @@
-"""What becomes of the flags of mesos-agent (1.11) in `mesos-py agent`."""
+"""Mapping of mesos-agent 1.11 flags to `mesos-py agent` flags."""
 
 from __future__ import annotations
 
@@ -21,14 +21,16 @@ TABLE: Final = Table(
         MesosFlag(
             "master",
             "master",
-            "zk://... as it is; of a HOST:PORT the port is that of gRPC here, 5060",
+            "zk://... is unchanged; HOST:PORT must use the gRPC port, 5060",
             convert=lambda value: value.removeprefix("master@"),
         ),
         *COMMON,
         MesosFlag("resources", "resources"),
         MesosFlag("attributes", "attributes"),
         MesosFlag("isolation", "isolation", "see the isolator names below", convert=translate),
-        MesosFlag("containerizers", "containerizers", "mesos is posix", convert=_containerizers),
+        MesosFlag(
+            "containerizers", "containerizers", "mesos maps to posix", convert=_containerizers
+        ),
         MesosFlag("cgroups_root", "cgroups-root"),
         MesosFlag("cgroups_enable_cfs", "cgroups-enable-cfs"),
         MesosFlag("cgroups_limit_swap", "cgroups-limit-swap"),
@@ -70,7 +72,7 @@ TABLE: Final = Table(
         ),
         *ignored("container_logger", "logs are rotated by --max-log-size and --max-log-files"),
         *ignored("docker docker_mesos_image", "the agent talks to dockerd by --docker-socket"),
-        *ignored("docker_remove_delay", "containers go with their sandboxes"),
+        *ignored("docker_remove_delay", "containers are removed once their exit is checkpointed"),
         *ignored("docker_stop_timeout", "the task's own grace period applies"),
         *ignored("docker_kill_orphans", "orphaned containers are always killed"),
         *ignored(
@@ -105,7 +107,10 @@ TABLE: Final = Table(
             " revocable_cpu_low_priority",
             "oversubscription is not supported",
         ),
-        *ignored("reconfiguration_policy", "what may change of an agent is in operations.md"),
+        *ignored(
+            "reconfiguration_policy",
+            "while tasks run, resources must still cover them and attributes may only be added",
+        ),
         *ignored(
             "authentication_backoff_factor authentication_timeout_max authentication_timeout_min",
             "agents do not authenticate",

@@ -1,4 +1,4 @@
-"""What this machine has to offer: detected, overridden by text; and its attributes."""
+"""Detection of host resources, and parsing of `--resources`, `--attributes` and `--domain`."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent")
 
 MB: Final = 1024 * 1024
-# Clear of 32768-60999, from which the kernel picks ports by itself.
+# Outside the kernel's default ephemeral range, 32768-60999.
 DEFAULT_PORTS: Final = ((31000, 32000),)
 MAX_TEXT: Final = 100_000
 
 
 def usable_mb(total_mb: int, kept_mb: int) -> int:
-    """What is left for tasks when the system keeps `kept_mb`, or half if that is less."""
+    """Return what is left after setting aside `kept_mb`, or at most half, for the system."""
     return total_mb - kept_mb if total_mb >= 2 * kept_mb else total_mb // 2
 
 
 def detect(work_dir: Path) -> Resources:
-    """Cores, memory but 1 GB, the work directory's file system but 5 GB, ports (Mesos)."""
+    """Detect resources as Mesos does, leaving 1 GB of memory and 5 GB of disk for the system."""
     scalars = {
         "cpus": psutil.cpu_count() or 1,
         "mem": usable_mb(psutil.virtual_memory().total // MB, 1024),
@@ -45,12 +45,11 @@ def detect(work_dir: Path) -> Resources:
 
 
 def offered(text: str, work_dir: Path, default_role: str = "*") -> Resources:
-    """What the agent offers: what `text` says, and for the rest what is detected.
+    """Return the agent's resources: those in `text`, plus detected values for the rest.
 
-    "cpus:4;mem:1024;ports:[31000-31099]", "cpus(ads):2" for what is reserved for the role
-    ads, or JSON, a list of resources in the form of Mesos.  An amount of 0, or no range or
-    item, offers none of it, reserved or not. Resources without a role get `default_role`.
-    Raises InvalidResources.
+    `text` is a Mesos JSON list or a string like "cpus:4;cpus(ads):2;ports:[31000-31099]". A zero or
+    empty value disables a resource. Resources without a role get `default_role`. Raises
+    InvalidResources.
     """
     found = detect(work_dir).renamed(
         lambda name: key_from("default-role", pb.Resource(name=name, role=default_role))
@@ -73,7 +72,7 @@ def _check(merged: Resources) -> None:
             reason = "must be ranges, such as [31000-32000]"
             raise InvalidResources("resources.ports", "ports", reason)
         if any(each.kind != "static" for each in stack_of(key)):
-            reason = "what an agent reserves by itself is static"
+            reason = "reservations in --resources must be static"
             raise InvalidResources(f"resources.{name}", role_of(key), reason)
     spans: Ranges = ()
     for key, some in merged.ranges.items():
@@ -85,10 +84,10 @@ def _check(merged: Resources) -> None:
 
 
 def taken_ports(offered: Ranges, kernels_own: str, reserved: str) -> Ranges:
-    """Those of the offered ports that the kernel gives to whoever asks for any port.
+    """Return the offered ports that the kernel may also assign as ephemeral ports.
 
-    The texts are those of the settings net.ipv4.ip_local_port_range ("32768 60999") and
-    ip_local_reserved_ports ("8080,31000-31999"), which are left out of it.
+    The strings are the values of net.ipv4.ip_local_port_range ("32768 60999") and of
+    ip_local_reserved_ports ("8080,31000-31999"), which the kernel skips.
     """
     first, last = (int(word) for word in kernels_own.split())
     spared = []
@@ -107,10 +106,7 @@ _RANGE = re.compile(r"(\d{1,19})\s*-\s*(\d{1,19})")
 
 
 def parse_attributes(text: str) -> list[pb.Attribute]:
-    """Attributes from "rack:r1;cores:8;ports:[1-9];zones:{a,b}": text, scalar, ranges, set.
-
-    Raises InvalidValue that names the item and what is wrong with it.
-    """
+    """Parse attributes such as "rack:r1;cores:8;ports:[1-9];zones:{a,b}". Raises InvalidValue."""
     if len(text) > MAX_TEXT:
         raise InvalidValue("attributes", text, f"is longer than {MAX_TEXT} characters")
     found: list[pb.Attribute] = []
@@ -119,7 +115,7 @@ def parse_attributes(text: str) -> list[pb.Attribute]:
         if not colon or not value:
             raise InvalidValue("attributes", item, "must be NAME:VALUE, such as rack:r1")
         if not _NAME.fullmatch(name):
-            raise InvalidValue("attributes", name, "is no name for an attribute")
+            raise InvalidValue("attributes", name, "is not a valid attribute name")
         found.append(_attribute(name, value))
     return found
 
@@ -133,7 +129,7 @@ def _attribute(name: str, value: str) -> pb.Attribute:
             raise InvalidValue(where, value, "must end with '}'")
         items = [item.strip() for item in value[1:-1].split(",")]
         if "" in items or len(set(items)) != len(items):
-            raise InvalidValue(where, value, "has an empty item, or one twice")
+            raise InvalidValue(where, value, "has an empty or duplicate item")
         return pb.Attribute(name=name, type=pb.Value.SET, set=pb.Value.Set(item=items))
     if _NUMBER.fullmatch(value) and math.isfinite(float(value)):
         scalar = pb.Value.Scalar(value=float(value))
@@ -165,7 +161,7 @@ def parse_domain(text: str) -> pb.DomainInfo:
 
 
 def warn_of_taken_ports(resources: Resources) -> None:
-    """Ports that the kernel hands to anybody are bad ones to promise to tasks."""
+    """Log a warning if the offered ports overlap the kernel's ephemeral port range."""
     settings = Path("/proc/sys/net/ipv4")
     try:
         own = (settings / "ip_local_port_range").read_text()
@@ -175,8 +171,8 @@ def warn_of_taken_ports(resources: Resources) -> None:
     taken = taken_ports(resources.plain.ranges.get("ports", ()), own, reserved)
     if taken:
         log.warning(
-            "offered ports are also given to any process that wants one: tasks may find them in "
-            "use; offer others, or add them to net.ipv4.ip_local_reserved_ports",
+            "offered ports overlap the ephemeral port range and may be in use; offer others, or "
+            "add them to net.ipv4.ip_local_reserved_ports",
             ports=ranges.text(taken),
             ip_local_port_range=own.strip().replace("\t", "-"),
         )

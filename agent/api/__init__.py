@@ -1,1 +1,1 @@
-"""The agent's shell: link to the master, services for executors."""
+"""The agent's I/O layer: the master link and the executor, operator and file services."""

@@ -1,4 +1,4 @@
-"""The service that custom executors connect back to, over a Unix socket."""
+"""The gRPC service that executors connect to over a Unix socket."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from mesos_py.v1.executor_pb2_grpc import (
 
 log = logs.get("agent.executors")
 
-# sun_path of sockaddr_un, its final zero included.
+# Size of sockaddr_un.sun_path, including the terminating null byte.
 MAX_SOCKET_PATH: Final = 108
 SOCKET_NAME: Final = "executors.sock"
 
@@ -37,7 +37,7 @@ Context = grpc.aio.ServicerContext[executor_pb2.Calls, executor_pb2.Events]
 
 
 class ExecutorService(ExecutorServiceServicer):
-    """Executors that come over gRPC."""
+    """Handler for the gRPC streams of executors."""
 
     def __init__(self, streams: ExecutorStreams) -> None:
         self._streams = streams
@@ -65,14 +65,14 @@ class ExecutorService(ExecutorServiceServicer):
             async for batch in stream.batches():
                 await context.write(executor_pb2.Events(events=batch))
         except MesosPyError as error:
-            log.warning("executor cut off", framework=key[0], executor=key[1], error=error)
+            log.warning("executor stream aborted", framework=key[0], executor=key[1], error=error)
         finally:
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)
             self._streams.lost(key, stream)
 
     def _opened(self, key: ExecutorKey, call: Call, stream: Stream) -> str | None:
-        """Take the stream in and answer it; returns why it is refused."""
+        """Validate SUBSCRIBE and register the stream. Return the rejection reason, if any."""
         if call.type != Call.SUBSCRIBE:
             return "the first call of a stream must be SUBSCRIBE"
         try:
@@ -86,7 +86,7 @@ class ExecutorService(ExecutorServiceServicer):
             while not _is_end(calls := await context.read()):
                 self._take(key, calls.calls, stream)
         finally:
-            stream.close("the executor has ended its stream")
+            stream.close("the executor closed its stream")
 
     def _take(self, key: ExecutorKey, calls: Any, stream: Outbox[Event]) -> None:
         for call in calls:
@@ -101,13 +101,13 @@ class ExecutorService(ExecutorServiceServicer):
 
     def _taken(self, key: ExecutorKey, call: Call) -> str | None:
         if (call.framework_id.value, call.executor_id.value) != key:
-            return f"a call in the name of executor {call.executor_id.value!r}"
+            return f"call from executor {call.executor_id.value!r} does not match the subscription"
         if call.type == Call.UPDATE:
             return self._events.executor_update(key, call.update.status)
         if call.type == Call.MESSAGE:
             self._events.executor_message(key, call.message.data)
         elif call.type != Call.HEARTBEAT:
-            return f"call {call.type} is not known here"
+            return f"unknown call type {call.type}"
         return None
 
 
@@ -116,9 +116,10 @@ def _is_end(message: object) -> bool:
 
 
 class ExecutorServer:
-    """The gRPC server on its Unix socket, whose path is short enough for the kernel.
+    """The executor gRPC server and its Unix socket.
 
-    Raises InvalidValue when there is no place for such a path.
+    The socket is in the work directory, or in a temporary directory if that path would be too long.
+    Raises InvalidValue if the temporary directory is unusable.
     """
 
     def __init__(self, work_dir: Path) -> None:
@@ -129,32 +130,36 @@ class ExecutorServer:
 
     @property
     def endpoint(self) -> str:
-        """What executors find in MESOS_PY_EXECUTOR_ENDPOINT."""
+        """The address passed to executors in MESOS_PY_EXECUTOR_ENDPOINT."""
         return f"unix:{self.path}"
 
     def _choose_path(self) -> Path:
         path = self._work_dir / SOCKET_NAME
         if len(bytes(path)) < MAX_SOCKET_PATH:
             return path
-        # The same again after a restart: executors come back to it.
+        # The path must be stable across restarts so that executors can reconnect.
         digest = hashlib.sha256(bytes(self._work_dir)).hexdigest()[:14]
         places = [Path(base, f"mesos-py-{digest}") for base in (tempfile.gettempdir(), "/tmp")]
         short = [each for each in places if len(bytes(each / SOCKET_NAME)) < MAX_SOCKET_PATH]
         directory = self._elsewhere = short[0]
-        # Executors of other users must get at the socket, and at nothing else there.
+        # Executors of other users need to reach the socket, but not to list the directory.
         try:
             directory.mkdir(mode=0o700, exist_ok=True)
             there = directory.lstat()
             if not stat.S_ISDIR(there.st_mode) or there.st_uid != os.getuid():
-                raise InvalidValue("work-dir", str(self._work_dir), f"{directory} is not ours")
+                raise InvalidValue(
+                    "work-dir",
+                    str(self._work_dir),
+                    f"{directory} is not a directory owned by the agent",
+                )
             directory.chmod(0o711)
         except OSError as error:
-            text = f"cannot make {directory} for its socket: {error.strerror}"
+            text = f"cannot create socket directory {directory}: {error.strerror}"
             raise InvalidValue("work-dir", str(self._work_dir), text) from None
         return directory / SOCKET_NAME
 
     async def start(self, service: ExecutorService) -> None:
-        # Left by an agent that was killed; the lock says that it is not another's.
+        # We hold the work directory lock, so any existing socket is stale.
         self.path.unlink(missing_ok=True)
         self._server = rpc.new_server()
         add_ExecutorServiceServicer_to_server(service, self._server)

@@ -1,7 +1,6 @@
-"""Who of the executors is connected, by whatever way: one stream for each.
+"""Registry of executor event streams, shared by the gRPC and HTTP transports.
 
-Executors of our SDK come over the gRPC service, those of Mesos by HTTP.  Which way a
-stream is written is its owner's business; an executor has one, and its newest counts.
+Each executor has at most one stream. A new subscription replaces the previous one.
 """
 
 from __future__ import annotations
@@ -18,12 +17,12 @@ from mesos_py.v1 import types_pb2 as pb
 Call = executor_pb2.Call
 Event = executor_pb2.Event
 
-# A refusal for which the executor can do nothing.
+# Rejection reason for failures that are not the executor's fault.
 INTERNAL: Final = "internal error; see the agent's log"
 
 
 class Stream(Protocol):
-    """What an executor is told is put into it; an Outbox, or who writes to one."""
+    """Outgoing event queue of one executor: an Outbox or a wrapper around one."""
 
     def put(self, item: Event, size: int, /) -> bool: ...
 
@@ -31,14 +30,14 @@ class Stream(Protocol):
 
 
 class ExecutorEvents(Protocol):
-    """Who hears what executors say.  Called on the event loop."""
+    """Handler for executor calls. Its methods are called on the event loop."""
 
     def executor_standing(self, key: ExecutorKey) -> Standing:
-        """Who speaks when this executor does."""
+        """Return whether the executor is known and subscribed."""
         ...
 
     def executor_subscribed(self, key: ExecutorKey, call: Call.Subscribe) -> str | None:
-        """Returns why it is refused; None: SUBSCRIBED is on its way."""
+        """Handle SUBSCRIBE. Return the rejection reason, or None if accepted."""
         ...
 
     def executor_update(self, key: ExecutorKey, status: pb.TaskStatus) -> str | None: ...
@@ -48,7 +47,7 @@ class ExecutorEvents(Protocol):
     def executor_disconnected(self, key: ExecutorKey) -> None: ...
 
     def executors_told(self) -> None:
-        """That was all for now: act on it."""
+        """Run the effects of the calls handled since the last flush."""
         ...
 
 
@@ -62,22 +61,22 @@ class ExecutorStreams:
     def send(self, key: ExecutorKey, event: Event) -> None:
         stream = self._streams.get(key)
         if stream is not None:
-            # Tasks may be as large as messages.
+            # Count the real size, because both tasks and messages can be large.
             stream.put(event, 512 + event.ByteSize())
 
     def close_stream(self, key: ExecutorKey, reason: str) -> None:
-        """End the executor's stream once what was sent before is out."""
+        """Close the executor's stream after its queued events have been sent."""
         stream = self._streams.get(key)
         if stream is not None:
             stream.close(reason)
 
     def close(self, reason: str) -> None:
-        """End all streams: the agent goes."""
+        """Close all streams on agent shutdown."""
         for stream in self._streams.values():
             stream.close(reason)
 
     def subscribed(self, key: ExecutorKey, call: Call.Subscribe, stream: Stream) -> str | None:
-        """Take the stream in, in place of an earlier one; returns why it is refused."""
+        """Register the stream, replacing any previous one. Return the rejection reason, if any."""
         before = self._streams.get(key)
         self._streams[key] = stream
         refusal = self.events.executor_subscribed(key, call)
@@ -88,13 +87,13 @@ class ExecutorStreams:
                 self._streams[key] = before
             return refusal
         if before is not None:
-            before.close("the executor has connected again", drain=False)
+            before.close("the executor reconnected", drain=False)
         self.events.executors_told()
         return None
 
     def lost(self, key: ExecutorKey, stream: Stream) -> None:
-        """The stream has ended."""
-        # One that connected again has taken its place already.
+        """Unregister a closed stream and report the executor as disconnected."""
+        # If the executor reconnected, the stream has already been replaced.
         if self._streams.get(key) is stream:
             del self._streams[key]
             self.events.executor_disconnected(key)
@@ -102,7 +101,7 @@ class ExecutorStreams:
 
 
 def new_stream() -> Outbox[Event]:
-    """For the handler that runs now: it is ended if its executor reads too slowly."""
+    """Create an outbox that cancels the current handler if the executor reads too slowly."""
     handler = asyncio.current_task()
 
     def cut_off(_reason: str) -> None:

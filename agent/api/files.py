@@ -1,7 +1,7 @@
-"""The file service: sandboxes read through the agent, also after their tasks.
+"""The gRPC service that reads sandbox files of running and completed tasks.
 
-Tasks own their sandboxes and may plant there what they like: files are opened name by
-name beneath the sandbox, no link is followed, and only regular files are read.
+Sandbox contents are untrusted. Paths are opened one component at a time, symlinks are not followed,
+and only regular files are read.
 """
 
 from __future__ import annotations
@@ -38,22 +38,22 @@ log = logs.get("agent.files")
 
 CHUNK_BYTES: Final = 256 * 1024
 MAX_PATH: Final = 4096
-# A follower looks again after this long even if it was told of no change.
+# Poll interval for followed files, in case inotify reports no change.
 LOOK_AGAIN_S: Final = 1.0
-# So soon while the sandbox is not there yet, and inotify has nothing to hold on to.
+# Poll interval while the file does not exist and so cannot be watched.
 NOT_YET_S: Final = 0.1
-# A task that a follower asks for may be on its way still: another link brings it.  It is
-# looked for so often, and not for so long: on a machine that stood still nothing arrived.
+# A follow request can overtake the launch, which uses another connection. Limit the wait by polls
+# rather than by time, so that a paused host does not use it up.
 ON_ITS_WAY_LOOKS: Final = 20
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class FileService(AgentFilesServicer):
-    """Reads files of sandboxes for the master, which relays them.
+    """Serves sandbox files to the master, which relays them to clients.
 
-    `find` knows the tasks of this run of the agent that are not forgotten; others are
-    looked for where a command task of that id would have its sandbox.
+    `find` locates tasks that the agent still tracks. For other tasks, the service tries the sandbox
+    path of a command task with the same id.
     """
 
     def __init__(
@@ -76,7 +76,7 @@ class FileService(AgentFilesServicer):
         self._output.close()
 
     def task_ended(self, key: TaskKey) -> None:
-        """Followers of its files stop at the end of what is there."""
+        """Wake the task's log followers so that they stop at end of file."""
         for changed in self._followers.get(key, ()):
             changed.set()
 
@@ -90,7 +90,9 @@ class FileService(AgentFilesServicer):
             await rpc.abort(context, error)
         except OSError as error:
             log.error("reading a sandbox failed", error=error)
-            await rpc.abort(context, Unavailable(f"the agent cannot read it: {error.strerror}"))
+            await rpc.abort(
+                context, Unavailable(f"the agent cannot read the file: {error.strerror}")
+            )
 
     async def ReadOutput(
         self, request: agent_pb2.OutputRequest, context: Context
@@ -101,7 +103,9 @@ class FileService(AgentFilesServicer):
             await rpc.abort(context, error)
         except OSError as error:
             log.error("reading task output failed", error=error)
-            await rpc.abort(context, Unavailable(f"the agent cannot read it: {error.strerror}"))
+            await rpc.abort(
+                context, Unavailable(f"the agent cannot read the file: {error.strerror}")
+            )
 
     async def _read(self, request: agent_pb2.ReadLogRequest) -> AsyncIterator[agent_pb2.LogChunk]:
         key = (request.framework_id.value, request.task_id.value)
@@ -139,7 +143,7 @@ class FileService(AgentFilesServicer):
         file = await self._opened_in_time(key, parts, changed)
         try:
             with contextlib.ExitStack() as stack:
-                # Where there are no watches left it only looks again less often.
+                # Fall back to polling if inotify watches are exhausted.
                 with contextlib.suppress(OSError):
                     stack.enter_context(Changes(changed)).watch(file.fd)
                 first, _, end = await asyncio.to_thread(file.bounds)
@@ -147,11 +151,11 @@ class FileService(AgentFilesServicer):
                 left = request.length
                 while True:
                     changed.clear()
-                    # Asked before reading: what was written before the end is read.
+                    # Check before reading, so that the task's final output is not missed.
                     ended = self._ended(key)
                     _, cut, end = await asyncio.to_thread(file.bounds)
                     if end < at:
-                        at = cut  # it was cut off, and grows again from its start
+                        at = cut  # the file was truncated
                     async for chunk in _to_the_end(file, at, end, left):
                         at = chunk.offset + len(chunk.data)
                         yield chunk
@@ -168,7 +172,7 @@ class FileService(AgentFilesServicer):
     async def _opened_in_time(
         self, key: TaskKey, parts: list[str], changed: asyncio.Event
     ) -> LogFile:
-        """Open the file, once it is there if the task still runs or may yet arrive."""
+        """Open the file, waiting for it to appear while the task is running or may yet arrive."""
         looks = 0
         while True:
             changed.clear()
@@ -188,7 +192,7 @@ class FileService(AgentFilesServicer):
         return place is None or place.ended
 
     def _open(self, key: TaskKey, place: Place | None, parts: list[str]) -> LogFile:
-        """In a thread.  Raises MesosPyError that says what is wrong with which path."""
+        """Open a file in the task's sandbox. Blocks; raises MesosPyError for a bad path."""
         where = place.sandbox if place is not None else self._usual_place(key)
         with sandbox.opened(self._work_dir) as root:
             try:
@@ -204,14 +208,14 @@ class FileService(AgentFilesServicer):
         try:
             own = sandbox.open_directory(directory, place.inner)
         except OSError:
-            text = "is not there: the task has no directory (yet)"
+            text = "does not exist: the task directory has not been created"
             raise NotFound("file", "/".join(parts), text) from None
         with sandbox.closing(own):
             name = f"{place.sandbox[-1]}/{place.inner[-1]}"
             return _opened(own, parts, partial(self._cuts, name))
 
     def _usual_place(self, key: TaskKey) -> tuple[str, ...]:
-        """The newest sandbox that a command task of this id had."""
+        """Return the path of the latest sandbox of a command task with this id."""
         place = ("agents", self._agent_id(), "frameworks", key[0], "executors", key[1], "runs")
         try:
             latest = Path(self._work_dir, *place, sandbox.LATEST).readlink()
@@ -227,10 +231,10 @@ class FileService(AgentFilesServicer):
         if removal is not None:
             return f"its sandbox was removed at {_moment(removal.at_wall_s)}"
         if place is None:
-            return "this agent has no sandbox of it"
+            return "has no sandbox on this agent"
         if not place.started:
             return "it was not started, so it has no sandbox"
-        # A directory that is removed leaves its moment in the one above it.
+        # The mtime of the nearest remaining ancestor approximates the removal time.
         for length in range(len(place.sandbox) - 1, -1, -1):
             try:
                 above = Path(self._work_dir, *place.sandbox[:length]).stat()
@@ -241,11 +245,11 @@ class FileService(AgentFilesServicer):
 
 
 def checked_path(text: str) -> list[str]:
-    """The names that `text` is made of.  Raises InvalidValue unless all lead downwards."""
+    """Split a path into components. Raise InvalidValue if it could escape the sandbox."""
     if not text or len(text) > MAX_PATH:
         raise InvalidValue("path", text, f"must have from 1 to {MAX_PATH} characters")
     if text.startswith("/"):
-        raise InvalidValue("path", text, "must be relative: it is looked for in the sandbox")
+        raise InvalidValue("path", text, "must be relative to the sandbox")
     try:
         return [sandbox.check_part(part) for part in text.split("/")]
     except ValueError:
@@ -262,14 +266,14 @@ def _opened(directory: int, parts: list[str], cuts: Callable[[str, int], Cuts]) 
         raise NotFound("file", path, "is not in the sandbox") from None
     except OSError as error:
         if error.errno in (errno.ELOOP, errno.ENOTDIR) and _is_link(directory, parts):
-            raise Refused(f"{path!r} is or passes a symbolic link, which is not followed") from None
+            raise Refused(f"{path!r} contains a symbolic link, which is not followed") from None
         if error.errno == errno.ENOTDIR:
-            raise NotFound("file", path, "a part of the path is no directory") from None
+            raise NotFound("file", path, "a path component is not a directory") from None
         raise Refused(f"{path!r} cannot be read: {error.strerror}") from None
 
 
 def _is_link(directory: int, parts: list[str]) -> bool:
-    """Whether a link stands somewhere on the path; for the wording of a refusal only."""
+    """Return whether any path component is a symlink. Used only to choose an error message."""
     for length in range(1, len(parts) + 1):
         try:
             with sandbox.closing(sandbox.open_directory(directory, parts[: length - 1])) as above:
@@ -286,16 +290,16 @@ def _moment(wall_s: float) -> str:
 
 
 def _start(first: int, end: int, offset: int) -> int:
-    """Where to begin: from the start, or (negative) from the end."""
+    """Resolve a read offset. Negative values are relative to the end of the log."""
     return offset if offset >= 0 else max(first, end + offset)
 
 
 async def _to_the_end(
     file: LogFile, at: int, end: int, length: int
 ) -> AsyncIterator[agent_pb2.LogChunk]:
-    """What is there from `at` on, at most `length` bytes (0: all).
+    """Yield chunks starting at offset `at`, up to `length` bytes in total (0 for no limit).
 
-    Only up to what is the end now: a file that grows as fast as it is read still ends.
+    Reading stops at `end`, so it finishes even if the file keeps growing.
     """
     left = length or max(0, end - at)
     while at < end and left > 0:

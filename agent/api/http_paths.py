@@ -1,4 +1,4 @@
-"""What an HTTP path asks for: a sandbox, and a file or directory in it.  Pure."""
+"""Parsing of `/files` URLs into sandbox locations."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _MAX_PATH: Final = 8192
 
 
 class Location(NamedTuple):
-    """`run` is the container's id, or LATEST; `parts` are names beneath its sandbox."""
+    """A path in a sandbox. `run` is a container id or LATEST; `parts` are path components."""
 
     framework_id: str
     executor_id: str
@@ -24,10 +24,10 @@ class Location(NamedTuple):
 
 
 def location_of(raw_path: str) -> Location:
-    """The place that an undecoded path names: /files/FRAMEWORK/EXECUTOR/RUN[/NAME...].
+    """Parse a percent-encoded path of the form /files/FRAMEWORK/EXECUTOR/RUN[/NAME...].
 
-    Each name is decoded by itself, so that no %2f makes two of one; a slash at the end is
-    nothing.  Raises InvalidValue unless all names lead downwards.
+    Components are decoded separately, so %2f never acts as a separator. A trailing slash is
+    ignored. Raises InvalidValue if the path is malformed or could escape the sandbox.
     """
     if len(raw_path) > _MAX_PATH:
         raise InvalidValue("path", raw_path, f"must have at most {_MAX_PATH} characters")
@@ -52,15 +52,15 @@ def location_of(raw_path: str) -> Location:
 
 
 def _decoded(name: str) -> str:
-    # As file names are: bytes that are no text stay what they are.
+    # Preserve bytes that are not UTF-8, as os.fsdecode does.
     return unquote_to_bytes(name).decode("utf-8", "surrogateescape")
 
 
 def offset_of(text: str | None) -> int:
-    """Where to begin: from the start, or (negative) from the end.  Raises InvalidValue."""
+    """Parse a byte offset, which counts from the end if negative. Raises InvalidValue."""
     if text is None:
         return 0
     digits = text.removeprefix("-")
     if not digits.isascii() or not digits.isdigit() or len(digits) > 18:
-        raise InvalidValue("offset", text, "is not a whole number")
+        raise InvalidValue("offset", text, "is not an integer")
     return int(text)

@@ -1,4 +1,4 @@
-"""inotify: to be told when a file grows or is moved away, in place of asking again."""
+"""Minimal inotify wrapper for following files without polling."""
 
 from __future__ import annotations
 
@@ -24,10 +24,9 @@ _CHANGES: Final = (
 
 
 class Changes:
-    """Sets `seen` whenever one of the watched files or directories changes.
+    """Context manager that sets the `seen` event when a watched file or directory changes.
 
-    For use in `with`, on an event loop.  Raises OSError where the system has no more
-    watches to give.
+    Requires a running event loop. Raises OSError if an inotify limit is reached.
     """
 
     def __init__(self, seen: asyncio.Event) -> None:
@@ -38,7 +37,7 @@ class Changes:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
     def watch(self, fd: int) -> None:
-        """Watch what is open as `fd`: that very file, whatever its name leads to now."""
+        """Watch the open file `fd`, even if it has been renamed or replaced."""
         path = os.fsencode(f"/proc/self/fd/{fd}")
         if self._libc.inotify_add_watch(self._fd, path, _CHANGES) < 0:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -1,4 +1,4 @@
-"""The agent's link to the master that leads: found, registered, kept, found again."""
+"""The agent's connection to the leading master: detection, registration and reconnection."""
 
 from __future__ import annotations
 
@@ -24,48 +24,49 @@ log = logs.get("agent.link")
 Call = agent_pb2.Call
 Event = agent_pb2.Event
 
-# A message without a payload, at a guess: statuses, exits, pongs.
+# Estimated size of a call without a payload.
 _CALL_BYTES: Final = 512
 _BATCH_CALLS: Final = 5_000
 _BATCH_BYTES: Final = 4 * 1024 * 1024
-# A master that reads more slowly than this piles up is left, and asked again.
+# If the master reads so slowly that the queue exceeds these limits, reconnect.
 _MAX_QUEUED: Final = 200_000
 _MAX_QUEUED_BYTES: Final = 256 * 1024 * 1024
-# REGISTER names all that there is when it is written.  What ends before it is answered is
-# said after the answer, or the master would keep for ever what that held.
+# REGISTER is a snapshot. Exits that occur before the reply must be queued and sent after it, or the
+# master would never release their resources.
 _ENDS: Final = frozenset({Call.UPDATE, Call.EXECUTOR_EXITED})
-# Masters that name each other as the leader are followed this often without a pause.
+# Maximum number of consecutive leader redirects to follow without backoff.
 _MAX_HINTS: Final = 3
 
 
 class LinkEvents(Protocol):
-    """Who hears of the link.  Called on the event loop."""
+    """Handler for master link events. Its methods are called on the event loop."""
 
     async def may_register(self) -> None:
-        """Returns when what `register_call` says of reservations is written down."""
+        """Wait until the reservations that `register_call` will report are checkpointed."""
         ...
 
     def register_call(self) -> Call:
-        """The first message of a link, made when it is sent; its `epoch` is the newest
-        leadership that `master_said` was told of, also before this process began."""
+        """Build the REGISTER call from the current state.
+
+        Its `epoch` is the highest that the agent has seen, including before a restart.
+        """
         ...
 
     def master_said(self, events: Sequence[Event], epoch: int) -> None:
-        """All events of one message, REGISTERED among them, REFUSED and PING not: orders
-        of the leadership `epoch`."""
+        """Handle a batch of events from the leader of `epoch`. REFUSED and PING are left out."""
         ...
 
     def link_lost(self) -> None:
-        """There is no registered link any more."""
+        """Handle the loss of a registered connection."""
         ...
 
     def refused_for_good(self, reason: str, *, shut_down: bool) -> None:
-        """The master will never take this agent; `shut_down`: nor keep its tasks."""
+        """Handle a permanent rejection. If `shut_down` is set, all tasks must be killed."""
         ...
 
 
 class MasterLink:
-    """One link at a time to whoever leads.  `run` it as a task; cancel it to end it."""
+    """Maintains a connection to the leading master. Start `run` as a task; cancel it to stop."""
 
     def __init__(
         self,
@@ -80,7 +81,7 @@ class MasterLink:
         self._backoff = backoff
         self._timeouts = timeouts
         self._patience = Patience(timeouts.connect_s, timeouts.agent_silence_s)
-        # Names this process, so that a stream that comes late is known as such.
+        # Identifies this process, so that the master can detect stale streams.
         self._instance = instance
         self._attempts = 0
         self._conversation: Conversation[agent_pb2.Calls, agent_pb2.Events] | None = None
@@ -89,14 +90,14 @@ class MasterLink:
         self._registered_s = 0.0
         self._queue: deque[tuple[Call, int]] = deque()
         self._queued_bytes = 0
-        # The newest leadership that gave us orders.
+        # Highest leader epoch seen.
         self._epoch = 0
         self._hints = 0
         self._finished = asyncio.Event()
         self._ending = False
 
     def send(self, call: Call) -> bool:
-        """Queue a call; False when there is no registered master to take it."""
+        """Queue a call for the master. Return False if it was dropped for lack of a connection."""
         if self._conversation is None or not (self._registered or call.type in _ENDS):
             return False
         size = _CALL_BYTES
@@ -116,7 +117,7 @@ class MasterLink:
         return True
 
     async def finish(self, last: Call, within_s: float) -> None:
-        """Send `last` after all that is queued, and then no more: `run` returns."""
+        """Send `last` after the queued calls, close the link and wait for `run` to return."""
         self._ending = True
         if not self.send(last) or self._conversation is None:
             return
@@ -124,10 +125,10 @@ class MasterLink:
         await self._finished.wait()
 
     async def run(self) -> None:
-        """Find, register, serve; until `finish`."""
+        """Connect to the leader and reconnect after failures, until `finish` is called."""
         try:
             while not self._ending:
-                # Only a master can change that: it stays so until there is a link again.
+                # Only a master can change reservations, so this holds until we connect.
                 await self._events.may_register()
                 address = await self._detector.leader()
                 pause_s = self._judge(address, await self._serve(address))
@@ -138,7 +139,7 @@ class MasterLink:
     # ---- One stream ---------------------------------------------------------------
 
     async def _serve(self, address: Address) -> MesosPyError | None:
-        """One link, from connecting to its loss; why it ended."""
+        """Run one connection until it closes, and return the error that closed it."""
         channel = rpc.open_channel(address)
         self._address = address
         self._attempts += 1
@@ -185,8 +186,8 @@ class MasterLink:
         if conversation is None or not message.events:
             return
         if message.epoch < self._epoch:
-            text = f"orders of epoch {message.epoch}, but {self._epoch} has begun"
-            conversation.cut(Refused(f"{self._address} gives {text}"))
+            text = f"events of stale epoch {message.epoch} (current: {self._epoch})"
+            conversation.cut(Refused(f"{self._address} sent {text}"))
             return
         if not self._registered:
             refusal = self._answered(message, conversation)
@@ -209,7 +210,7 @@ class MasterLink:
         message: agent_pb2.Events,
         conversation: Conversation[agent_pb2.Calls, agent_pb2.Events],
     ) -> MesosPyError | None:
-        """The answer to REGISTER; an error says that this agent is not registered."""
+        """Handle the reply to REGISTER. Return an error if registration failed."""
         first = message.events[0]
         if first.type == Event.REFUSED:
             refused = first.refused
@@ -224,7 +225,7 @@ class MasterLink:
         self._patience.answered()
         self._registered_s = asyncio.get_running_loop().time()
         self._hints = 0
-        # The master pings; what else it says shows as well that it is there.
+        # Any message from the master resets the ping timeout.
         conversation.expect(first.registered.ping_timeout_seconds or self._timeouts.agent_silence_s)
         agent_id = first.registered.agent_id.value
         log.info("registered", master=str(self._address), agent=agent_id, epoch=message.epoch)
@@ -234,14 +235,14 @@ class MasterLink:
         self, conversation: Conversation[agent_pb2.Calls, agent_pb2.Events], address: Address
     ) -> None:
         async for leader in self._detector.watch():
-            # None: nobody is known to lead.  A link that works is kept; silence ends it.
+            # While no leader is known, keep the link until its ping timeout expires.
             if leader is not None and leader != address:
                 conversation.cut(NotLeader(str(leader)))
 
     # ---- Between streams ----------------------------------------------------------
 
     def _judge(self, address: Address, error: MesosPyError | None) -> float:
-        """What the end of a stream means; how long to wait before the next attempt."""
+        """Handle a closed stream and return the delay in seconds before reconnecting."""
         if self._ending:
             return 0.0
         if isinstance(error, NotLeader) and self._follow(address, error):
@@ -253,9 +254,9 @@ class MasterLink:
         self._registered_s = 0.0
         pause_s = self._backoff.next()
         log.warning(
-            "no link to a master",
+            "not connected to a master",
             master=str(address),
-            why=error.message if error is not None else "it ended the link",
+            why=error.message if error is not None else "closed by the master",
             again_in_s=round(pause_s, 3),
         )
         return pause_s
@@ -265,9 +266,11 @@ class MasterLink:
         with contextlib.suppress(InvalidValue):
             leader = parse_address(error.leader or "", "leader")
             if leader != address and self._hints <= _MAX_HINTS:
-                log.info("another master leads", asked=str(address), leader=error.leader)
+                log.info(
+                    "redirected to the leading master", asked=str(address), leader=error.leader
+                )
                 self._detector.hint(leader)
                 return True
-        # A pause follows: whom they name after it may be another one.
+        # The leader may change during the backoff, so allow redirects again.
         self._hints = 0
         return False

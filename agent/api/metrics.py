@@ -1,5 +1,4 @@
-"""What there is to see of a running agent: its numbers and its containers', for operators
-and for Prometheus."""
+"""Wiring of the agent's operator API, v0 endpoints and Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -29,13 +28,13 @@ from mesos_py.version import MESOS_VERSION
 if TYPE_CHECKING:
     from agent.containers.docker.launcher import DockerLauncher
 
-# Of the agent's own numbers.
+# Prefix of the agent's metric names.
 PREFIX: Final = "mesos_py_agent_"
 
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """What operators may see of how the agent was started."""
+    """Start-up details that the agent exposes to operators."""
 
     flags: dict[str, str]
     started: Now
@@ -54,7 +53,7 @@ def observe(
     *,
     nested: Nested,
 ) -> None:
-    """Answer operators on `server` and by HTTP, and Prometheus, until `stack` ends."""
+    """Serve the operator API (gRPC and HTTP) and metrics until `stack` is closed."""
     clock = SystemClock()
     state = core.state
     usage = UsageCollector(state, usage_of, clock)
@@ -84,7 +83,7 @@ def observe(
 
 
 def used_by(launcher: Launcher, docker: DockerLauncher | None) -> UsageOf:
-    """Who counts for a container: dockerd, or whichever isolators there are by then."""
+    """Return a function that reads a container's usage from dockerd or the current isolators."""
 
     def used(container_id: str) -> Coroutine[Any, Any, Mapping[str, float]]:
         if docker is not None and container_id in docker:
@@ -95,15 +94,21 @@ def used_by(launcher: Launcher, docker: DockerLauncher | None) -> UsageOf:
 
 
 async def render(metrics: Metrics, usage: UsageCollector) -> bytes:
-    """All numbers, containers' included, in the text format of Prometheus."""
+    """Render agent and container metrics in the Prometheus text format."""
     return metrics.render() + rendered(families(await usage.collect()))
 
 
 def _watch(core: AgentCore, metrics: Metrics) -> None:
     state = core.state
-    metrics.watch("registered", "Whether a master has this agent", lambda: state.registered)
-    metrics.watch("containers", "Containers that are not gone", lambda: len(state.containers))
-    metrics.watch("tasks", "Tasks that are not settled", lambda: len(state.tasks))
     metrics.watch(
-        "unacknowledged_tasks", "Tasks with updates on their way", lambda: core.unacknowledged
+        "registered", "Whether the agent is registered with a master", lambda: state.registered
+    )
+    metrics.watch("containers", "Active containers", lambda: len(state.containers))
+    metrics.watch(
+        "tasks", "Tasks that are active or have unacknowledged updates", lambda: len(state.tasks)
+    )
+    metrics.watch(
+        "unacknowledged_tasks",
+        "Tasks with unacknowledged status updates",
+        lambda: core.unacknowledged,
     )

@@ -1,6 +1,6 @@
-"""AgentOperatorService: what operators, and the master for them, ask of one agent.
+"""The agent's operator service, used by operators and by the master on their behalf.
 
-Over gRPC here; over HTTP by `agent.api.http.operator`, which asks the same `answer`.
+This module serves gRPC. `agent.api.http.operator` exposes the same calls over HTTP.
 """
 
 from __future__ import annotations
@@ -35,8 +35,10 @@ _NS: Final = 10**9
 
 
 class AgentOperator(AgentOperatorServiceServicer):
-    """Unary calls: all only read but SET_LOGGING_LEVEL and those that launch and end containers
-    within others."""
+    """Handlers for unary operator calls.
+
+    All are read-only except SET_LOGGING_LEVEL and the calls that manage containers.
+    """
 
     def __init__(
         self,
@@ -47,7 +49,7 @@ class AgentOperator(AgentOperatorServiceServicer):
         files: VirtualFiles,
         nested: Nested,
     ) -> None:
-        """`numbers`: what GET_METRICS tells; `flags`: what the agent was told, as texts."""
+        """Create the service. `numbers` supplies GET_METRICS and `flags` supplies GET_FLAGS."""
         self._s = state
         self._usage = usage
         self._numbers = numbers
@@ -66,7 +68,7 @@ class AgentOperator(AgentOperatorServiceServicer):
             await rpc.abort(context, error)
 
     async def answer(self, call: Call) -> Response:
-        """Raises MesosPyError."""
+        """Dispatch a call to its handler. Raises MesosPyError."""
         handler = _HANDLERS.get(call.type)
         if handler is None:
             name = name_of(Call.Type, call.type)
@@ -75,10 +77,10 @@ class AgentOperator(AgentOperatorServiceServicer):
         return made if isinstance(made, Response) else await made
 
     def close(self) -> None:
-        """What was changed for a time is as before."""
+        """Revert any temporary change of the log level."""
         self._verbosity.end()
 
-    # ---- The agent itself ----------------------------------------------------------
+    # --- Agent information -----------------------------------------------------------------------
 
     def get_health(self, _: Call) -> Response:
         return Response(type=Response.GET_HEALTH, get_health=Response.GetHealth(healthy=True))
@@ -114,7 +116,7 @@ class AgentOperator(AgentOperatorServiceServicer):
     def get_agent(self, _: Call) -> Response:
         return Response(type=Response.GET_AGENT, get_agent=operator_views.agent(self._s))
 
-    # ---- What it has ---------------------------------------------------------------
+    # --- State -----------------------------------------------------------------------------------
 
     def get_state(self, _: Call) -> Response:
         found = Response.GetState(
@@ -150,10 +152,10 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.GET_RESOURCE_PROVIDERS, get_resource_providers=none)
 
     def prune_images(self, _: Call) -> Response:
-        """No images are kept but dockerd's, which are the business of who runs that."""
+        """Do nothing: the agent has no image store, and leaves Docker images to the operator."""
         return Response(type=Response.DONE)
 
-    # ---- Containers within others --------------------------------------------------
+    # --- Nested containers -----------------------------------------------------------------------
 
     async def launch_nested_container(self, call: Call) -> Response:
         asked = call.launch_nested_container

@@ -1,5 +1,7 @@
-"""The shell around the core: hands it what is heard, with the time, and carries out
-what it decides.  All of it on one event loop; nothing here waits."""
+"""The I/O shell, which feeds timestamped events to the agent core and runs its effects.
+
+Everything runs on one event loop, and event handlers never await.
+"""
 
 from __future__ import annotations
 
@@ -54,36 +56,36 @@ from mesos_py.version import VERSION
 T = TypeVar("T")
 log = logs.get("agent")
 
-# When to look again whether the disk has room.
+# Retry interval after a failed checkpoint write.
 WRITE_AGAIN_S: Final = 1.0
 
 
 class ShellEvents(Protocol):
-    """The daemon, as the shell sees it."""
+    """Callbacks from the shell to the daemon."""
 
     def registered(self, agent_id: str) -> None:
-        """A master has taken this agent, for the first time or again."""
+        """Handle registration or re-registration with a master."""
         ...
 
     def must_end(self, reason: str, wanted: bool) -> None:
-        """Nothing runs any more (`wanted`), or the agent may not go on."""
+        """Exit after a requested shutdown has finished (`wanted`), or after a fatal error."""
         ...
 
     def sent_away(self, reason: str) -> None:
-        """The master has taken leave of this agent, and nothing runs any more."""
+        """Exit because the master shut this agent down. All its tasks have already exited."""
         ...
 
 
 class Sandboxes(Protocol):
-    """Who keeps sandboxes after their containers."""
+    """The part of the sandbox manager that the shell uses."""
 
     def ended(self, parts: tuple[str, ...]) -> None:
-        """The container with this sandbox has ended; () if the core knows of none."""
+        """Release an exited container's sandbox. `parts` is empty for an unknown container."""
         ...
 
 
 class Shell:
-    """Implements what link, launcher and services tell (LinkEvents and so on)."""
+    """Connects the core to the master link, executors, containerizers and checkpoint."""
 
     def __init__(
         self,
@@ -97,13 +99,13 @@ class Shell:
         self.core = core
         self._clock = clock
         self._checkpoint = checkpoint
-        # Not written yet, and what is to be done when it is.
+        # Pending checkpoint changes, and the effects that wait for them.
         self._unwritten: list[Change] = []
         self._held: list[Effect] = []
-        # Whether the checkpoint could not be written when it was last tried.
+        # Whether the last checkpoint write failed.
         self._blocked = False
-        # Not set while something is unwritten that is to outlive the machine: a master that
-        # heard of it would have it for ever, and a run after this one perhaps not.
+        # Cleared while a reservation or volume change is unwritten. Registering then would report
+        # state to the master that a restart could lose.
         self._lasting_written = asyncio.Event()
         self._lasting_written.set()
         self._closed = False
@@ -127,10 +129,9 @@ class Shell:
         nested: Nested | None = None,
         volumes: VolumeKeeper | None = None,
     ) -> None:
-        """Say who carries out what; before anything is heard.
+        """Attach the components that run effects. Must be called before any event is handled.
 
-        `nested`: who launches containers within those of tasks and executors.
-        `volumes`: who shows and erases them; without that there are none.
+        Without `nested` or `volumes`, nested containers or persistent volumes are unsupported.
         """
         self._launcher = launcher
         self._nested = nested
@@ -175,7 +176,7 @@ class Shell:
         self._act()
 
     async def all_acknowledged(self, within_s: float) -> bool:
-        """Wait until no update is on its way any more, if there is a master to take them."""
+        """Wait until all status updates are acknowledged. Return False if offline or timed out."""
         if not self.core.state.registered:
             return False
         self._settled = asyncio.Event()
@@ -187,7 +188,7 @@ class Shell:
             return False
         return True
 
-    # ---- What the master says (LinkEvents) ----------------------------------------
+    # --- LinkEvents ------------------------------------------------------------------------------
 
     async def may_register(self) -> None:
         await self._lasting_written.wait()
@@ -199,7 +200,7 @@ class Shell:
         now = self._clock.now()
         self.core.on_epoch(epoch)
         for event in events:
-            self._guarded("event of the master", self.core.on_master_event, event, now)
+            self._guarded("master event", self.core.on_master_event, event, now)
             if event.type == agent_pb2.Event.SHUTDOWN:
                 self._log_sent_away(event.shutdown.message)
             elif event.type == agent_pb2.Event.REGISTERED:
@@ -216,12 +217,12 @@ class Shell:
             self.core.on_sent_away(reason, self._now())
             self._act()
         else:
-            self._events.must_end(f"the master refused this agent for good: {reason}", False)
+            self._events.must_end(f"the master permanently refused this agent: {reason}", False)
 
     def _log_sent_away(self, reason: str) -> None:
-        log.error("the master has sent this agent away; its tasks end", reason=reason)
+        log.error("the master shut down this agent; killing its tasks", reason=reason)
 
-    # ---- What executors say (ExecutorEvents) --------------------------------------
+    # --- ExecutorEvents --------------------------------------------------------------------------
 
     def executor_standing(self, key: ExecutorKey) -> Standing:
         return self.core.executor_standing(key)
@@ -245,14 +246,14 @@ class Shell:
         self.core.on_executor_disconnected(key, self._now())
 
     def executors_welcome(self) -> None:
-        """They can connect from now on."""
+        """Notify the core that the executor endpoints now accept connections."""
         self.core.on_executors_welcome(self._now())
         self._act()
 
     def executors_told(self) -> None:
         self._act()
 
-    # ---- What is heard of containers (ContainerEvents) ----------------------------
+    # --- ContainerEvents -------------------------------------------------------------------------
 
     def container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         self._guarded("addresses", self.core.on_container_addressed, container_id, addresses)
@@ -301,17 +302,17 @@ class Shell:
         self._act()
 
     def container_unwanted(self, container_id: str, signal: Signal) -> None:
-        """An operator has it ended."""
+        """Kill a container at an operator's request."""
         self.core.on_container_unwanted(container_id, signal, self._now())
         self._act()
 
-    # ---- Carrying out -------------------------------------------------------------
+    # --- Effects ---------------------------------------------------------------------------------
 
     def _now(self) -> Now:
         return self._clock.now()
 
     def _act(self) -> None:
-        """Carry out all that the core has decided, and see to its next deadline."""
+        """Run the core's pending effects and schedule its next timer."""
         while effects := self._take_effects():
             for effect in effects:
                 self._carry_out(effect)
@@ -321,7 +322,7 @@ class Shell:
             self._settled.set()
 
     def _take_effects(self) -> list[Effect]:
-        """What may be done now: all, once what it rests on is written down."""
+        """Checkpoint pending changes and return the effects that are now safe to run."""
         self._held.extend(self.core.take_effects())
         self._unwritten.extend(self.core.take_changes())
         if self._unwritten:
@@ -342,7 +343,7 @@ class Shell:
         return effects
 
     def _write_again(self, error: CheckpointUnwritable) -> None:
-        """Nothing is promised that is not written: all waits until that is possible."""
+        """Schedule a retry of a failed checkpoint write. Effects are held until it succeeds."""
         if self._retry is None and not self._closed:
             log.error("checkpoint cannot be written; the agent waits", error=error)
             self._metrics.drop("checkpoint not written")
@@ -353,7 +354,7 @@ class Shell:
             self._retry = loop.call_later(WRITE_AGAIN_S, self._try_again)
 
     def _kills(self) -> list[Effect]:
-        """Of what waits, that which promises nothing and may be what gives room again."""
+        """Take the held kill and stop effects, which need no checkpoint and may free disk space."""
         launches = {e.spec.container_id for e in self._held if isinstance(e, LaunchContainer)}
         kills: list[Effect] = []
         waiting: list[Effect] = []
@@ -374,7 +375,7 @@ class Shell:
         try:
             self._do[type(effect)](effect)
         except Exception as error:
-            # One effect that goes wrong must not keep the others from happening.
+            # One failed effect must not block the others.
             log.exception("effect failed", effect=type(effect).__name__, error=error)
             self._metrics.drop("effect failed")
 
@@ -389,14 +390,14 @@ class Shell:
     def _link(self, effect: LinkVolumes) -> None:
         try:
             if self._volumes is None:
-                raise Unavailable("this agent keeps no volumes")
+                raise Unavailable("this agent does not support persistent volumes")
             self._volumes.links.show_beneath(effect.volumes, effect.sandbox)
         except MesosPyError as error:
             self.core.on_volumes_not_linked(effect, error.message, self._now())
         except Exception as error:
-            # As where a launch fails: whatever it is, the task does not wait for ever.
-            log.exception("volumes cannot be shown", executor=effect.key)
-            text = f"its volumes cannot be shown: {type(error).__name__}: {error}"
+            # Fail the task on any error, so that it does not stay in TASK_STAGING.
+            log.exception("failed to link volumes", executor=effect.key)
+            text = f"cannot link volumes: {type(error).__name__}: {error}"
             self.core.on_volumes_not_linked(effect, text, self._now())
         else:
             self._send_executor(effect.key, effect.event)
@@ -421,11 +422,11 @@ class Shell:
             self._timer.cancel()
             self._timer = None
         if at_s is not None:
-            # The loop's clock is the monotonic one that the core is told.
+            # The loop and the core use the same monotonic clock.
             self._timer = asyncio.get_running_loop().call_at(at_s, self._on_time)
 
     def _on_time(self) -> None:
         self._timer = None
-        # Should a step raise, what else is due stays due: _act sets the timer again.
+        # If a handler raises, the remaining timers stay due and are rescheduled below.
         self._guarded("timer", self.core.on_time, self._now())
         self._act()

@@ -1,4 +1,4 @@
-"""Opening things in a thread for somebody who may go away meanwhile."""
+"""Cancellation-safe opening of files in a worker thread."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ C = TypeVar("C", bound=Closable)
 
 
 async def opened(open_it: Callable[[], C]) -> C:
-    """What `open_it` opens, in a thread.  If the caller is cancelled it is closed at once:
-    otherwise each client that hangs up in that moment would cost a descriptor."""
+    """Call `open_it` in a thread and return the opened object.
+
+    If the caller is cancelled, the object is closed so that its descriptor does not leak.
+    """
     opening = asyncio.ensure_future(asyncio.to_thread(open_it))
     try:
         return await asyncio.shield(opening)

@@ -1,7 +1,6 @@
-"""Sandboxes and the agent's own log by the paths that clients of Mesos have for them.
+"""Access to sandboxes and the agent log through Mesos virtual paths.
 
-How they are opened is the business of `agent.api.http.sandboxes`: beneath the sandbox, name
-by name, and no link is followed.
+`agent.api.http.sandboxes` opens the files and confines access to the sandbox.
 """
 
 from __future__ import annotations
@@ -33,11 +32,11 @@ _NS: Final = 10**9
 
 
 class _NoFile(InvalidValue):
-    """A pipe, a socket or the like: it is there, and has nothing to be read."""
+    """The path names a FIFO, socket or other special file, which cannot be served."""
 
 
 class VirtualFiles:
-    """Reads for whoever asks.  Raises MesosPyError."""
+    """Lists and reads files by virtual path. Methods raise MesosPyError on failure."""
 
     def __init__(
         self,
@@ -46,18 +45,18 @@ class VirtualFiles:
         open_sandbox: Callable[[Location], Opened],
         own_log: OwnLog | None = None,
     ) -> None:
-        """`open_sandbox` opens what is in a sandbox; blocks."""
+        """Create the reader. `open_sandbox` is a blocking function that opens a sandbox path."""
         self._work_dir = work_dir
         self._agent_id = agent_id
         self._open_sandbox = open_sandbox
         self._own_log = own_log if own_log is not None else OwnLog(OWN_LOG)
 
     async def opened(self, path: str) -> Opened:
-        """What the path names.  The caller closes it."""
+        """Open a virtual path. The caller must close the result."""
         return await opened(lambda: self._open(path))
 
     async def entries(self, path: str) -> list[pb.FileInfo]:
-        """What is in a directory, in order of names; of a file: nothing."""
+        """List a directory, sorted by name. Return an empty list for a file."""
         try:
             found = await self.opened(path)
         except _NoFile:
@@ -68,7 +67,7 @@ class VirtualFiles:
             return await asyncio.to_thread(lambda: list(_entries(path, found.fd)))
 
     async def read(self, path: str, offset: int | None, length: int | None) -> tuple[int, bytes]:
-        """The size of a file, and what is there from `offset` on (None: nothing)."""
+        """Return the file's size and its data from `offset` (no data if `offset` is None)."""
         found = await self.opened(path)
         with contextlib.closing(found):
             if found.is_directory:
@@ -77,7 +76,7 @@ class VirtualFiles:
             return size, await asyncio.to_thread(part_of, found.fd, size, offset, length)
 
     def table(self, s: AgentState) -> dict[str, str]:
-        """The directory that each path leads to."""
+        """Return the mapping from virtual paths to real paths."""
         made: dict[str, str] = {}
         own_log = self.own_log()
         if own_log is not None:
@@ -89,7 +88,7 @@ class VirtualFiles:
         return made
 
     def own_log(self) -> str | None:
-        """The file that the agent logs to; None if it is none."""
+        """Return the path of the agent's log, or None if it does not log to a file."""
         return self._own_log.real_path()
 
     def _open(self, path: str) -> Opened:
@@ -103,10 +102,10 @@ class VirtualFiles:
             if error.is_link:
                 raise InvalidValue("path", path, f"is inaccessible: {error.message}") from None
             if not error.last:
-                raise NotFound("path", path, "passes a file, beneath which nothing is") from None
+                raise NotFound("path", path, "a path component is not a directory") from None
             raise _NoFile("path", path, f"is inaccessible: {error.message}") from None
         except Refused as error:
-            # 403 would say that somebody else may read it.
+            # A 403 would imply that another user could read it.
             raise InvalidValue("path", path, f"is inaccessible: {error.message}") from None
         except OSError as error:
             raise Unavailable(f"path: {path!r}: cannot be read: {error.strerror}") from None
@@ -119,8 +118,8 @@ def _entries(path: str, fd: int) -> Iterator[pb.FileInfo]:
         try:
             found = os.stat(name, dir_fd=fd, follow_symlinks=False)
         except OSError:
-            continue  # it has just gone
-        # What is no text is shown, not usable.
+            continue  # deleted since the scan
+        # Names that are not UTF-8 are for display only.
         shown = os.fsencode(posixpath.join(path, name)).decode("utf-8", "replace")
         yield pb.FileInfo(
             path=shown,

@@ -1,6 +1,6 @@
-"""Paths by which clients of Mesos name what is in a sandbox.  Pure.
+"""Parsing of the virtual paths that Mesos clients use for sandbox files.
 
-They are those of the sandbox's directory, as /state tells it, and beside it
+A path starts with either the sandbox directory shown in `/state` or the short form
 /frameworks/FRAMEWORK/executors/EXECUTOR/runs/latest.
 """
 
@@ -17,13 +17,14 @@ MAX_CHARS: Final = 8192
 
 
 def located(path: str, work_dir: str, agent_id: str) -> Location:
-    """The place that `path` names.
+    """Resolve a virtual path to a sandbox location.
 
-    Raises NotFound for a path that is that of no sandbox, and InvalidValue for one that
-    begins in a sandbox and leads out of it.
+    Raises NotFound if the path is not in a sandbox, and InvalidValue if it escapes from one.
     """
     if len(path) > MAX_CHARS or "\0" in path:
-        raise InvalidValue("path", path, f"must have at most {MAX_CHARS} characters, none null")
+        raise InvalidValue(
+            "path", path, f"must have at most {MAX_CHARS} characters and no null bytes"
+        )
     names = _names(path)
     above = _names(work_dir)
     own = [*above, "agents", agent_id]
@@ -31,13 +32,13 @@ def located(path: str, work_dir: str, agent_id: str) -> Location:
         names = names[len(own) :]
         runs: tuple[str, ...] | None = None
     else:
-        # The short form leads to the newest run only.
+        # The short form only supports the latest run.
         runs = (LATEST,)
     match names:
         case ["frameworks", framework_id, "executors", executor_id, "runs", run, *rest]:
             if runs is None or run in runs:
                 return _location(path, framework_id, executor_id, run, rest)
-    raise NotFound("path", path, "is in no sandbox of this agent")
+    raise NotFound("path", path, "is not in a sandbox of this agent")
 
 
 def _location(
@@ -47,13 +48,13 @@ def _location(
         for field, name in (("framework", framework_id), ("executor", executor_id), ("run", run)):
             check_id(field, sandbox.check_part(name))
     except (InvalidValue, ValueError):
-        raise NotFound("path", path, "is in no sandbox of this agent") from None
+        raise NotFound("path", path, "is not in a sandbox of this agent") from None
     parts: list[str] = []
     for name in rest:
         if name != "..":
             parts.append(name)
         elif parts:
-            # No link is followed, so that the one above is the one before.
+            # Symlinks are never followed, so ".." can be resolved lexically.
             parts.pop()
         else:
             raise InvalidValue("path", path, "leads out of the sandbox")
@@ -65,5 +66,5 @@ def _names(path: str) -> list[str]:
 
 
 def virtual_of(framework_id: str, executor_id: str) -> str:
-    """The short form for an executor."""
+    """Return the short virtual path of an executor's latest sandbox."""
     return f"/frameworks/{framework_id}/executors/{executor_id}/runs/{LATEST}"

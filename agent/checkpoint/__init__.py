@@ -1,1 +1,1 @@
-"""What the agent keeps on disk so that its successor can go on."""
+"""On-disk state from which the agent recovers after a restart."""

@@ -1,7 +1,7 @@
-"""`mesos-py agent --recover cleanup` or `forget`: end what an earlier run has left, and forget it.
+"""`--recover cleanup` and `--recover forget`: kill leftover containers and reset the agent.
 
-It also works where a checkpoint cannot be read any more: the warden knows its tasks.  What is
-reserved is not the run's but somebody's: only `forget` forgets it.
+Containers are killed even if the checkpoint is unreadable, because the warden also tracks them.
+Dynamic reservations outlive the agent id; only `forget` discards them.
 """
 
 from __future__ import annotations
@@ -38,13 +38,15 @@ SIGKILL = 9
 async def clean_up(
     work_dir: Path, isolators: tuple[str, ...], flags: Mapping[str, Any], *, keep_reserved: bool
 ) -> None:
-    """Returns when nothing of the agent runs and its checkpoint is gone; sandboxes stay, and
-    with `keep_reserved` what was reserved while it ran.
+    """Kill all of the agent's containers and clear its checkpoint.
 
-    Raises Conflict if an agent is
-    running there, InvalidValue if the directory cannot be used, Unavailable if dockerd
-    does not answer; with `keep_reserved` also InvalidValue, when all has ended, if nobody
-    can say any more what is reserved.
+    Sandboxes are kept. With `keep_reserved`, so are dynamic reservations and volumes.
+
+    Raises:
+        Conflict: An agent is running in the work directory.
+        InvalidValue: The directory is unusable, or reservations cannot be preserved (raised after
+            the containers are killed).
+        Unavailable: dockerd does not respond.
     """
     lock = DirectoryLock(work_dir)
     try:
@@ -78,7 +80,7 @@ def _forget(work_dir: Path, keep_reserved: bool) -> None:
         Checkpoint(work_dir).end()
     except (InvalidValue, CheckpointUnwritable) as error:
         reason = error.reason if isinstance(error, InvalidValue) else str(error)
-        text = f"what is reserved cannot be kept: {reason} (`--recover forget` would forget it)"
+        text = f"cannot preserve reservations: {reason} (`--recover forget` discards them)"
         raise InvalidValue("checkpoint", str(work_dir), text) from None
 
 
@@ -99,11 +101,11 @@ async def _end_warden(work_dir: Path) -> int:
 
 
 def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.Found]]:
-    """The agent's id, and those of its containers that still run; as far as it is readable."""
+    """Return the checkpointed agent id and running containers, or empty values if unreadable."""
     try:
         checkpoint = Checkpoint(work_dir)
         try:
-            # What is reserved concerns nothing that runs, whether it can be read or not.
+            # Skip reservations: they do not affect containers and may be corrupt.
             records = [each for each in checkpoint.read() if each.kind is not Kind.RESERVED]
         finally:
             checkpoint.close()
@@ -125,7 +127,7 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.Found]]:
 
 
 class _NoIds:
-    """Nothing is reported, so nothing needs a name."""
+    """Stub id generator for a core that never sends updates."""
 
     def container_id(self) -> str:
         return ""

@@ -1,10 +1,9 @@
-"""The checkpoint: records of the agent's core in one SQLite file in its work directory.
+"""The agent checkpoint: core records in a SQLite file in the work directory.
 
-Each step of the core is one transaction, which is with the kernel (not on the platter)
-when `write` returns: it outlives the agent, however that ends, and when the machine
-goes down its tasks are gone as well.  What does not end with them (reservations, volumes) is on
-the platter.  Every record has a checksum, so that one that is
-damaged is noticed and costs no other.  Why SQLite: docs/internals/decisions/0003-checkpoint.md.
+Each core step is one transaction. It is normally not fsynced: the page cache survives an agent
+crash, and a host crash kills the tasks anyway. Reservations and volumes must survive a reboot, so
+they are fsynced. A checksum per record confines corruption to that record. See
+docs/internals/decisions/0003-checkpoint.md.
 """
 
 from __future__ import annotations
@@ -24,16 +23,17 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.checkpoint")
 
 NAME: Final = "checkpoint.sqlite"
-# The layout of the file; what is in the records may grow without a new one.
+# Highest supported version. It also covers the sandbox and volume directory layouts and the Docker
+# labels. Adding a field to a record does not need a new version.
 FORMAT: Final = 3
-# The layout is the same as that of 1, but something was reserved: a version that knows nothing
-# of that would give it away.
+# Same schema as version 1. Set on the first reservation, to lock out older agents, which would
+# offer the reserved resources to any role.
 _FORMAT_RESERVED: Final = 2
-# The same again, once there was a volume.
+# Likewise, set when the first persistent volume is created.
 _FORMAT_VOLUMES: Final = 3
-# "mpca": a file that another program made is not taken for ours.
+# ASCII "mpca". Distinguishes the file from other SQLite databases.
 _APPLICATION_ID: Final = 0x6D706361
-# After so many transactions the write-ahead log is folded into the file, in a thread.
+# Number of transactions between background WAL checkpoints.
 _FOLD_AFTER: Final = 2_000
 
 _SCHEMA: Final = """
@@ -48,21 +48,20 @@ _REMOVE: Final = "DELETE FROM records WHERE kind = ? AND key = ?"
 
 
 class CheckpointUnwritable(Exception):
-    """Nothing of the step was written; the text says why (the disk is full, ...)."""
+    """A checkpoint transaction failed and was rolled back, for example on a full disk."""
 
 
 class Checkpoint:
-    """Used from one thread, but for the folding, which has its own connection."""
+    """The checkpoint database. Single-threaded; WAL checkpoints use a separate connection."""
 
     def __init__(self, work_dir: Path) -> None:
-        """Open it, or make it.
+        """Open or create the database.
 
-        Raises InvalidValue for a file that is no checkpoint, is of a later version, or
-        is damaged as a whole.
+        Raises InvalidValue if the file is corrupt, too new or not an agent checkpoint.
         """
         self.path = work_dir / NAME
         self._since_fold = 0
-        # As the file says.
+        # The version stored in the file.
         self._format = 1
         self._folding: threading.Thread | None = None
         try:
@@ -81,7 +80,7 @@ class Checkpoint:
         if tables and application != _APPLICATION_ID:
             raise InvalidValue("checkpoint", str(self.path), "is not a checkpoint of an agent")
         if version > FORMAT:
-            text = f"has format {version}, and this version knows up to {FORMAT}"
+            text = f"has format {version}, but this release supports up to {FORMAT}"
             raise InvalidValue("checkpoint", str(self.path), text)
         db.execute("PRAGMA journal_mode = WAL")
         db.execute("PRAGMA synchronous = NORMAL")
@@ -97,7 +96,7 @@ class Checkpoint:
         return db
 
     def read(self) -> list[Record]:
-        """All records, by kind and key.  Raises InvalidValue if the file is damaged."""
+        """Return all records, sorted by kind and key. Raise InvalidValue if the file is corrupt."""
         try:
             rows = self._db.execute("SELECT kind, key, crc, data FROM records ORDER BY kind, key")
             return [
@@ -111,14 +110,14 @@ class Checkpoint:
             ) from None
 
     def write(self, changes: Sequence[Change]) -> None:
-        """All of them or none.  Raises CheckpointUnwritable."""
+        """Write the changes atomically. Raises CheckpointUnwritable."""
         db = self._db
         needed = self._format_for(changes)
         lasting = needed > 1
         try:
             if self._folding is not None and not self._folding.is_alive():
-                # What was written meanwhile is little.  Only when all is folded, as now,
-                # does the log begin anew with the next write.
+                # Copy the few frames written since the background run. SQLite only resets the WAL
+                # once it is fully checkpointed.
                 self._folding = None
                 db.execute("PRAGMA wal_checkpoint(PASSIVE)")
             if lasting:
@@ -149,10 +148,10 @@ class Checkpoint:
 
     @staticmethod
     def _format_for(changes: Sequence[Change]) -> int:
-        """Above 1: they are to be on the platter."""
+        """Return the format version that the changes need. Above 1, they must be fsynced."""
         needed = 1
         for kind, _, data in changes:
-            # What is gone may come back with the machine: it is told once more then.
+            # Deletions need no fsync: a record that reappears is just reported again.
             if data is not None and kind in LASTING:
                 if kind is Kind.VOLUMES:
                     return _FORMAT_VOLUMES
@@ -165,10 +164,9 @@ class Checkpoint:
         self._db.close()
 
     def end(self) -> None:
-        """Close it, and forget this run of the agent: the next start is a new agent.  What is
-        reserved is not the run's but somebody's, and stays.
+        """Discard all state except reservations and volumes, and close the database.
 
-        Raises OSError, and CheckpointUnwritable where nothing could be forgotten.
+        The next start gets a new agent id. Raises OSError or CheckpointUnwritable.
         """
         try:
             (kept,) = self._db.execute(_COUNT_RESERVED).fetchone()
@@ -183,7 +181,7 @@ class Checkpoint:
             forget_all(self.path.parent)
 
     def _fold(self) -> None:
-        """Waits for the disk, which writing must not."""
+        """Checkpoint the WAL. Runs in a thread so that writers do not wait for fsync."""
         try:
             db = sqlite3.connect(self.path)
             try:
@@ -191,7 +189,7 @@ class Checkpoint:
             finally:
                 db.close()
         except sqlite3.Error as error:
-            log.warning("write-ahead log was not folded", error=error)
+            log.warning("wal checkpoint failed", error=error)
 
 
 _KINDS: Final = {kind.value for kind in Kind}
@@ -202,11 +200,11 @@ def _checked(crc: object, data: object) -> bytes | None:
 
 
 def forget_all(work_dir: Path) -> None:
-    """Forget everything.  Raises OSError."""
+    """Delete the checkpoint files. Raises OSError."""
     for suffix in ("", "-wal", "-shm"):
         (work_dir / f"{NAME}{suffix}").unlink(missing_ok=True)
 
 
 def boot_id() -> str:
-    """Names this run of the kernel."""
+    """Return the kernel's boot id, which changes on every reboot."""
     return Path("/proc/sys/kernel/random/boot_id").read_text().strip()

@@ -1,1 +1,1 @@
-"""Probes of tasks, carried out: commands in their containers, HTTP and TCP from the agent."""
+"""Execution of command, HTTP and TCP probes for task checks and health checks."""

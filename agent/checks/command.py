@@ -18,17 +18,17 @@ from agent.core.state.records import Exit
 from agent.core.tasks.launch import argv_of
 from mesos_py.v1 import types_pb2 as pb
 
-# The core stops a probe that takes too long; should the agent be gone, the warden does.
+# The core enforces the timeout. The warden does so this much later, in case the agent died.
 WARDEN_SLACK_S: Final = 5.0
 
-# Container, kind of check, number of the probe, what it found.
+# Arguments: container id, check kind, probe number, outcome.
 Ended: TypeAlias = Callable[[str, str, int, Outcome], None]
 Messages: TypeAlias = Callable[[list[Any]], None]
 
 
 @dataclass(frozen=True)
 class _Wanted:
-    """One probe as it was asked for."""
+    """A request to run one command probe."""
 
     request: StartRequest
     container_id: str
@@ -42,25 +42,22 @@ class _Running:
     wanted: _Wanted
     pid: int = 0
     stopped: bool = False
-    # Asked for while this one is not gone.
+    # Queued until this probe's process has exited.
     next: _Wanted | None = None
 
 
 class CommandProbes:
-    """Implements agent.checks.prober.Containers for those of the launcher.
-
-    At most one process for each check of each container, whatever is asked for.
-    """
+    """Runs command probes in posix containers, with at most one process per check."""
 
     def __init__(self, send: Messages, ended: Ended) -> None:
         self._send = send
         self._ended = ended
         self._running: dict[str, _Running] = {}
-        # How containers with such checks were started.  The warden remembers it as well,
-        # for an agent that was started anew.
+        # Start requests of containers with command checks. The warden keeps a copy for use after an
+        # agent restart.
         self._bases: dict[str, StartRequest] = {}
 
-    # ---- Orders ------------------------------------------------------------------------
+    # --- Commands --------------------------------------------------------------------------------
 
     def probe(
         self,
@@ -71,20 +68,22 @@ class CommandProbes:
         timeout_s: float,
         like: StartRequest | None = None,
     ) -> None:
-        """Flush the launcher afterwards.  `like`: how its task was started, if that is not
-        its container's first process."""
+        """Queue a probe. The caller must flush the launcher.
+
+        `like` is the task's start request, if the task is not the container's main process.
+        """
         base = like or self._bases.get(container_id)
         request = _request(base, container_id, kind, command)
         wanted = _Wanted(request, container_id, kind, number, timeout_s)
         running = self._running.get(request["id"])
         if running is not None:
-            # The one before was stopped, and is not gone: its turn comes after.
+            # The previous probe was stopped but has not exited yet.
             running.next = wanted
             return
         self._start(wanted)
 
     def stop_probe(self, container_id: str, kind: str) -> None:
-        """Flush the launcher afterwards."""
+        """Queue a kill of the running probe. The caller must flush the launcher."""
         probe = _id(container_id, kind)
         running = self._running.get(probe)
         if running is None:
@@ -94,25 +93,25 @@ class CommandProbes:
             running.stopped = True
             self._send(["signal", probe, int(Signal.KILL)])
 
-    # ---- What the launcher tells -----------------------------------------------------------
+    # --- Launcher events -------------------------------------------------------------------------
 
     def about_to_start(
         self, request: StartRequest, holders: Iterable[pb.TaskInfo | pb.ExecutorInfo]
     ) -> None:
-        """Remember how, if its task has a command to check it by."""
+        """Save a container's start request if its task has a command check."""
         given = list(holders)
         if any(isinstance(each, pb.ExecutorInfo) and _is_ours(each) for each in given):
-            return  # it runs as the agent does, which no check may
+            return  # probes must not inherit the default executor's user
         if any(isinstance(each, pb.TaskInfo) and _has_command(each) for each in given):
             request["probed"] = True
             self._bases[request["id"]] = request
 
     def forget(self, container_id: str) -> None:
-        """It is gone."""
+        """Drop the saved start request of an exited container."""
         self._bases.pop(container_id, None)
 
     def heard(self, what: str, probe: str, detail: Any) -> None:
-        """The warden has started one, or could not, or it has ended."""
+        """Handle a warden message that a probe started, failed to start or exited."""
         running = self._running.get(probe)
         if running is None:
             return
@@ -126,15 +125,15 @@ class CommandProbes:
             self._start(running.next)
 
     def lost(self, take_in: Callable[[str, int], None]) -> None:
-        """The warden is gone: what it had started ends, and has found out nothing.
+        """Kill all probes after the warden died, and report them as inconclusive.
 
-        `take_in`: kill and reap one, given its mark and its pid (0: unknown).
+        `take_in` kills and reaps one probe, given its id and pid (0 if unknown).
         """
         running, self._running = self._running, {}
         for probe, each in running.items():
             take_in(probe, each.pid)
             waiting = each if each.next is None else _Running(each.next)
-            self._tell(waiting, Outcome(None, None, "the process that ran it has ended"))
+            self._tell(waiting, Outcome(None, None, "the warden exited during the probe"))
 
     def _start(self, wanted: _Wanted) -> None:
         self._running[wanted.request["id"]] = _Running(wanted)
@@ -148,7 +147,7 @@ class CommandProbes:
 
 
 def end_leftovers(container_ids: Collection[str]) -> None:
-    """Kill probes whose warden was lost together with the agent: nobody else would."""
+    """Kill probes that were orphaned when both the agent and the warden died."""
     with os.scandir("/proc") as entries:
         pids = [int(entry.name) for entry in entries if entry.name.isdigit()]
     for pid in pids:
@@ -157,7 +156,7 @@ def end_leftovers(container_ids: Collection[str]) -> None:
         with contextlib.suppress(OSError):
             pidfd = os.pidfd_open(pid)
             try:
-                # Looked at again: the number cannot have become another's since.
+                # Check again with the pidfd open, to rule out pid reuse.
                 if _is_probe(pid, container_ids):
                     signal.pidfd_send_signal(pidfd, signal.SIGKILL)
             finally:
@@ -184,8 +183,10 @@ def _id(container_id: str, kind: str) -> str:
 def _request(
     base: StartRequest | None, container_id: str, kind: str, command: pb.CommandInfo
 ) -> StartRequest:
-    """As its container's first process was started.  Without a `base` the sandbox is
-    empty, and the warden fills in what it remembers."""
+    """Build a probe's start request from the container's request, `base`.
+
+    If `base` is None, the sandbox is left empty and the warden fills in its saved copy.
+    """
     probe = _id(container_id, kind)
     executable, argv = argv_of(command)
     given = {each.name: each.value for each in command.environment.variables}
@@ -206,6 +207,6 @@ def _request(
 
 def _outcome(status: int | None, output: str, why: str) -> Outcome:
     if status is None:
-        return Outcome(False, None, f"it could not be run: {why}")
+        return Outcome(False, None, f"the command could not be run: {why}")
     exit = Exit(status)
     return Outcome(exit.code == 0, exit.code, ending(exit, output, why))

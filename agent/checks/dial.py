@@ -1,4 +1,4 @@
-"""Sockets in the network of a task: made there, used from here."""
+"""Creation of sockets inside a task's network namespace."""
 
 from __future__ import annotations
 
@@ -16,31 +16,34 @@ _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
 class CannotLook(Exception):
-    """There is no socket to try it with: that says nothing of the task."""
+    """The probe's socket could not be created, so the task's health is unknown."""
 
 
 def network_of(pid: int) -> tuple[str, ...]:
-    """The network of a process, if that is not the agent's own.  Raises CannotLook."""
+    """Return a process's network namespace path, or () if it is the agent's namespace.
+
+    Raises `CannotLook` if the namespace is inaccessible.
+    """
     network = Path(f"/proc/{pid}/ns/net")
     try:
         own = network.readlink() == Path("/proc/self/ns/net").readlink()
     except OSError as error:
-        # It has just ended, or is not ours to see.
-        raise CannotLook(f"the task's network: {error}") from None
+        # The process just exited, or permission was denied.
+        raise CannotLook(f"cannot access the task's network: {error}") from None
     return () if own else (str(network),)
 
 
 def open_socket(family: int, namespaces: Sequence[str]) -> socket.socket:
-    """A non-blocking TCP socket in the network namespace among `namespaces`.
+    """Create a non-blocking TCP socket in the network namespace listed in `namespaces`.
 
-    Without one there it is in our own network.  A socket stays in the network that it
-    was made in, so a thread goes there for a moment and ends.  Raises CannotLook.
+    The default is the agent's namespace. A socket stays in the namespace where it was created, so
+    only a short-lived thread has to call setns. Raises `CannotLook`.
     """
     if not namespaces:
         try:
             return _socket(family)
         except OSError as error:
-            raise CannotLook(f"no socket: {error}") from None
+            raise CannotLook(f"cannot create a socket: {error}") from None
     made: list[socket.socket | OSError] = []
 
     def work() -> None:
@@ -56,7 +59,7 @@ def open_socket(family: int, namespaces: Sequence[str]) -> socket.socket:
     thread.join()
     (result,) = made
     if isinstance(result, OSError):
-        raise CannotLook(f"no socket in the task's network: {result}")
+        raise CannotLook(f"cannot create a socket in the task's network: {result}")
     return result
 
 
@@ -67,7 +70,7 @@ def _socket(family: int) -> socket.socket:
 
 
 def _enter_network(file: str) -> None:
-    """Only this thread goes; a namespace of another kind is passed over."""
+    """Move the calling thread into a network namespace. Other namespace types are ignored."""
     fd = os.open(file, os.O_RDONLY | os.O_CLOEXEC)
     try:
         if _libc.setns(fd, _CLONE_NEWNET) != 0 and ctypes.get_errno() != errno.EINVAL:

@@ -1,4 +1,4 @@
-"""Command probes in docker containers: `docker exec`."""
+"""Command probes in Docker containers, run with `docker exec`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RunIn: TypeAlias = Callable[[str, list[str], Mapping[str, str]], Coroutine[Any, 
 
 
 class DockerProbes:
-    """Implements agent.checks.prober.Containers.  A command that is stopped is killed."""
+    """Runs command probes in Docker containers. Stopping a probe kills its command."""
 
     def __init__(self, run_in: RunIn, events: ProbeEvents) -> None:
         self._run_in = run_in
@@ -43,7 +43,7 @@ class DockerProbes:
             task.cancel()
 
     async def close(self) -> None:
-        """End what is under way; nothing is told any more."""
+        """Cancel running probes without reporting their results."""
         await ended(self._running.values())
 
     def _forget(self, key: tuple[str, str], done: asyncio.Task[None]) -> None:
@@ -59,7 +59,7 @@ class DockerProbes:
         command: pb.CommandInfo,
     ) -> None:
         if before is not None:
-            # It was stopped; two of one check never run side by side.
+            # Wait for the stopped probe, so that two probes of one check never overlap.
             await asyncio.wait([before])
         executable, argv = argv_of(command)
         environment = {each.name: each.value for each in command.environment.variables}
@@ -70,7 +70,7 @@ class DockerProbes:
 
 def _outcome(ran: Ran | None) -> Outcome:
     if ran is None:
-        return Outcome(None, None, "the container does not run")
+        return Outcome(None, None, "the container is not running")
     if ran.code is None:
-        return Outcome(None, None, f"dockerd does not say how it ended: {ran.output}")
+        return Outcome(None, None, f"dockerd reported no exit code: {ran.output}")
     return Outcome(ran.code == 0, ran.code, ending(Exit(ran.code << 8), ran.output))

@@ -1,4 +1,4 @@
-"""How the end of a command probe is put into words."""
+"""Result messages for command probes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _MAX_OUTPUT: Final = 200
 
 
 def ending(exit: Exit, output: str, why: str = "") -> str:
-    """How it ended, `why` it was killed, and, if it has failed, the last line of its output."""
+    """Describe a probe's exit, with the kill reason and, on failure, its last line of output."""
     text = exit.text("the command")
     if why:
         text = f"{text}, since {why}"

@@ -1,7 +1,7 @@
-"""Command probes of tasks that the agent's own executor has started.
+"""Command probes for tasks started by the default executor.
 
-That tells its processes apart, and the warden knows the executor only: so it is told here
-whose process to start, in which of its directories, and with what environment.
+The warden only knows how the executor was started, so this module supplies each task's user,
+directory and environment.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.checks")
 
-# A directory of users that does not answer holds a thread for each who is looked up in it: of
-# the threads for all that may block, which are five on the smallest machine.
+# A hung user database (such as LDAP) blocks one thread per lookup, and the default thread pool can
+# have as few as five.
 MAX_LOOKUPS: Final = 3
 
 
 class Host(Protocol):
-    """The launcher, as far as it is needed here."""
+    """The part of the launcher that GroupProbes uses."""
 
     users: Users
     isolating: Isolating
@@ -42,16 +42,15 @@ class Host(Protocol):
 
 
 class GroupProbes:
-    """Implements agent.checks.prober.Containers for those of the launcher: for tasks of
-    groups by itself, for others as CommandProbes does."""
+    """Runs command probes for task group members, and delegates others to CommandProbes."""
 
     def __init__(self, state: AgentState, host: Host, events: ProbeEvents) -> None:
         self._s = state
         self._host = host
         self._events = events
-        # Those that the warden does not know yet.
+        # Probes not yet sent to the warden.
         self._starting: dict[tuple[str, str], asyncio.Task[None]] = {}
-        # Users who are being looked up, each once for all who wait for it.
+        # User lookups in progress, shared between probes.
         self._lookups: dict[str, asyncio.Task[User]] = {}
         self._room = asyncio.Semaphore(MAX_LOOKUPS)
 
@@ -74,7 +73,7 @@ class GroupProbes:
         self._host.probes.stop_probe(container_id, kind)
 
     async def close(self) -> None:
-        """Start nothing any more."""
+        """Cancel pending probes and user lookups."""
         await ended([*self._starting.values(), *self._lookups.values()])
 
     def _forget(self, key: tuple[str, str], done: asyncio.Task[None]) -> None:
@@ -89,7 +88,7 @@ class GroupProbes:
         except Exception as error:
             if not isinstance(error, MesosPyError | OSError):
                 log.exception("probe failed", container=container_id, kind=kind)
-            # Nothing of the task was looked at.
+            # The probe never ran, so the result is inconclusive.
             text = error.message if isinstance(error, MesosPyError) else str(error)
             self._events.probe_ended(container_id, kind, number, Outcome(None, None, text))
             self._events.containers_told()
@@ -98,7 +97,7 @@ class GroupProbes:
         self._host.flush()
 
     async def _like_its_task(self, container_id: str, kind: str, timeout_s: float) -> StartRequest:
-        """How the task was started whose check this is, as far as a probe is like it."""
+        """Build a start request with the user, directory and environment of the checked task."""
         executor = self._s.containers[container_id]
         found = check_schedule.task_of(executor, kind)
         if found is None:
@@ -106,7 +105,7 @@ class GroupProbes:
         task, _ = found
         known = self._s.frameworks.get(executor.key[0]) is executor.framework
         if not (task.info.command.user or known):
-            # Its record was damaged: nothing is run as the agent's own user for want of another.
+            # The framework record was corrupt. Never fall back to the agent's user.
             raise Unavailable("its user is not known")
         name = description.user_of(task.info, executor.framework.info)
         user = await self._user(name, timeout_s)
@@ -125,16 +124,18 @@ class GroupProbes:
         )
 
     async def _user(self, name: str, timeout_s: float) -> User:
-        """Raises Unavailable while there is no answer: before the probe's time is up (the
-        core's), which would be held against the task.  Half of it is left to the probe."""
+        """Look up a user, raising Unavailable after half of the probe's timeout.
+
+        Giving up early keeps a slow lookup from counting as a failed check.
+        """
         looking = self._lookups.get(name)
         if looking is None:
             looking = self._lookups[name] = asyncio.create_task(self._look_up(name))
             looking.add_done_callback(lambda done: self._looked_up(name, done))
-        # It goes on when its time is up, and when who waits is stopped: no thread can be ended.
+        # Threads cannot be cancelled, so the lookup continues after a timeout.
         await asyncio.wait([looking], timeout=timeout_s / 2 or None)
         if not looking.done():
-            raise Unavailable(f"its user {name!r} is being looked up for long already")
+            raise Unavailable(f"lookup of user {name!r} timed out")
         return looking.result()
 
     async def _look_up(self, name: str) -> User:
@@ -144,7 +145,7 @@ class GroupProbes:
     def _looked_up(self, name: str, done: asyncio.Task[User]) -> None:
         del self._lookups[name]
         if not done.cancelled():
-            done.exception()  # told to whoever still waits
+            done.exception()  # mark as retrieved, in case no waiter is left
 
     def _environment(
         self, executor: Executor, task: Task, of_isolators: Mapping[str, str]

@@ -1,4 +1,4 @@
-"""HTTP probes: what a server answers to a GET."""
+"""HTTP probes, which check the status code of a GET request."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _HEADERS: Final = {"User-Agent": f"mesos-py/{VERSION} (health check)"}
 
 
 async def tried(probe: HttpProbe, namespaces: Sequence[str]) -> Outcome:
-    """GET, redirects followed; any certificate will do.  The body is not read."""
+    """Send a GET request and follow redirects, without verifying TLS or reading the body."""
 
     def dialled(address: Any) -> socket.socket:
         return open_socket(address[0], namespaces)
@@ -33,7 +33,7 @@ async def tried(probe: HttpProbe, namespaces: Sequence[str]) -> Outcome:
                 connector=connector,
                 headers=_HEADERS,
                 cookie_jar=aiohttp.DummyCookieJar(),
-                # The core keeps the time.
+                # The core enforces the timeout.
                 timeout=aiohttp.ClientTimeout(total=None),
             ) as session,
             session.get(URL(probe.url, encoded=True), max_redirects=_MAX_REDIRECTS) as answer,
@@ -48,7 +48,7 @@ async def tried(probe: HttpProbe, namespaces: Sequence[str]) -> Outcome:
 
 
 def _judged(probe: HttpProbe, status: int) -> Outcome:
-    return Outcome(200 <= status < 400, status, f"GET {_shown(probe)} was answered {status}")
+    return Outcome(200 <= status < 400, status, f"GET {_shown(probe)} returned {status}")
 
 
 def _failed(probe: HttpProbe, reason: str) -> Outcome:

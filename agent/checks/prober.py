@@ -1,4 +1,4 @@
-"""Carries out the probes that the core asks for, each where it belongs."""
+"""Dispatch of the core's probe requests to the command, HTTP and TCP implementations."""
 
 from __future__ import annotations
 
@@ -17,38 +17,39 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.checks")
 
-# The core keeps the time; this is for the day that it does not.
+# Margin for a backstop timeout. The core enforces the real one.
 _SLACK_S: Final = 5.0
 
 
 class ProbeEvents(Protocol):
-    """Who hears what probes found.  Called on the event loop."""
+    """Handler for probe results. Its methods are called on the event loop."""
 
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None: ...
 
     def containers_told(self) -> None:
-        """That was all for now: act on it."""
+        """Run the effects of the results reported since the last flush."""
         ...
 
 
 class Containers(Protocol):
-    """What a containerizer does for probes."""
+    """Interface for running command probes in one containerizer's containers."""
 
     def probe(
         self, container_id: str, kind: str, number: int, command: pb.CommandInfo, timeout_s: float
     ) -> None:
-        """Run a command in the container beside its processes, as the same user, in the
-        same sandbox, environment and namespaces.  Answered by `probe_ended`, never from
-        within this call, unless `stop_probe` comes first."""
+        """Run a command with the container's user, sandbox, environment and namespaces.
+
+        The result is reported asynchronously to `probe_ended`, unless the probe is stopped.
+        """
         ...
 
     def stop_probe(self, container_id: str, kind: str) -> None:
-        """End it, if it runs; it is not answered any more."""
+        """Kill the probe if it is running, and discard its result."""
         ...
 
 
 class Prober:
-    """All probes of one agent.  Used from its event loop."""
+    """Starts and stops the agent's probes. Must be used from the event loop."""
 
     def __init__(
         self,
@@ -56,7 +57,7 @@ class Prober:
         pid_of: Callable[[str], int],
         events: ProbeEvents,
     ) -> None:
-        """By container: who runs it, and its first process (0: there is none)."""
+        """Create the prober from lookups of a container's probe runner and main pid (0 if none)."""
         self._containers = containers
         self._pid_of = pid_of
         self._events = events
@@ -81,7 +82,7 @@ class Prober:
             self._containers(probe.container_id).stop_probe(probe.container_id, probe.kind)
 
     async def close(self) -> None:
-        """End what is under way; nothing is told any more."""
+        """Cancel running probes without reporting their results."""
         await ended(self._tasks.values())
 
     def _forget(self, key: tuple[str, str], done: asyncio.Task[None]) -> None:
@@ -94,11 +95,11 @@ class Prober:
             async with asyncio.timeout(limit_s):
                 outcome = await self._tried(probe)
         except TimeoutError:
-            outcome = Outcome(False, None, f"no answer within {probe.timeout_s:g} s")
+            outcome = Outcome(False, None, f"timed out after {probe.timeout_s:g} s")
         except CannotLook as error:
             outcome = Outcome(None, None, str(error))
         except Exception as error:
-            # Our own fault: not for the task to die of.
+            # An agent bug must not count as a failed check.
             log.exception("probe failed", container=probe.container_id, kind=probe.kind)
             outcome = Outcome(None, None, f"{type(error).__name__}: {error}")
         self._events.probe_ended(probe.container_id, probe.kind, probe.number, outcome)
@@ -108,7 +109,7 @@ class Prober:
         namespaces = network_of(self._pid_of(probe.container_id))
         if isinstance(probe.probe, TcpProbe):
             return await tcp.tried(probe.probe, namespaces)
-        # It takes long to load, and few tasks need it.
+        # Imported lazily: it is slow to load and few tasks need it.
         http = await asyncio.to_thread(importlib.import_module, "agent.checks.http")
         outcome: Outcome = await http.tried(probe.probe, namespaces)
         return outcome

@@ -1,4 +1,4 @@
-"""TCP probes: whether a port can be connected to."""
+"""TCP probes, which check that a port accepts connections."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from mesos_py.model.check_specs import TcpProbe
 
 
 async def tried(probe: TcpProbe, namespaces: Sequence[str]) -> Outcome:
-    """Connect, and close again without a word."""
+    """Connect to the port and close the connection without sending data."""
     family, host = (socket.AF_INET6, "::1") if probe.ipv6 else (socket.AF_INET, "127.0.0.1")
     try:
         with open_socket(family, namespaces) as made:
             await asyncio.get_running_loop().sock_connect(made, (host, probe.port))
     except OSError as error:
         return Outcome(False, 0, f"port {probe.port}: {why(error)}")
-    return Outcome(True, 1, f"port {probe.port} took a connection")
+    return Outcome(True, 1, f"port {probe.port} accepted a connection")
 
 
 def why(error: OSError) -> str:
-    """The reason alone, as people know it."""
+    """Return the standard message for an OSError, without the errno prefix."""
     return os.strerror(error.errno) if error.errno else str(error) or type(error).__name__

@@ -1,4 +1,4 @@
-"""Which containerizer runs the commands that a container is checked by."""
+"""Routing of command probes to the containerizer that owns the container."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def prober_of(
     launcher: Launcher,
     docker: DockerLauncher | None,
 ) -> Prober:
-    """Closed with `stack`.  `docker` None: dockerd runs nothing."""
+    """Create a Prober that closes with `stack`. `docker` is None if Docker is disabled."""
     dockers = DockerProbes(docker.run_in, events) if docker is not None else None
     if dockers is not None:
         stack.push_async_callback(dockers.close)

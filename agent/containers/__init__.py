@@ -1,1 +1,1 @@
-"""Starting, watching and ending the processes of tasks."""
+"""Containerizers, which launch, monitor and kill task processes."""

@@ -1,4 +1,4 @@
-"""Who runs containers, by name: the agent itself always, dockerd if the operator says so."""
+"""Selection of containerizers: `posix` is always enabled and `docker` is optional."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ _TYPE: Final = pb.ContainerInfo.DOCKER
 
 
 def check(names: tuple[str, ...]) -> None:
-    """Raises InvalidValue for a name that is not known, or cannot be had."""
+    """Validate `--containerizers`, raising InvalidValue for unknown or unavailable names."""
     given = ",".join(names)
     for name in names:
         if name not in KNOWN:
-            raise InvalidValue(FLAG, name, f"is not known; known are: {', '.join(KNOWN)}")
+            raise InvalidValue(FLAG, name, f"is not known; choose from: {', '.join(KNOWN)}")
     if len(set(names)) != len(names):
-        raise InvalidValue(FLAG, given, "names one twice")
+        raise InvalidValue(FLAG, given, "contains a duplicate")
     if POSIX not in names:
-        raise InvalidValue(FLAG, given, "must have posix, which runs all that is not docker's")
+        raise InvalidValue(FLAG, given, "must include posix, which runs all non-Docker tasks")
     if DOCKER in names and importlib.util.find_spec("docker") is None:
         raise InvalidValue(FLAG, DOCKER, "needs the docker SDK: pip install 'mesos-py[docker]'")
 
@@ -42,18 +42,20 @@ def check(names: tuple[str, ...]) -> None:
 def split(
     saved: Sequence[SavedContainer], names: tuple[str, ...]
 ) -> tuple[list[SavedContainer], list[SavedContainer]]:
-    """Those of dockerd's, and the others.  Raises InvalidValue if nobody could take up
-    the former."""
+    """Split checkpointed containers into (Docker, posix).
+
+    Raises InvalidValue if there are Docker containers but Docker is disabled.
+    """
     docker = [each for each in saved if each.info is not None and each.info.type == _TYPE]
     others = [each for each in saved if each not in docker]
     if docker and DOCKER not in names:
-        text = "must have docker: docker containers of an earlier run may still be there"
+        text = "must include docker: Docker containers from a previous run may still exist"
         raise InvalidValue(FLAG, ",".join(names), text)
     return docker, others
 
 
 def provided(names: tuple[str, ...]) -> frozenset[str]:
-    """What tasks may ask for because of them, as `Settings.provided` has it."""
+    """Return the features that these containerizers add to `Settings.provided`."""
     return frozenset({DOCKER} & {*names})
 
 
@@ -64,7 +66,7 @@ def docker_launcher(
     fetcher: Fetching,
     metrics: Metrics,
 ) -> DockerLauncher | None:
-    """None: the operator does not want it.  The SDK is loaded only here."""
+    """Create the Docker launcher, or return None if it is disabled. Imports the SDK lazily."""
     if DOCKER not in flags[FLAG]:
         return None
     from agent.containers.docker.launcher import DockerLauncher

@@ -1,4 +1,4 @@
-"""What those who run containers tell of them."""
+"""Callback interfaces through which containerizers report container events."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from agent.isolation.base import Limitation
 
 
 class ContainerEvents(Protocol):
-    """Who is told of containers.  Called on the event loop."""
+    """Handler for container events. Its methods are called on the event loop."""
 
     def container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
-        """It has a network of its own.  Before `container_started`, or after a restart."""
+        """Record a container's own IP addresses. Called before its start, or after recovery."""
         ...
 
     def container_started(self, container_id: str, pid: int, start_ticks: int) -> None: ...
@@ -25,11 +25,11 @@ class ContainerEvents(Protocol):
     def container_limited(self, container_id: str, limitation: Limitation) -> None: ...
 
     def containers_told(self) -> None:
-        """That was all for now: act on it."""
+        """Run the effects of the events reported since the last flush."""
         ...
 
 
 class ProbedContainerEvents(ContainerEvents, Protocol):
-    """Where containers are probed by commands, too."""
+    """Handler for container events and command probe results."""
 
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None: ...

@@ -1,16 +1,14 @@
-"""From a container's description to its processes, and back to how they ended.
+"""The posix containerizer, which runs containers as host processes through the warden.
 
-    launch -> (fetcher, if it has URIs)
-           -> (thread: user, sandbox, isolators' prepare) -> warden -> started
-           -> (thread: isolate, watch) -> ... -> (thread: end) -> ended -> (thread: cleanup)
+    fetch URIs -> prepare (user, sandbox, isolators) -> warden starts the process
+    -> isolate and watch -> exit -> end isolation -> report exit -> clean up
 
-Without isolators, and for a user that is known, the request goes to the warden at
-once.  When a warden is lost its tasks go on: they become this process's own children,
-which is their subreaper too, and are watched from here; a new warden starts new ones.
+Preparation and isolator calls run in threads. Preparation is skipped if there are no isolators or
+volumes and the user is cached.
 
-The warden outlives the agent, too.  An agent that is started again looks for it, hears
-which containers run and how others ended, and goes on; should it have been lost as
-well, its containers are watched without it (`adrift`).
+If the warden dies, its tasks are reparented to the agent, which is also a subreaper, and a new
+warden handles further launches. If the agent restarts, it reconnects to the warden to learn the
+state of each container. If both died, containers are watched through pidfds.
 """
 
 from __future__ import annotations
@@ -57,14 +55,14 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent.containers")
 
 STOPPED = "stopped before it was started"
-# Wardens that end again and again are started more slowly.
+# Throttle restarts of a warden that keeps crashing.
 RESTART_PAUSE_S = 1.0
 QUICK_RESTARTS = 3
 RESTARTS_WINDOW_S = 60.0
 
 
 class Launcher:
-    """All containers of one agent.  Used from one event loop, the main thread's."""
+    """Launches and supervises posix containers. Must run on the main thread's event loop."""
 
     def __init__(
         self,
@@ -74,8 +72,11 @@ class Launcher:
         on_agent_loss: OnAgentLoss = OnAgentLoss.KILL,
         recovery_timeout_s: float = 900.0,
     ) -> None:
-        """`on_agent_loss`: what becomes of containers when this process ends; with WAIT
-        they are ended if no agent has come for them within `recovery_timeout_s`."""
+        """Create the launcher.
+
+        `on_agent_loss` decides whether containers survive this process. With WAIT, the warden kills
+        them unless an agent reconnects within `recovery_timeout_s`.
+        """
         self._work_dir = work_dir
         self._events = events
         self._fetcher = fetcher
@@ -85,7 +86,7 @@ class Launcher:
         self._volumes = VolumeLinks(work_dir)
         self._containers: dict[str, Held] = {}
         self._warden: WardenClient | None = None
-        # Requests while there is no warden.
+        # Requests queued while there is no warden.
         self._held: list[list[Any]] = []
         # Whether the warden was started by an earlier run of this agent.
         self._inherited = False
@@ -93,21 +94,21 @@ class Launcher:
         self._strays = Strays(self._ended, self._events.containers_told)
         self._losses_s: deque[float] = deque(maxlen=QUICK_RESTARTS)
         self._restart: asyncio.Task[None] | None = None
-        # Containers of which the file of a warden that has ended tells.
+        # Containers listed in `warden.ends` whose results are not yet checkpointed.
         self._left_word: set[str] = set()
         self.isolating = Isolating([])
         self.probes = CommandProbes(self._send, events.probe_ended)
         self.within = Within(self._send)
 
     async def start(self, saved: Sequence[SavedContainer] = ()) -> None:
-        """`saved`: containers of the agent's earlier run.  How each is now is told as
-        events before this returns, as far as it has ended since.
+        """Attach to or start the warden, and recover the checkpointed containers in `saved`.
 
-        What else runs of the agent's is none that it knows, and is ended.
+        Exits that happened while the agent was down are reported as events. Containers that the
+        warden has but `saved` lacks are killed.
         """
         become_subreaper()
         for each in saved:
-            # What is ordered before it is known how they are is carried out then.
+            # Signals requested during recovery are recorded now and sent afterwards.
             self._containers[each.container_id] = Held(each.container_id, each.sandbox)
         self._fetcher.start()
         attached = await asyncio.to_thread(attach, self._work_dir)
@@ -124,7 +125,7 @@ class Launcher:
         for each in saved:
             self._take_up(each, outcomes[each.container_id])
         self._disown({each.container_id for each in saved}, known)
-        # From now on it may say more.
+        # New warden messages can arrive from here on.
         if attached is None:
             await self._start_warden()
         else:
@@ -148,7 +149,7 @@ class Launcher:
         elif isinstance(outcome, reconcile.EndedUnseen):
             self._ended(container_id, Exit(None, UNSEEN))
         else:
-            log.info("container goes on", container=container_id, pid=outcome.pid)
+            log.info("container recovered", container=container_id, pid=outcome.pid)
             container.pid, container.start_ticks = outcome.pid, saved.start_ticks
             if outcome.adrift is not None:
                 self._strays.add_adrift(container_id, outcome.adrift)
@@ -161,15 +162,15 @@ class Launcher:
                 self.kill(container_id, container.signal)
 
     def _disown(self, ours: set[str], known: reconcile.Knowledge) -> None:
-        """What the warden has beyond what the agent knows: a record was damaged."""
+        """Kill or forget the warden's containers whose checkpoint records were lost."""
         for container_id in (known.alive or {}).keys() - ours:
-            log.warning("container of nobody is ended", container=container_id)
+            log.warning("killing unknown container", container=container_id)
             self._send(["signal", container_id, int(signal.SIGKILL)])
         for container_id in known.results.keys() - ours:
             self.forget(container_id)
 
     def _has_begun(self, where: tuple[str, ...]) -> bool:
-        """Whether there are traces of a start."""
+        """Return whether a start was attempted, judging by the sandbox's stdout file."""
         return Path(self._work_dir, *where, sandbox.STDOUT).exists()
 
     def __len__(self) -> int:
@@ -179,10 +180,10 @@ class Launcher:
     def warden_pid(self) -> int:
         return self._warden.pid if self._warden is not None else 0
 
-    # ---- Orders -------------------------------------------------------------------
+    # --- Commands --------------------------------------------------------------------------------
 
     def launch(self, spec: ContainerSpec) -> None:
-        """Start it; `flush` afterwards."""
+        """Begin launching a container. Call `flush` afterwards."""
         container = Held(spec.container_id, spec.sandbox)
         self._containers[spec.container_id] = container
         if spec.command.uris:
@@ -212,7 +213,7 @@ class Launcher:
         future.add_done_callback(lambda done: self._prepared(container, spec, done))
 
     def kill(self, container_id: str, number: Signal) -> None:
-        """Send a signal to all its processes; `flush` afterwards."""
+        """Signal all of a container's processes. Call `flush` afterwards."""
         container = self._containers.get(container_id)
         if container is None:
             return
@@ -230,7 +231,7 @@ class Launcher:
             self.isolating.update(container_id, resources)
 
     def forget(self, container_id: str) -> None:
-        """How it ended is written down; `flush` afterwards."""
+        """Let the warden drop an exit status that is now checkpointed. Call `flush` afterwards."""
         if self._warden is not None:
             self._warden.forget(container_id)
         else:
@@ -241,12 +242,12 @@ class Launcher:
                 forget_word(self._work_dir)
 
     def flush(self) -> None:
-        """Write what was asked for as one message."""
+        """Send the queued requests to the warden in one frame."""
         if self._warden is not None:
             self._warden.flush()
 
     async def close(self) -> None:
-        """End everything that still runs, and the warden.  Nothing is told any more."""
+        """Kill all containers and stop the warden."""
         await self._fetcher.close()
         if self._restart is not None:
             self._restart.cancel()
@@ -259,7 +260,7 @@ class Launcher:
         await self.isolating.close()
 
     async def leave(self) -> None:
-        """Let everything go on, for the next run of this agent to find."""
+        """Disconnect, leaving containers running for the next agent run to recover."""
         await self._fetcher.close()
         if self._restart is not None:
             self._restart.cancel()
@@ -271,7 +272,10 @@ class Launcher:
     # ---- Preparing ----------------------------------------------------------------
 
     def _prepare(self, spec: ContainerSpec) -> tuple[User, Preparation]:
-        """In a thread.  Raises MesosPyError, OSError, or what an isolator raises."""
+        """Resolve the user, link volumes and prepare the isolators.
+
+        Blocks. Raises MesosPyError, OSError or any exception from an isolator.
+        """
         user = self.users.find(spec.user)
         info = spec.container or pb.ContainerInfo()
         size_of("container.tty_info", info.tty_info)  # validates
@@ -285,7 +289,7 @@ class Launcher:
             sandbox.closing(sandbox.create(root, spec.sandbox, user.uid, user.gid)) as here,
         ):
             place = Place(here, where, user.uid, user.gid)
-            # First, for what else is shown may be in one of them.
+            # Persistent volumes go first, because other volumes may be inside them.
             self._volumes.show(spec.volumes, place)
             link_named_volumes(named_volumes_of("container", info), self._work_dir, place)
             volume_links.show(links_of("container", info), place)
@@ -300,7 +304,7 @@ class Launcher:
         done: asyncio.Future[tuple[User, Preparation]],
     ) -> None:
         if done.cancelled():
-            return  # the agent ends
+            return  # the agent is shutting down
         error = done.exception()
         if error is None and container.signal is None:
             self._request(container, spec, *done.result())
@@ -309,7 +313,7 @@ class Launcher:
         self._give_up(container, error)
 
     def _give_up(self, container: Held, error: BaseException | None) -> None:
-        """It is not started: for a reason, or because it was stopped."""
+        """Fail a launch because of `error`, or because it was killed if `error` is None."""
         if error is None:
             text = STOPPED
         elif isinstance(error, MesosPyError):
@@ -352,7 +356,7 @@ class Launcher:
         else:
             self._held.append(message)
 
-    # ---- What the warden says -----------------------------------------------------
+    # --- Warden messages -------------------------------------------------------------------------
 
     def warden_said(self, messages: list[list[Any]]) -> None:
         for message in messages:
@@ -396,7 +400,7 @@ class Launcher:
             self._events.container_addressed(container_id, addresses)
 
     def _exceeded(self, container_id: str) -> Callable[[Limitation], None]:
-        """What isolators call, from their threads."""
+        """Return a thread-safe callback through which isolators report a limitation."""
         loop = asyncio.get_running_loop()
 
         def exceeded(limitation: Limitation) -> None:
@@ -418,7 +422,7 @@ class Launcher:
     def _ended(self, container_id: str, exit: Exit) -> None:
         container = self._containers.get(container_id)
         if container is None:
-            self.forget(container_id)  # of nobody
+            self.forget(container_id)  # unknown container
             self.flush()
             return
         if container.phase is Phase.ENDING:
@@ -435,18 +439,18 @@ class Launcher:
         self.isolating.end(container_id, gone)
 
     def _gone(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
-        """Nothing of it runs; `limitation`: what an isolator says was the cause."""
+        """Clean up an exited container and report its exit, after any isolator `limitation`."""
         if self._containers.pop(container_id, None) is None:
             return
         self.probes.forget(container_id)
         self.isolating.cleanup(container_id)
         if limitation is not None:
-            # A task that says it has succeeded has coped.
+            # A task that exited with status 0 survived the limitation.
             fatal = limitation.fatal and exit.status != 0
             self._events.container_limited(container_id, replace(limitation, fatal=fatal))
         self._events.container_ended(container_id, exit)
 
-    # ---- When the warden is lost --------------------------------------------------
+    # --- Warden failure --------------------------------------------------------------------------
 
     def warden_lost(self) -> None:
         self._warden = None
@@ -462,19 +466,19 @@ class Launcher:
         self.within.lost(take_in)
         self._inherited = False
         count = len(self._strays)
-        log.warning("tasks of the lost warden are watched by the agent", count=count)
+        log.warning("agent adopted the lost warden's tasks", count=count)
         self._strays.reap()
         self._restart = asyncio.get_running_loop().create_task(self._restart_warden())
 
     def _settle_start(self, container: Held) -> None:
-        """It was about to be started: is it there, or not?"""
+        """Adopt, fail or resend a start that was in flight when the warden died."""
         container_id = container.container_id
         if (pid := just_started(container_id)) is not None:
             self._started(container_id, pid)
         elif container.signal is not None:
             self._fail(container_id, STOPPED)
         elif self._has_begun(container.sandbox):
-            # The process may have run and ended.  Not to be run twice.
+            # The process may have run and exited, and must not run twice.
             self._fail(container_id, LOST_AT_START)
         else:
             self._send(["start", container.request])

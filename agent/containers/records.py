@@ -13,7 +13,7 @@ class Phase(enum.Enum):
     PREPARING = enum.auto()
     STARTING = enum.auto()
     RUNNING = enum.auto()
-    # The warden has nothing left of it; isolators may.
+    # The warden has reported the exit, but isolators may still hold processes.
     ENDING = enum.auto()
 
 
@@ -24,7 +24,7 @@ class Held:
     phase: Phase = Phase.PREPARING
     pid: int = 0
     start_ticks: int = 0
-    # What the warden was asked, until it has answered.
+    # The start request, kept until the warden replies.
     request: StartRequest | None = None
-    # The last signal that was asked for.
+    # The last requested signal.
     signal: Signal | None = None

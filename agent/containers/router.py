@@ -1,4 +1,4 @@
-"""Which launcher a container goes to: by its type, as the framework chose it."""
+"""Routing of container commands to a containerizer, based on `ContainerInfo.type`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class Containers(Protocol):
-    """What the shell asks of whoever runs containers.  See Launcher for the contracts."""
+    """The containerizer interface that the shell uses. See `Launcher` for the semantics."""
 
     def launch(self, spec: ContainerSpec) -> None: ...
 
@@ -24,18 +24,18 @@ class Containers(Protocol):
 
 
 class DockerContainers(Containers, Protocol):
-    """DockerLauncher; by this name the SDK is needed only where it is used."""
+    """The interface of DockerLauncher, declared here to avoid importing the Docker SDK."""
 
     def __contains__(self, container_id: str) -> bool:
-        """Whether it has it, or how it ended."""
+        """Return whether this launcher tracks the container, running or exited."""
         ...
 
 
 class Router:
-    """Processes of the agent's own, and containers of dockerd's, as one."""
+    """Combines the posix and Docker launchers behind one interface."""
 
     def __init__(self, posix: Containers, docker: DockerContainers | None) -> None:
-        """`docker` None: all are processes of the agent's own."""
+        """Create the router. `docker` is None if Docker is disabled."""
         self._posix = posix
         self._docker = docker
 

@@ -1,1 +1,1 @@
-"""Decisions of the agent: pure, no IO, no clock."""
+"""The agent's state machine, which performs no I/O and reads no clock."""

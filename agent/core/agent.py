@@ -1,7 +1,7 @@
-"""The face of the agent's core: one method for each thing that can happen.
+"""The facade of the agent core, with one method per input event.
 
-Every method takes the moment at which it happens and leaves what is to be done in
-`take_effects`.  Nothing here waits, reads a clock or fails on what peers send.
+Methods receive the current time and queue effects for `take_effects`. They never block, read a
+clock or raise on invalid peer input.
 """
 
 from __future__ import annotations
@@ -37,17 +37,16 @@ from mesos_py.base.clock import Now
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-# A wake-up that much too late: this process was stopped or starved, and what peers have
-# said meanwhile is not read yet.
+# A timer this late means that the process was paused, and peer messages may be unread.
 STALL_S = 1.0
-# When to look again at what waits for the checkpoint.
+# Delay for timers that fire while the checkpoint is unwritable.
 BLOCKED_AGAIN_S = 1.0
-# What is carried out although nothing can be written down.
+# Timers that still fire while the checkpoint is unwritable.
 _KILLS = frozenset({"force", "completion", "overtime", "overtime end"})
 
 
 class AgentCore:
-    """All decisions of one agent.  Used from one thread."""
+    """The state machine of one agent. Not thread-safe."""
 
     def __init__(
         self,
@@ -56,38 +55,38 @@ class AgentCore:
         ids: Ids,
         directories: Directories = NOWHERE,
     ) -> None:
-        """`info` is kept, and gets its id when the master has given one.
+        """Create the core. `info` is updated in place when the master assigns an id.
 
-        `directories`: where volumes are; without any the agent cannot make one.
+        `directories` stores persistent volumes. With the default, none can be created.
         """
         self.state = AgentState(settings, info, ids, directories)
 
     def take_effects(self) -> list[Effect]:
-        """What is to be done since the last call, in order."""
+        """Return and clear the queued effects, in order."""
         effects, self.state.effects = self.state.effects, []
         return effects
 
     def take_changes(self) -> list[Change]:
-        """What is to be written down before the effects are carried out."""
+        """Return and clear the changes that must be checkpointed before the effects run."""
         return self.state.journal.take()
 
     def next_deadline_s(self) -> float | None:
-        """When `on_time` should be called, on the monotonic clock."""
+        """Return the monotonic time at which to call `on_time`, or None."""
         s = self.state
         deadlines = [s.timers.next_s(), s.updates.next_s(), s.operations.next_s()]
         return min((each for each in deadlines if each is not None), default=None)
 
     def on_time(self, now: Now) -> None:
-        """Time has passed."""
+        """Fire due timers and resend unacknowledged updates."""
         s = self.state
         planned_s = self.next_deadline_s()
         if planned_s is not None and now.monotonic_s - planned_s > STALL_S:
             executors.wait_anew(s, now)
             check_results.look_anew(s, now.monotonic_s - planned_s, now)
         for kind, container_id, *of_task in s.timers.due(now.monotonic_s):
-            executor = s.containers[container_id]  # forgetting it cancels its timers
+            executor = s.containers[container_id]  # removing a container cancels its timers
             if s.blocked_since_s is not None and kind not in _KILLS:
-                # Who is waited for was not sent what it should answer.
+                # Effects are on hold, so the peer has had no chance to respond.
                 again_s = now.monotonic_s + BLOCKED_AGAIN_S
                 s.timers.set((kind, container_id, *of_task), again_s)
             elif kind == "force":
@@ -108,7 +107,7 @@ class AgentCore:
         s.operations.repeat(now)
 
     def on_checkpoint(self, *, writable: bool, now: Now) -> None:
-        """Whether what is decided is carried out; while it is not only kills are."""
+        """Pause or resume timeouts when the checkpoint becomes unwritable or writable."""
         s = self.state
         if not writable:
             s.blocked_since_s = now.monotonic_s
@@ -118,50 +117,52 @@ class AgentCore:
             executors.wait_anew(s, now)
             check_results.look_anew(s, lost_s, now)
 
-    # ---- The earlier run of this agent ----------------------------------------------
+    # --- Recovery --------------------------------------------------------------------------------
 
     def restore(self, records: list[Record], now: Now) -> Restored:
-        """Before anything else: go on from where the records say that the agent was.
+        """Restore state from checkpoint records. Must be called before any other event.
 
-        Raises InvalidValue when the agent's own record cannot be read.
+        Raises InvalidValue if the agent record is unreadable or the reservations cannot be kept.
         """
         return recovery.restore(self.state, records, now)
 
     def saved_containers(self) -> list[SavedContainer]:
-        """The containers to look for after `restore`: each is there still, or has ended."""
+        """Return the restored containers, for the containerizers to recover."""
         return recovery.saved_containers(self.state)
 
     def saved_volumes(self) -> tuple[set[VolumeKey], int]:
-        """The volumes that there are after `restore`, and the generation of operations of
-        which that is known: what was put aside later belongs to one of them."""
+        """Return the restored volumes and the last checkpointed volume generation.
+
+        Directories trashed in a later generation still belong to these volumes.
+        """
         return keys_of(self.state.total), self.state.generation
 
     def on_executors_welcome(self, now: Now) -> None:
-        """Executors can connect from now on: their time to come back begins."""
+        """Start the executors' re-registration timeouts and resume any drain."""
         recovery.wait_for_executors(self.state, now)
         draining.go_on(self.state, now)
 
     def on_rebooted(self, now: Now) -> None:
-        """After `restore`: the kernel is another one, so none of them is."""
+        """Terminate all restored containers, because the host has rebooted."""
         for container_id, exit in recovery.rebooted(self.state, now):
             container_events.ended(self.state, container_id, exit, now)
 
     # ---- The master ---------------------------------------------------------------
 
     def register_call(self, version: str, protocol_version: int) -> agent_pb2.Call:
-        """The first message on a new link."""
+        """Build the REGISTER call that opens a new master connection."""
         return registration.register_call(self.state, version, protocol_version)
 
     def on_epoch(self, epoch: int) -> None:
-        """The events that follow are orders of this leadership."""
+        """Record the leader epoch of the events that follow."""
         registration.orders_of(self.state, epoch)
 
     def on_disconnected(self) -> None:
-        """The link is gone, or never came about.  Tasks go on."""
+        """Handle the loss of the master connection. Tasks keep running."""
         registration.disconnected(self.state)
 
     def on_master_event(self, event: agent_pb2.Event, now: Now) -> None:
-        """Anything the master says except REFUSED and PING, which concern the link."""
+        """Handle a master event. REFUSED and PING are handled by the link instead."""
         s = self.state
         kind = event.type
         if kind == agent_pb2.Event.ACKNOWLEDGE:
@@ -237,7 +238,7 @@ class AgentCore:
             command_tasks.shut_down(s, executor, now)
 
     def _shut_down_framework(self, framework_id: str, now: Now) -> None:
-        """The framework is gone for good: its tasks end, its updates interest nobody."""
+        """Kill a removed framework's tasks and discard its pending updates."""
         s = self.state
         if s.frameworks.pop(framework_id, None) is not None:
             s.journal.remove(Kind.FRAMEWORK, (framework_id,))
@@ -261,19 +262,19 @@ class AgentCore:
     # ---- Executors ----------------------------------------------------------------
 
     def executor_standing(self, key: ExecutorKey) -> executors.Standing:
-        """Who speaks when this executor does."""
+        """Return whether the executor is known and subscribed."""
         return executors.standing(self.state, key)
 
     def on_executor_subscribed(
         self, key: ExecutorKey, call: executor_pb2.Call.Subscribe, now: Now
     ) -> str | None:
-        """Returns why the executor is refused; None: it was answered SUBSCRIBED."""
+        """Handle an executor's SUBSCRIBE. Return the rejection reason, or None if accepted."""
         refusal = executors.subscribe(self.state, key, call, now)
         draining.look(self.state, key, now)
         return refusal
 
     def on_executor_update(self, key: ExecutorKey, status: pb.TaskStatus, now: Now) -> str | None:
-        """Takes `status` over.  Returns why it is refused; None: it is acknowledged."""
+        """Handle a status update, taking ownership of `status`. Return any rejection reason."""
         refusal = executors.update(self.state, key, status, now)
         draining.look(self.state, key, now)
         return refusal
@@ -294,7 +295,7 @@ class AgentCore:
         )
 
     def on_volumes_not_linked(self, effect: LinkVolumes, why: str, now: Now) -> None:
-        """What a LinkVolumes asked for cannot be."""
+        """Fail the tasks whose volumes could not be linked."""
         for _, task_id in effect.tasks:
             executors.not_handed_over(self.state, effect.key, task_id, why, now)
         draining.look(self.state, effect.key, now)
@@ -305,21 +306,21 @@ class AgentCore:
     # ---- Containers ---------------------------------------------------------------
 
     def on_container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
-        """It has a network of its own, with these IP addresses."""
+        """Record the IP addresses of a container with its own network."""
         container_events.addressed(self.state, container_id, addresses)
 
     def on_container_started(
         self, container_id: str, pid: int, now: Now, start_ticks: int = 0
     ) -> None:
-        """`start_ticks`: when the process began, as its stat says; 0 if it is unknown."""
+        """Handle a container start. `start_ticks` is the process start time, or 0 if unknown."""
         container_events.started(self.state, container_id, pid, start_ticks, now)
 
     def on_container_failed(self, container_id: str, message: str, now: Now) -> None:
-        """Its first process could not be started; nothing of it runs."""
+        """Handle a container whose main process could not be started."""
         container_events.failed(self.state, container_id, message, now)
 
     def on_container_ended(self, container_id: str, exit: Exit, now: Now) -> None:
-        """All its processes are gone."""
+        """Handle the exit of a container's last process."""
         container_events.ended(self.state, container_id, exit, now)
 
     def on_container_limited(
@@ -332,7 +333,7 @@ class AgentCore:
         *,
         fatal: bool = True,
     ) -> None:
-        """It took more than it was given (isolators).  Not `fatal`: and goes on."""
+        """Handle a resource limit violation. The container keeps running unless it is `fatal`."""
         note = container_events.over_limit if fatal else container_events.hurt
         note(self.state, container_id, reason, message, limitation, now)
 
@@ -342,18 +343,17 @@ class AgentCore:
     def on_probe_ended(
         self, container_id: str, check: str, number: int, outcome: Outcome, now: Now
     ) -> None:
-        """What a StartProbe has found out."""
+        """Handle the result of a probe requested by StartProbe."""
         check_results.probe_ended(self.state, container_id, check, number, outcome, now)
 
     # ---- The operator -------------------------------------------------------------
 
     def on_stop(self, now: Now) -> None:
-        """End all tasks with their grace; a Stop follows when nothing runs any more."""
+        """Kill all tasks gracefully. A Stop effect follows when all have exited."""
         self._end_all(Stop("asked to stop", wanted=True), now)
 
     def on_sent_away(self, reason: str, now: Now) -> None:
-        """The master has taken leave of this agent: end all tasks with their grace; a
-        SentAway follows when nothing runs any more."""
+        """Kill all tasks gracefully on the master's order. A `SentAway` effect follows."""
         if self.state.stop is None:
             self._end_all(SentAway(reason), now)
 
@@ -365,7 +365,7 @@ class AgentCore:
         container_events.say_if_stopped(s)
 
     def on_stop_at_once(self, now: Now) -> None:
-        """The same without grace."""
+        """Kill all tasks without a grace period. A Stop effect follows when all have exited."""
         s = self.state
         s.stop, s.stopped = Stop("asked to stop", wanted=True), False
         for executor in s.executors.values():
@@ -373,15 +373,15 @@ class AgentCore:
             s.end(executor, 0.0, now)
         container_events.say_if_stopped(s)
 
-    # ---- Reading ------------------------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     @property
     def unacknowledged(self) -> int:
-        """How many tasks have updates that no framework has acknowledged."""
+        """The number of tasks with unacknowledged status updates."""
         return sum(1 for key in self.state.updates if self.state.updates.head(key) is not None)
 
     def find_task(self, key: TaskKey) -> Place | None:
-        """Where the task's sandbox is; None if the task is not remembered."""
+        """Return the location of a task's sandbox, or None if the task is unknown."""
         task = self.state.tasks.get(key)
         if task is None:
             return self.state.history.get(key)

@@ -1,7 +1,7 @@
-"""The agent is to be emptied: whatever runs here is ended, and nothing new begins.
+"""Agent draining: killing all tasks and rejecting new ones.
 
-The master says so after each registration, and it stands in the checkpoint, so that an
-agent that is started again in the middle goes on by itself.
+The master repeats DRAIN after each registration. The drain is also checkpointed, so that a
+restarted agent continues it without the master.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def drain(s: AgentState, event: agent_pb2.Event.Drain, now: Now) -> None:
-    """DRAIN, perhaps for the second time; without `config` it is over."""
+    """Handle DRAIN, which may be a duplicate. An event without `config` ends the drain."""
     if not event.HasField("config"):
         s.drain = None
         for container_id in s.containers:
@@ -30,8 +30,7 @@ def drain(s: AgentState, event: agent_pb2.Event.Drain, now: Now) -> None:
 
 
 def go_on(s: AgentState, now: Now) -> None:
-    """End all that runs, if the agent is being drained.  Repeating it shortens nothing but
-    a grace that is longer than what is left of the new one."""
+    """Kill all tasks if the agent is draining. Repeated calls never extend a grace period."""
     if s.drain is None:
         return
     for executor in list(s.containers.values()):
@@ -44,25 +43,25 @@ def go_on(s: AgentState, now: Now) -> None:
             continue
         timer = ("drain", executor.container_id)
         if s.drain.HasField("max_grace_period") and s.timers.at_s(timer) is None:
-            # What an executor takes for a kill is its own affair, but not for ever.
+            # Executors handle kills themselves, so enforce the limit with a timer.
             s.timers.set(timer, now.monotonic_s + _max_grace_s(s.drain))
         _end_idle(s, executor, now)
 
 
 def look(s: AgentState, key: ExecutorKey, now: Now) -> None:
-    """The executor has said something: perhaps that its last task has ended."""
+    """Shut down the executor if the agent is draining and its last task has ended."""
     executor = s.executors.get(key)
     if s.drain is not None and executor is not None:
         _end_idle(s, executor, now)
 
 
 def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
-    """The longest grace is over, and the executor still has tasks."""
+    """Shut down an executor that is still running after the drain's maximum grace period."""
     executors.shut_down(s, executor, now)
 
 
 def _end_idle(s: AgentState, executor: Executor, now: Now) -> None:
-    """An executor without tasks would wait for more, and none will come."""
+    """Shut down an idle executor, which would otherwise wait for tasks forever."""
     if s.drain is None or executor.info is None or executor.tasks or executor.ending:
         return
     executors.shut_down(s, executor, now)
@@ -72,7 +71,7 @@ def _end_idle(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def _policy(s: AgentState, task: Task) -> pb.KillPolicy | None:
-    """The drain's grace, where the task has none or a longer one; None: as the task has it."""
+    """Return the task's kill policy capped by the drain's maximum, or None if there is no cap."""
     assert s.drain is not None
     if not s.drain.HasField("max_grace_period"):
         return None

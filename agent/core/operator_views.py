@@ -1,4 +1,4 @@
-"""What this agent has, as operators are shown it: the messages of the operator API."""
+"""Conversion of agent state to operator API messages."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Container = Response.GetContainers.Container
 
 
 def containers(s: AgentState) -> list[Container]:
-    """Those whose processes are not gone, without what they use."""
+    """List the active containers, without usage statistics."""
     return [_container(executor) for executor in s.containers.values()]
 
 
@@ -40,12 +40,12 @@ def _container(executor: Executor) -> Container:
 
 
 def present(s: AgentState) -> list[Framework]:
-    """Those that have something running here."""
+    """Return the frameworks that have an executor or task on this agent."""
     return list({each.key[0]: each.framework for each in s.executors.values()}.values())
 
 
 def completed(s: AgentState) -> list[Framework]:
-    """Those that only had, as far as that is remembered."""
+    """Return the frameworks that only have completed executors in the history."""
     there = {key[0] for key in s.executors}
     return list(
         {each.key[0]: each.framework for each in s.past if each.key[0] not in there}.values()
@@ -89,13 +89,13 @@ def agent(s: AgentState) -> Response.GetAgent:
     found = Response.GetAgent(drain_config=s.drain)
     found.agent_info.CopyFrom(s.info)
     if s.info.HasField("http_port"):
-        # Mesos has one port, that of HTTP.
+        # Mesos clients expect `port` to be the HTTP port.
         found.agent_info.port = s.info.http_port
     return found
 
 
 def is_queued(task: Task) -> bool:
-    """Whether it waits for its executor."""
+    """Return whether the task is waiting to be delivered to its executor."""
     return task.executor.custom and not task.delivered
 
 
@@ -104,7 +104,7 @@ def task_shown(s: AgentState, task: Task) -> pb.Task:
     del message.statuses[:]
     message.statuses.extend(task.statuses)
     if task.statuses and not message.HasField("status_update_state"):
-        # All are acknowledged.
+        # All updates are acknowledged.
         message.status_update_state = task.statuses[-1].state
         message.status_update_uuid = task.statuses[-1].uuid
     if task.info.command.HasField("user"):
@@ -115,7 +115,7 @@ def task_shown(s: AgentState, task: Task) -> pb.Task:
 
 
 def executor_info(executor: Executor) -> pb.ExecutorInfo:
-    """That of a command is made up of its task's: nothing runs but the command."""
+    """Return the ExecutorInfo without its data, or synthesize one for a command task."""
     if executor.info is not None:
         if not executor.info.data:
             return executor.info
@@ -132,7 +132,7 @@ def executor_info(executor: Executor) -> pb.ExecutorInfo:
         info = task.info
         found.name = info.name
         found.command.CopyFrom(info.command)
-        # What tasks are told so may be secret, and Mesos shows it of no task.
+        # These may contain secrets, and Mesos does not expose them either.
         found.command.ClearField("environment")
         found.command.ClearField("uris")
         for name in ("container", "discovery", "labels"):
@@ -146,7 +146,7 @@ def tasks_of(executor: Executor) -> list[Task]:
 
 
 def role(executor: Executor) -> str:
-    """The role whose offers it was launched from."""
+    """Return the role that the executor's resources are allocated to."""
     for resource in executor.info.resources if executor.info is not None else ():
         if resource.allocation_info.role:
             return resource.allocation_info.role
@@ -156,7 +156,7 @@ def role(executor: Executor) -> str:
 
 
 def held(executor: Executor) -> list[Resources]:
-    """What it has now: its own, and what its tasks have."""
+    """Return the resources held by the executor and by each of its tasks."""
     found = [
         Resources.from_proto("resources", task.info.resources) for task in executor.tasks.values()
     ]

@@ -1,10 +1,7 @@
-"""The agent is started again: from the records of its earlier run to what it had then.
+"""Restoration of core state from the checkpoint after an agent restart.
 
-    restore(records) -> the containers to look for -> (launcher) -> started, ended, failed
-
-What the records say is where the agent was; how its containers are now is told after
-that, by the same events as always.  A record that cannot be read costs the task that
-it was about, and nothing else.
+`restore` rebuilds the state as of the last checkpoint. The containerizers then report what happened
+since through the usual container events. A corrupt task record affects only that task.
 """
 
 from __future__ import annotations
@@ -34,12 +31,12 @@ from mesos_py.v1 import types_pb2 as pb
 
 M = TypeVar("M", bound=Message)
 
-_FORGET: Final = "; `--recover forget` forgets this agent and its reservations"
-REBOOTED = "the machine was started anew meanwhile"
+_FORGET: Final = "; `--recover forget` discards this agent's id and reservations"
+REBOOTED = "the host was rebooted"
 
 
 class Record(NamedTuple):
-    """As it was found.  `data` is None when its bytes are not those that were written."""
+    """A record read from the checkpoint. `data` is None if its checksum does not match."""
 
     kind: Kind
     key: RecordKey
@@ -48,7 +45,7 @@ class Record(NamedTuple):
 
 @dataclass(frozen=True)
 class SavedContainer:
-    """A container that ran, or was about to, when the agent ended."""
+    """A container that was running or starting when the agent exited."""
 
     container_id: str
     framework_id: str
@@ -62,12 +59,12 @@ class SavedContainer:
 
 @dataclass
 class Restored:
-    """What came of `restore`."""
+    """The result of `restore`."""
 
-    # The agent as it registered last; None: it never did.
+    # AgentInfo from the last registration, or None if the agent never registered.
     info: pb.AgentInfo | None = None
     boot_id: str = ""
-    # What could not be read, for the log.
+    # Descriptions of corrupt records, for logging.
     damaged: list[str] = field(default_factory=list)
 
 
@@ -77,7 +74,7 @@ class _Damaged(Exception):
 
 def _parsed(record: Record, message: M) -> M:
     if record.data is None:
-        raise _Damaged("its checksum is wrong")
+        raise _Damaged("checksum mismatch")
     try:
         message.ParseFromString(record.data)
     except DecodeError as error:
@@ -86,9 +83,9 @@ def _parsed(record: Record, message: M) -> M:
 
 
 def agent_record(records: Iterable[Record]) -> checkpoint_pb2.Agent | None:
-    """Who this agent is; None: it has not registered yet.
+    """Return the agent's identity record, or None if it has never registered.
 
-    Raises InvalidValue when that cannot be read: without its id nothing else is its own.
+    Raises InvalidValue if the record is corrupt, since recovery needs the agent id.
     """
     for record in records:
         if record.kind is Kind.AGENT:
@@ -96,15 +93,15 @@ def agent_record(records: Iterable[Record]) -> checkpoint_pb2.Agent | None:
                 return _parsed(record, checkpoint_pb2.Agent())
             except _Damaged as error:
                 text = f"cannot be read ({error}); see --recover"
-                raise InvalidValue("checkpoint", "the agent's own record", text) from None
+                raise InvalidValue("checkpoint", "agent record", text) from None
     return None
 
 
 def restore(s: AgentState, records: list[Record], now: Now) -> Restored:
-    """Put everything back as it was.
+    """Rebuild the agent state from checkpoint records.
 
-    Raises InvalidValue as `agent_record` does, and where the agent does not have (any more)
-    what is reserved of it: that is somebody's, and not to be forgotten by a flag.
+    Raises InvalidValue if the agent, reservation or volume record is corrupt, or if the configured
+    resources no longer cover the reservations. A flag change must not drop them.
     """
     restored = Restored()
     own = agent_record(records)
@@ -113,7 +110,7 @@ def restore(s: AgentState, records: list[Record], now: Now) -> Restored:
         s.info.id.CopyFrom(own.info.id)
         s.epoch = own.epoch
         s.drain = own.drain if own.HasField("drain") else None
-    # Of an agent that was stopped only this is left.
+    # Only these records survive a full shutdown.
     s.total = _total(s, records)
     s.generation = _generation(records)
     restoring = _Restoring(s, restored, now)
@@ -132,7 +129,7 @@ def restore(s: AgentState, records: list[Record], now: Now) -> Restored:
 
 
 def _total(s: AgentState, records: Iterable[Record]) -> Resources:
-    """What the agent offers now, and of it is reserved what was."""
+    """Return the configured resources with the checkpointed reservations applied."""
     found = [record for record in records if record.kind is Kind.RESERVED]
     if not found:
         return s.total
@@ -140,7 +137,7 @@ def _total(s: AgentState, records: Iterable[Record]) -> Resources:
         saved = _parsed(found[0], checkpoint_pb2.Reserved())
     except _Damaged as error:
         text = f"cannot be read ({error}){_FORGET}"
-        raise InvalidValue("checkpoint", "what is reserved", text) from None
+        raise InvalidValue("checkpoint", "reservations record", text) from None
     reserved = Resources.from_proto("reserved", saved.resources)
     try:
         return with_reserved(s.total, reserved)
@@ -150,15 +147,15 @@ def _total(s: AgentState, records: Iterable[Record]) -> Resources:
 
 
 def _generation(records: Iterable[Record]) -> int:
-    """Of operations on volumes."""
+    """Return the checkpointed generation of volume operations, or 0."""
     for record in records:
         if record.kind is Kind.VOLUMES:
             try:
                 return _parsed(record, checkpoint_pb2.Volumes()).generation
             except _Damaged as error:
-                # It decides whether what was in a volume is given back or erased.
+                # Cannot guess: it decides whether trashed volume data is restored or deleted.
                 text = f"cannot be read ({error}){_FORGET}"
-                raise InvalidValue("checkpoint", "what was done to volumes", text) from None
+                raise InvalidValue("checkpoint", "volumes record", text) from None
     return 0
 
 
@@ -168,7 +165,7 @@ class _Restoring:
         self._restored = restored
         self._now = now
         self._damaged_tasks: list[RecordKey] = []
-        # By container, of versions that wrote it down with that.
+        # Older versions stored the health failure in the container record.
         self._unhealthy: dict[str, str] = {}
 
     def tried(self, record: Record, take: Callable[[Record], None]) -> None:
@@ -192,7 +189,7 @@ class _Restoring:
         known = self.s.frameworks.get(framework_id)
         if known is not None:
             return known
-        # Gone, and its tasks are being ended; or its record is damaged.
+        # The framework was removed, or its record is corrupt.
         return Framework(pb.FrameworkInfo(id=pb.FrameworkID(value=framework_id)))
 
     def container(self, record: Record) -> None:
@@ -227,20 +224,20 @@ class _Restoring:
             self._unhealthy[saved.container_id] = saved.unhealthy
         self._put(executor)
         if saved.ending and not saved.forced:
-            # Perhaps it was not told any more: twice is better than never.
+            # The signal may not have been sent before the restart, so send it again.
             self.s.end(executor, self._left_s(saved), self._now, ask=not executor.custom)
         elif saved.forced:
             executor.forced = False
             self.s.end(executor, 0.0, self._now)
 
     def _left_s(self, saved: checkpoint_pb2.Container) -> float:
-        """How long a container that is being ended still has."""
-        # What runs was started under this kernel, so its clock has gone on since.
+        """Return the remaining grace period of a terminating container, in seconds."""
+        # Containers do not survive a reboot, so the monotonic clock is still valid.
         if saved.HasField("deadline_monotonic"):
             return max(0.0, saved.deadline_monotonic - self._now.monotonic_s)
         if saved.deadline:
             return max(0.0, saved.deadline - self._now.wall_s)
-        # Of a version that did not write it down.
+        # Older versions did not checkpoint the deadline.
         return self.s.settings.executor_shutdown_grace_s
 
     def _put(self, executor: Executor) -> None:
@@ -284,7 +281,7 @@ class _Restoring:
             task.checks = check_schedule.of(task)
 
     def _gone(self, key: TaskKey, saved: checkpoint_pb2.Task) -> Executor:
-        """The container of a task that has ended; or one whose own record is damaged."""
+        """Reconstruct the executor of a task whose container has exited or has a corrupt record."""
         custom = saved.info.HasField("executor")
         executor = Executor(
             key=(key[0], saved.info.executor.executor_id.value if custom else key[1]),
@@ -325,24 +322,24 @@ class _Restoring:
             waiting = [(number, each.status) for number, each in found if not each.acknowledged]
             self.s.updates.restore(key, passed, waiting, found[-1][1].latest)
 
-    # ---- What does not fit together ------------------------------------------------
+    # --- Repairing inconsistencies ---------------------------------------------------------------
 
     def settle(self) -> None:
         for record_key in self._damaged_tasks:
             self._settle_damaged(record_key)
         for key, task in list(self.s.tasks.items()):
             if is_terminal(task.state) and key not in self.s.updates:
-                # The update of its end is damaged.
+                # The terminal update's record was corrupt.
                 self.s.report(task, task.state, self._now, message="its update was damaged")
             lives_on = task.executor.container_id in self.s.containers
             if is_terminal(task.state) and lives_on and task.executor.custom:
-                # The agent may have ended between the one and the other.
+                # The agent may have exited before it unlinked the volumes.
                 self.s.unlink_volumes(task)
         for executor in self.s.containers.values():
             self._set_timers(executor)
 
     def _settle_damaged(self, record_key: RecordKey) -> None:
-        """Of this task only its id and its container are known."""
+        """Terminate a task whose record is corrupt, using only the ids in the record's key."""
         s = self.s
         framework_id, task_id, container_id = record_key
         key = (framework_id, task_id)
@@ -359,7 +356,7 @@ class _Restoring:
         s.tasks[key] = executor.tasks[task_id] = task
         s.journal.task(task)
         if executor.custom:
-            # It has the task, and is told when it is back.
+            # The executor gets the kill when it re-registers.
             task.status = pb.TaskStatus(task_id=info.task_id, state=pb.TASK_RUNNING)
             task.kill = pb.KillPolicy()
         else:
@@ -371,7 +368,7 @@ class _Restoring:
             _wait_for(s, executor, now)
         for task in executor.tasks.values():
             if executor.pid is not None and (not executor.custom or task.state == pb.TASK_RUNNING):
-                # Anew: what they had found is not remembered.
+                # Check state is not checkpointed, so start from scratch.
                 check_schedule.start(s, task, now)
             most_s = completion_deadline.limit_s(task.info)
             if executor.custom and task.delivered:
@@ -389,7 +386,7 @@ def _wait_for(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def wait_for_executors(s: AgentState, now: Now) -> None:
-    """They can connect from now on, and not since `restore`."""
+    """Restart the registration timeouts, now that executors can connect."""
     for executor in s.containers.values():
         if s.timers.at_s(("registration", executor.container_id)) is not None:
             _wait_for(s, executor, now)
@@ -407,7 +404,7 @@ def _sandbox(s: AgentState, framework_id: str, saved: checkpoint_pb2.Task) -> tu
 
 
 def saved_containers(s: AgentState) -> list[SavedContainer]:
-    """All containers that ran, or were about to, when the agent ended."""
+    """Return the containers that were running or starting when the agent exited."""
     return [_saved(executor) for executor in s.containers.values()]
 
 
@@ -430,7 +427,7 @@ def _saved(executor: Executor) -> SavedContainer:
 
 
 def rebooted(s: AgentState, now: Now) -> list[tuple[str, Exit]]:
-    """The kernel is another one: no process has outlived that.  The ends to be told."""
+    """Mark all containers as lost in a reboot, and return the exits to process."""
     for executor in s.containers.values():
         lost = executor.framework.lost_or(pb.TASK_GONE)
         executor.cause = Cause(lost, pb.TaskStatus.REASON_AGENT_RESTARTED, REBOOTED)
@@ -440,14 +437,12 @@ def rebooted(s: AgentState, now: Now) -> list[tuple[str, Exit]]:
 def require_compatible(
     old: pb.AgentInfo, new: pb.AgentInfo, saved: list[SavedContainer], reserved: Resources = EMPTY
 ) -> None:
-    """Whether the agent may go on under its id with what it was told this time.
+    """Raise InvalidValue unless the new configuration allows keeping the agent id.
 
-    With nothing running anything may change but the host name: the id belongs to the
-    machine.  What runs must fit into what is offered now, and was placed by attributes,
-    which therefore may be added and not changed (Mesos: --reconfiguration_policy).
-    Raises InvalidValue.
+    The hostname must not change. While tasks are running, the resources must still cover them, and
+    attributes may be added but not changed. Compare `--reconfiguration_policy` in Mesos.
     """
-    way_out = "; `--recover cleanup` ends what runs and forgets this agent"
+    way_out = "; `--recover cleanup` kills all tasks and discards the agent id"
     if agent_name(old.hostname) != agent_name(new.hostname):
         text = f"was {old.hostname!r} when this agent registered{way_out}"
         raise InvalidValue("hostname", new.hostname, text)
@@ -464,5 +459,5 @@ def require_compatible(
         raise InvalidValue("resources", str(offered), text)
     for attribute in old.attributes:
         if attribute not in new.attributes:
-            text = f"was another when running tasks were placed here{way_out}"
+            text = f"has changed since running tasks were placed here{way_out}"
             raise InvalidValue("attributes", attribute.name, text)

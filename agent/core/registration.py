@@ -1,4 +1,4 @@
-"""What the agent tells a master when it registers, and what it is asked about after."""
+"""Registration with the master, and the reconciliation that follows it."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ CAPABILITIES: Final = (
     pb.AgentInfo.Capability.RESERVATION_REFINEMENT,
     pb.AgentInfo.Capability.AGENT_OPERATION_FEEDBACK,
     pb.AgentInfo.Capability.AGENT_DRAINING,
-    # It knows persistent volumes.
+    # Signals support for persistent volumes.
     pb.AgentInfo.Capability.RESIZE_VOLUME,
 )
 
 
 def register_call(s: AgentState, version: str, protocol_version: int) -> agent_pb2.Call:
-    """All that the agent has: a master that knows nothing of it can go on from here."""
+    """Build a REGISTER call with all the state that a newly elected master needs."""
     register = agent_pb2.Call.Register(
         agent_info=s.info,
         tasks=[
@@ -46,7 +46,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
 
 
 def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
-    """An answer to what the agent has told, or a question about it.  False if it is neither."""
+    """Handle REGISTERED, RECONCILE or REPEAT_UPDATES. Return False for any other event."""
     if event.type == agent_pb2.Event.REGISTERED:
         registered(s, event.registered, now)
     elif event.type == agent_pb2.Event.RECONCILE:
@@ -62,14 +62,14 @@ def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
 def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> None:
     agent_id = event.agent_id.value
     if s.agent_id and s.agent_id != agent_id:
-        # Sandboxes and tasks are filed under the id; a master never changes it.
-        text = f"the master took agent {s.agent_id} for {agent_id or 'one without id'}"
+        # Sandboxes and tasks are stored under the id, so it must never change.
+        text = f"the master registered agent {s.agent_id} as {agent_id or 'an empty id'}"
         s.effects.append(Stop(text, wanted=False))
         return
     s.info.id.value = agent_id
     s.note_self()
     s.registered = True
-    # What follows rests on what the agent has told.
+    # The master now has the agent's actual resources.
     s.doubtful.clear()
     s.master = event.master_info
     s.updates.resume(now)
@@ -77,8 +77,7 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
 
 
 def orders_of(s: AgentState, epoch: int) -> None:
-    """Orders of this leadership follow.  That it is the newest is written down before
-    they are carried out, so that this agent obeys no older one after a restart."""
+    """Checkpoint a newer leader epoch, so that stale leaders are rejected after a restart too."""
     if epoch <= s.epoch:
         return
     s.epoch = epoch
@@ -93,7 +92,7 @@ def disconnected(s: AgentState) -> None:
 
 
 def reconcile(s: AgentState, event: agent_pb2.Event.Reconcile, now: Now) -> None:
-    """Tasks that the master believes to be here: those that are not were lost on the way."""
+    """Send a terminal update for each task that the master expects but the agent never got."""
     for expected in event.tasks:
         key = (expected.framework_id.value, expected.task_id.value)
         if key in s.tasks or key in s.updates:

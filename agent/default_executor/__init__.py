@@ -1,6 +1,5 @@
-"""The agent's own executor: runs the tasks of groups whose executor is of type DEFAULT.
+"""The built-in executor for task groups (`ExecutorInfo.DEFAULT`).
 
-One process for each such executor, `python -m agent.default_executor`, which the agent
-starts as any custom executor.  `groups` decides, `executor` is connected to the agent and
-starts processes.
+The agent starts `python -m agent.default_executor` like a custom executor. `groups` is its state
+machine; `executor` and `processes` do the I/O.
 """

@@ -1,4 +1,4 @@
-"""`python -m agent.default_executor`: see `executor.main`."""
+"""Entry point for `python -m agent.default_executor`."""
 
 from agent.default_executor.executor import main
 

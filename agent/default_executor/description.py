@@ -1,4 +1,4 @@
-"""What a task of a group is started with: user, environment, program.  Pure."""
+"""The user, sandbox, environment and command of a task group member."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from agent.core.tasks import environment
 from agent.core.tasks.launch import argv_of
 from mesos_py.v1 import types_pb2 as pb
 
-# By this variable a process is known that has left its task's process group.
+# Identifies processes that have left their task's process group.
 MARKER: Final = b"MESOS_TASK_ID="
 
-# What the agent has told its executor, and that alone.
+# Executor variables that tasks do not inherit.
 _OF_EXECUTORS: Final = frozenset(
     {
         *("MESOS_PY_EXECUTOR_ENDPOINT", "MESOS_AGENT_ENDPOINT", "MESOS_SLAVE_PID"),
@@ -27,12 +27,12 @@ _OF_EXECUTORS: Final = frozenset(
 
 
 def sandbox_of(task: pb.TaskInfo) -> tuple[str, ...]:
-    """Beneath that of the executor."""
+    """Return the task's sandbox path, relative to the executor's sandbox."""
     return (TASKS, task.task_id.value)
 
 
 def links_of(task: pb.TaskInfo) -> list[Link]:
-    """How its volumes are shown in its sandbox.  Raises InvalidValue."""
+    """Return the symlinks for the task's volumes. Raises InvalidValue."""
     return sandbox_paths.links_of("container", task.container, in_group=True)
 
 
@@ -41,7 +41,7 @@ def user_of(task: pb.TaskInfo, framework: pb.FrameworkInfo) -> str:
 
 
 def program_of(task: pb.TaskInfo) -> tuple[str, list[str]]:
-    """What to run, and its argv.  Raises InvalidValue."""
+    """Return the task's executable and argv. Raises InvalidValue."""
     return argv_of(task.command)
 
 
@@ -51,7 +51,7 @@ def environment_of(
     executor: pb.ExecutorInfo,
     agent_ip: str,
 ) -> dict[str, str]:
-    """`inherited`: that of the executor, which the agent has made.  Raises InvalidValue."""
+    """Build a task's environment from the executor's (`inherited`). Raises InvalidValue."""
     dropped = _OF_EXECUTORS | environment.of_ports(executor.resources).keys()
     kept = {name: value for name, value in inherited.items() if name not in dropped}
     directory = "/".join((inherited["MESOS_SANDBOX"], *sandbox_of(task)))

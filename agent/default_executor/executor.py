@@ -1,4 +1,4 @@
-"""The process: connected to the agent by our SDK, as any custom executor could be."""
+"""The default executor process, which talks to the agent through the public executor SDK."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ from mesos_py.v1.executor_pb2 import Event
 
 log = logs.get("agent.default_executor")
 
-# Of the time that the agent gives us to end, so much is the tasks'.
+# Fraction of the executor's shutdown grace period that its tasks get.
 _SHARE_OF_GRACE: Final = 0.6
 
 
 class DefaultExecutor:
-    """Runs until the agent wants no more of it, or is gone for good."""
+    """Runs task groups until the agent shuts it down or is permanently lost."""
 
     def __init__(
         self, given: Mapping[str, str], limits: Limits, work_dir: str, *, switch_user: bool = True
     ) -> None:
-        """`given`: the environment that the agent has made.  `work_dir`: the agent's.
+        """Create the executor from its environment and the agent's `work_dir`.
 
-        Raises InvalidValue.
+        Raises InvalidValue if the environment is incomplete.
         """
         self._given = given
         self._switch_user = switch_user
@@ -53,8 +53,10 @@ class DefaultExecutor:
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
-        """Raises MesosPyError when the agent refuses this executor or was never there; all
-        tasks have ended then, too."""
+        """Serve until shutdown, then kill all tasks.
+
+        Raises MesosPyError if the agent rejects the executor or cannot be reached.
+        """
         self._processes = TaskProcesses(
             self._environment.sandbox,
             self._volumes,
@@ -74,7 +76,7 @@ class DefaultExecutor:
                 reading.result()
 
     async def _read(self) -> None:
-        """Until it is to end."""
+        """Handle agent events until the executor should exit."""
         async for event in self._client:
             if event.type == Event.SUBSCRIBED:
                 self._subscribed = event.subscribed
@@ -87,8 +89,8 @@ class DefaultExecutor:
                 grace_s = self._client.kill_grace_s(event.kill)
                 self._groups.kill(event.kill.task_id.value, grace_s)
             elif event.type == Event.LAUNCH:
-                # Mesos: what is no group is none of its business.
-                log.error("a task without a group", task=event.launch.task.task_id.value)
+                # As in Mesos, the default executor only accepts task groups.
+                log.error("received a task without a group", task=event.launch.task.task_id.value)
                 return
 
     async def _end_all(self) -> None:
@@ -130,7 +132,7 @@ class DefaultExecutor:
         try:
             self._client.send_status(status)
         except MesosPyError as error:
-            log.error("an update is lost", task=task.task_id.value, error=error)
+            log.error("failed to send status update", task=task.task_id.value, error=error)
 
     def after(self, seconds: float, do: Callable[[], None]) -> Cancel:
         return asyncio.get_running_loop().call_later(seconds, do)
@@ -140,15 +142,14 @@ class DefaultExecutor:
 
 
 def _given() -> dict[str, str]:
-    """As this process was started with: libraries have added to `os.environ` since."""
+    """Return the initial environment, without what libraries have added to `os.environ`."""
     pairs = Path("/proc/self/environ").read_bytes().split(b"\0")
     texts = (os.fsdecode(pair).partition("=") for pair in pairs if pair)
     return {name: value for name, _, value in texts}
 
 
 def main() -> None:
-    """The process.  Arguments: limits of fetching and the agent's work directory, as
-    `program.command_line` has them."""
+    """Run the executor with the arguments built by `program.command_line`."""
     logs.setup("warning")
     try:
         limits, switch = limits_of(sys.argv[1]), NO_SWITCH_USER not in sys.argv[3:]

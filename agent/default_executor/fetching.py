@@ -1,5 +1,4 @@
-"""What tasks want in their sandboxes before they begin: by the agent's fetcher, without its
-cache."""
+"""Fetching of URIs for task group members, using the agent's fetcher without its cache."""
 
 from __future__ import annotations
 
@@ -12,13 +11,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class Fetching:
-    """For all tasks of one executor, whose sandbox is `directory`."""
+    """Fetches URIs for the tasks of the executor whose sandbox is `directory`."""
 
     def __init__(self, directory: str, limits: Limits) -> None:
         self._fetcher = Fetcher(directory, limits, Metrics())
 
     async def fetch(self, task: pb.TaskInfo, user: str, users: Users) -> None:
-        """Raises MesosPyError."""
+        """Fetch the task's URIs into its sandbox. Raises MesosPyError."""
         spec = ContainerSpec(
             container_id=task.task_id.value,
             framework_id="",

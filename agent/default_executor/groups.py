@@ -1,10 +1,7 @@
-"""What becomes of the tasks of groups: no IO, no clock.
+"""The default executor's state machine, which performs no I/O and reads no clock.
 
-    launch -> started -> ended
-           -> failed
-
-One that fails or is killed takes the others of its group with it; one that finishes does
-not (Mesos' policy).
+As in Mesos, if a task fails or is killed, the rest of its group is killed. A task that finishes
+successfully does not affect the others.
 """
 
 from __future__ import annotations
@@ -17,21 +14,23 @@ from typing import Final, Protocol
 from agent.core.state.records import Exit, Reason, State
 from mesos_py.v1 import types_pb2 as pb
 
-# Mesos: the default executor's own.
+# Same kill grace period as the Mesos default executor.
 GRACE_S: Final = 3.0
 _NO_LAUNCH: Final = pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
 
 
 class Host(Protocol):
-    """Who carries out what is decided."""
+    """The I/O operations that the state machine needs."""
 
     def start(self, task: pb.TaskInfo) -> None:
-        """Answered by `started` or `failed`, perhaps before this returns."""
+        """Start a task, then call `started` or `failed`, possibly before returning."""
         ...
 
     def signal(self, task_id: str, number: int) -> None:
-        """To all processes of the task.  One for which `start` is not answered yet is not
-        started any more, and answered by `failed`; else an unknown one is passed over."""
+        """Signal all of a task's processes, ignoring unknown tasks.
+
+        A pending start is aborted and reported through `failed`.
+        """
         ...
 
     def report(
@@ -48,7 +47,7 @@ class Host(Protocol):
 
 
 class Cancel(Protocol):
-    """An appointment that may be called off."""
+    """Handle of a timer that can be cancelled."""
 
     def cancel(self) -> None: ...
 
@@ -59,24 +58,24 @@ class _Task:
     group: list[_Task]
     started: bool = False
     killed: bool = False
-    # When it is made to end: each kill makes one more, of which the first to come counts.
+    # SIGKILL timers, one per kill request. The earliest takes effect.
     forces: list[Cancel] = field(default_factory=list)
 
 
 class Groups:
-    """The tasks that have not ended."""
+    """Tracks the active tasks of all groups."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._tasks: dict[str, _Task] = {}
-        # Whether the framework wants to hear that a task is being killed.
+        # Whether the framework supports TASK_KILLING.
         self.reports_killing = False
 
     def __len__(self) -> int:
         return len(self._tasks)
 
     def launch(self, infos: Sequence[pb.TaskInfo]) -> None:
-        """A group."""
+        """Report TASK_STARTING for all tasks of a group, then start them in order."""
         group: list[_Task] = []
         for info in infos:
             task = _Task(info, group)
@@ -84,23 +83,23 @@ class Groups:
             self._tasks[info.task_id.value] = task
             self._host.report(info, pb.TASK_STARTING)
         for task in group:
-            # The first one may have failed at once, and taken the others with it.
+            # An earlier task may have failed immediately and killed the group.
             if not task.killed:
                 self._host.start(task.info)
             elif task.info.task_id.value in self._tasks:
                 self.failed(task.info.task_id.value, "its group was killed")
 
     def started(self, task_id: str) -> None:
-        """Its process exists."""
+        """Report TASK_RUNNING for a task whose process has started."""
         task = self._tasks[task_id]
         task.started = True
         self._host.report(task.info, pb.TASK_RUNNING)
         if task.killed:
-            # It could not be stopped any more.
+            # The kill came too late to abort the start.
             self._host.signal(task_id, signal.SIGKILL)
 
     def failed(self, task_id: str, why: str) -> None:
-        """There is no process of it, and will be none."""
+        """Report the terminal state of a task that could not be started."""
         task = self._tasks[task_id]
         if task.killed:
             self._over(task, pb.TASK_KILLED, "Killed before it was started")
@@ -108,7 +107,7 @@ class Groups:
             self._over(task, pb.TASK_FAILED, why, reason=_NO_LAUNCH)
 
     def ended(self, task_id: str, exit: Exit) -> None:
-        """All its processes are gone."""
+        """Report the terminal state of a task whose processes have all exited."""
         task = self._tasks[task_id]
         if task.killed:
             state = pb.TASK_KILLED
@@ -117,14 +116,16 @@ class Groups:
         self._over(task, state, exit.text("Command"), exit=exit)
 
     def kill(self, task_id: str, grace_s: float | None) -> None:
-        """End a task, and with it its group.  None: with the grace that the task has.  A
-        second kill may only shorten what is left."""
+        """Kill a task, and so its group. If `grace_s` is None, use the task's kill policy.
+
+        A second kill can only shorten the grace period.
+        """
         task = self._tasks.get(task_id)
         if task is not None:
             self._kill(task, _grace_s(task.info) if grace_s is None else grace_s)
 
     def shut_down(self, grace_s: float) -> None:
-        """End all tasks."""
+        """Kill all tasks with the given grace period."""
         for task in list(self._tasks.values()):
             self._kill(task, grace_s)
 

@@ -1,4 +1,4 @@
-"""The tasks' processes: fetched for, started, signalled, and waited for."""
+"""Process management for the default executor's tasks."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _PASSABLE: Final = stat.S_IXGRP | stat.S_IXOTH
 
 
 class TaskProcesses:
-    """Used from one event loop, the main thread's."""
+    """Starts, signals and reaps task processes. Must run on the main thread's event loop."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class TaskProcesses:
         failed: Callable[[str, str], None],
         ended: Callable[[str, Exit], None],
     ) -> None:
-        """`directory`: the executor's sandbox."""
+        """Create the manager. `directory` is the executor's sandbox."""
         self._directory = directory
         self._volumes = volumes
         self._fetching = fetching
@@ -51,11 +51,11 @@ class TaskProcesses:
         self._failed = failed
         self._ended = ended
         self._users = Users()
-        # In our session: by that the warden knows them when we are gone.
+        # Keep tasks in our session, so that the warden can find them if we die.
         self._spawner = Spawner(directory, sessions=False)
-        # What is fetched with is our child as well.
+        # Fetcher subprocesses are our children too.
         self._processes = Processes(shared=True, marker=description.MARKER, others=self._may_fetch)
-        # Tasks that are being fetched for.
+        # Fetches in progress, by task id.
         self._preparing: dict[str, asyncio.Task[None]] = {}
         become_subreaper()
         loop = asyncio.get_running_loop()
@@ -64,7 +64,7 @@ class TaskProcesses:
     def start(
         self, task: pb.TaskInfo, environment: Callable[[], dict[str, str]], user: str
     ) -> None:
-        """`environment`: raises InvalidValue."""
+        """Fetch the task's URIs, then start it. `environment` may raise InvalidValue."""
         task_id = task.task_id.value
         if not task.command.uris:
             self._launch(task, environment, user)
@@ -75,11 +75,11 @@ class TaskProcesses:
 
         def fetched(done: asyncio.Task[None]) -> None:
             del self._preparing[task_id]
-            # What could have been its process, and had ended.
+            # Reap children that were skipped because they might have been the fetcher.
             asyncio.get_running_loop().call_soon(self._reap)
             error = None if done.cancelled() else done.exception()
             if done.cancelled():
-                self._failed(task_id, "it was stopped while it was fetched for")
+                self._failed(task_id, "stopped while fetching URIs")
             elif error is None:
                 self._launch(task, environment, user)
             else:
@@ -119,13 +119,13 @@ class TaskProcesses:
             self._started(task_id)
 
     def _let_pass(self, user: User) -> None:
-        """Another user than the framework's gets to its directory, which is in ours."""
+        """Make the executor's sandbox traversable if the task runs as a different user."""
         found = Path(self._directory).stat()
         if user.uid not in (0, found.st_uid) and found.st_mode & _PASSABLE != _PASSABLE:
             Path(self._directory).chmod(stat.S_IMODE(found.st_mode) | _PASSABLE)
 
     def _link_volumes(self, task: pb.TaskInfo, user: User) -> None:
-        """Raises InvalidValue, OSError."""
+        """Link the task's volumes into its sandbox. Raises InvalidValue or OSError."""
         links, volumes = description.links_of(task), uses_in(task.resources)
         if not links and not volumes:
             return
@@ -135,7 +135,7 @@ class TaskProcesses:
             sandbox.opened(self._directory) as ours,
             sandbox.closing(sandbox.create(ours, parts, user.uid, user.gid)) as here,
         ):
-            # What tasks share belongs to whom our own sandbox does (Mesos).
+            # As in Mesos, shared directories belong to the owner of the executor's sandbox.
             owner = os.fstat(ours)
             parent = Place(ours, self._directory, owner.st_uid, owner.st_gid)
             place = Place(here, where, user.uid, user.gid)
@@ -143,7 +143,7 @@ class TaskProcesses:
             volume_links.show(links, place, parent)
 
     def _may_fetch(self, pid: int) -> bool:
-        """Those processes lead sessions, and are waited for by the fetch."""
+        """Return whether `pid` may be a fetcher subprocess, which asyncio reaps."""
         return bool(self._preparing) and leads_session(pid)
 
     def signal(self, task_id: str, number: int) -> None:
@@ -155,7 +155,7 @@ class TaskProcesses:
 
     def _reap(self) -> None:
         for task_id, status in self._processes.reap():
-            unknown = "" if status is not None else "somebody else has waited for it"
+            unknown = "" if status is not None else "the process was reaped elsewhere"
             self._ended(task_id, Exit(status, unknown))
         if self._processes.unsure:
             asyncio.get_running_loop().call_later(UNSURE_RETRY_S, self._reap)

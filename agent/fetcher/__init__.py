@@ -1,5 +1,5 @@
-"""What a task asks for by URI is put into its sandbox before its command starts.
+"""The fetcher, which downloads a task's URIs into its sandbox before the task starts.
 
-`fetcher` is the agent's part: it shares files between tasks (`cache`), and starts one
-short-lived process for each task (`helper`), which does the work as the task's user.
+`fetcher` runs in the agent and manages the shared `cache`. Downloads run in short-lived
+subprocesses (`helper`) as the task's user.
 """

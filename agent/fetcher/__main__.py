@@ -1,4 +1,4 @@
-"""`python -m agent.fetcher`: the process that fetches for one task."""
+"""Entry point for the fetcher subprocess, `python -m agent.fetcher`."""
 
 from agent.fetcher.helper import main
 

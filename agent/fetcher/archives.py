@@ -1,10 +1,10 @@
-"""Unpacking archives that nobody vouches for.
+"""Safe extraction of untrusted archives.
 
-Refused, with the name of the member: absolute names and "..", links that lead out,
-members that pass through a link, devices, pipes, sockets, setuid and setgid programs,
-and what is larger than allowed.  What was written before stays in the sandbox.
+Extraction stops at absolute paths, "..", links that escape the sandbox, paths through a symlink,
+special files, setuid or setgid files, and at the size limit. Members that were already extracted
+remain.
 
-Imported by the process that fetches: it must stay small (no mesos_py, no grpc).
+The fetcher subprocess imports this module, so it must not import mesos_py or grpc.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _SPECIAL: Final = stat.S_ISUID | stat.S_ISGID
 class Kind(enum.Enum):
     TAR = enum.auto()
     ZIP = enum.auto()
-    # One file, compressed: unpacked next to it.
+    # A single compressed file, which is extracted next to the original.
     SINGLE = enum.auto()
 
 
@@ -43,7 +43,7 @@ class Format(NamedTuple):
 
 
 class BadArchive(Exception):
-    """It cannot be read; the text says why."""
+    """The archive is corrupt or not in the expected format."""
 
 
 _FORMATS: Final = (
@@ -56,23 +56,23 @@ _FORMATS: Final = (
     *(Format(Kind.SINGLE, each, f".{each}") for each in ("gz", "bz2", "xz", "zst")),
 )
 
-# Told of what has been unpacked so far: entries, bytes.
+# Called with the number of entries and bytes extracted so far.
 Progress = Callable[[int, int], None]
 
 
 def format_of(name: str) -> Format | None:
-    """What a file is by its name; None: nothing that is unpacked."""
+    """Return the archive format for a file name, or None if it is not an archive."""
     fitting = [each for each in _FORMATS if name.endswith(each.suffix) and name != each.suffix]
     return max(fitting, key=lambda each: len(each.suffix), default=None)
 
 
 def checked_name(name: str) -> list[str]:
-    """The names that a member's path is made of.  Raises Unsafe unless all lead down."""
+    """Split a member's path into components. Raise `Unsafe` if it could escape the sandbox."""
     if name.startswith("/"):
         raise Unsafe(f"the member {name[:200]!r} has an absolute name")
     parts = [part for part in name.split("/") if part not in ("", ".")]
     if ".." in parts:
-        raise Unsafe(f"the member {name[:200]!r} leads upwards")
+        raise Unsafe(f"the member {name[:200]!r} contains '..'")
     if "\0" in name:
         raise Unsafe(f"the member {name[:200]!r} has a null character in its name")
     if len(parts) > MAX_DEPTH:
@@ -83,10 +83,10 @@ def checked_name(name: str) -> list[str]:
 def unpack(
     source: BinaryIO, form: Format, target: Sequence[str], tree: Tree, progress: Progress
 ) -> int:
-    """Unpack `source`, whose path in the sandbox is or would be `target`; how many entries.
+    """Extract `source`, whose sandbox path is `target`, and return the number of entries.
 
-    Raises Unsafe and Full for what is refused, BadArchive for what cannot be read, and
-    OSError for what cannot be written.
+    Raises `Unsafe` or `Full` for rejected content, BadArchive for corrupt data and OSError for
+    write failures.
     """
     writer = _Writer(tree, progress)
     try:
@@ -111,25 +111,25 @@ def unpack(
         ValueError,
         RuntimeError,
     ) as error:
-        raise BadArchive(f"is damaged or no {form.suffix[1:]} file: {error}") from None
+        raise BadArchive(f"is not a valid {form.suffix[1:]} file: {error}") from None
     except OSError as error:
-        # The decompressors say so of bad data, without a number.
+        # Decompressors report bad data as an OSError without an errno.
         if error.errno is None:
-            text = f"is damaged or no {form.suffix[1:]} file: {error}"
+            text = f"is not a valid {form.suffix[1:]} file: {error}"
             raise BadArchive(text) from None
         raise
     return writer.entries
 
 
 class _Writer:
-    """Puts members into the tree, and counts."""
+    """Writes archive members to the sandbox while counting entries and bytes."""
 
     def __init__(self, tree: Tree, progress: Progress) -> None:
         self._tree = tree
         self._progress = progress
         self.entries = 0
         self.bytes = 0
-        # Directories get their modes at the end: one may forbid writing.
+        # Directory modes are applied last, because they may forbid writing.
         self._modes: dict[tuple[str, ...], int] = {}
 
     def count(self) -> None:
@@ -141,7 +141,7 @@ class _Writer:
     def file(self, parts: Sequence[str], source: IO[bytes] | BinaryIO, mode: int) -> None:
         self.count()
         if not parts:
-            raise Unsafe("a member that is a file has no name")
+            raise Unsafe("a file in the archive has no name")
         fd = self._tree.file(parts, mode)
         try:
             while data := source.read(CHUNK_BYTES):
@@ -161,14 +161,14 @@ class _Writer:
     def symlink(self, parts: Sequence[str], target: str) -> None:
         self.count()
         if not parts or len(target) > _MAX_LINK:
-            raise Unsafe(f"the member {'/'.join(parts)!r} is no usable link")
+            raise Unsafe(f"the member {'/'.join(parts)!r} is not a valid link")
         self._tree.symlink(parts, target)
 
     def hardlink(self, parts: Sequence[str], target: str) -> None:
         self.count()
         below = checked_name(target)
         if not parts or not below:
-            raise Unsafe(f"the member {'/'.join(parts)!r} is no usable link")
+            raise Unsafe(f"the member {'/'.join(parts)!r} is not a valid link")
         self._tree.hardlink(parts, below)
 
     def skip(self, count: int) -> None:
@@ -180,7 +180,7 @@ class _Writer:
             try:
                 fd = self._tree.directory(parts)
             except Unsafe:
-                continue  # a later member took its place
+                continue  # replaced by a later member
             try:
                 os.fchmod(fd, mode)
             finally:
@@ -209,7 +209,7 @@ def _decompressed(source: BinaryIO, compression: str) -> BinaryIO:
 
 
 class _Zstd:
-    """zstandard has an error of its own, which is no ValueError, and ends early in silence."""
+    """Reader that converts ZstdError to EOFError. zstandard does not report truncated input."""
 
     def __init__(self, inner: BinaryIO) -> None:
         import zstandard
@@ -231,7 +231,7 @@ class _Zstd:
 
 
 def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
-    # As a stream: members come in order, and nothing is looked up in what follows.
+    # Stream mode reads members in order and never seeks.
     with tarfile.open(fileobj=source, mode="r|", errorlevel=2, errors="surrogateescape") as archive:
         for member in archive:
             parts = checked_name(member.name)
@@ -249,9 +249,9 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
                 writer.hardlink(parts, member.linkname)
             else:
                 raise Unsafe(f"the member {member.name!r} is a device, pipe or other special file")
-            # It keeps all members, which a long archive need not have.
+            # TarFile keeps every member, which wastes memory on large archives.
             archive.members = []  # type: ignore[attr-defined]
-    # To its end: only there a compressed file shows whether it is whole.
+    # Read to EOF so that the decompressor verifies its checksum.
     while data := source.read(CHUNK_BYTES):
         writer.skip(len(data))
     writer.finish()
@@ -261,14 +261,14 @@ def _unpack_zip(source: BinaryIO, writer: _Writer) -> None:
     with zipfile.ZipFile(source) as archive:
         for member in archive.infolist():
             parts = checked_name(member.filename)
-            # Archives made elsewhere have no modes.
+            # Archives from non-Unix systems have no modes.
             mode = member.external_attr >> 16 if member.create_system == 3 else 0
             kind = stat.S_IFMT(mode)
             if member.is_dir():
                 writer.directory(parts, mode & 0o777 or 0o755)
             elif kind == stat.S_IFLNK:
                 if member.file_size > _MAX_LINK:
-                    raise Unsafe(f"the member {member.filename!r} is no usable link")
+                    raise Unsafe(f"the member {member.filename!r} is not a valid link")
                 with archive.open(member) as content:
                     target = content.read(_MAX_LINK + 1)
                 writer.symlink(parts, os.fsdecode(target))

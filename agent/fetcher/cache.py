@@ -1,8 +1,7 @@
-"""Fetched files that tasks share, by user and URI.
+"""LRU cache of fetched files, shared by tasks with the same user and URI.
 
-One at a time fills an entry, the others wait for it; an entry is there for others only
-when it is complete.  What somebody reads is not evicted.  Nothing is left from one
-start of the agent to the next.  Used from one event loop.
+Concurrent requests wait for a single download. Entries in use are never evicted. The cache is
+cleared when the agent starts, and must be used from one event loop.
 """
 
 from __future__ import annotations
@@ -20,24 +19,24 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 
-# Whose, and what: the URI and the checksum that it must have.
+# (uid, URI, expected checksum)
 Key: TypeAlias = tuple[str, str, tuple[str, str] | None]
 _DIRECTORY_MODE: Final = 0o700
 
 
 class NoRoom(Exception):
-    """It cannot be kept: fetch it without the cache."""
+    """The file cannot be cached and must be fetched directly."""
 
 
 class Growing(Protocol):
-    """What a filler tells of its progress."""
+    """Cache space reserved for a download in progress."""
 
     def grow(self, size: int) -> None:
-        """It has, or will have, so many bytes.  Raises NoRoom."""
+        """Extend the reservation to `size` bytes. Raises `NoRoom`."""
         ...
 
 
-# Writes into the open file; raises NoRoom or whatever makes the fetch fail.
+# Downloads into the given descriptor. Raises `NoRoom` or a fetch error.
 Fill: TypeAlias = Callable[[int, Growing], Awaitable[None]]
 
 
@@ -46,24 +45,24 @@ class _Entry:
 
     def __init__(self, name: str) -> None:
         self.name = name
-        # While it is filled: what is reserved for it.
+        # The reserved size, while the download is in progress.
         self.size = 0
         self.ready = False
         self.used_by = 0
         self.settled = asyncio.Event()
-        # Why it could not be had; None also when its filler was only stopped.
+        # Why the download failed. None if it succeeded or was cancelled.
         self.error: Exception | None = None
-        # What tells that nobody has written into it since.
+        # (size, mtime), used to detect modification.
         self.stamp = (0, 0)
 
 
 class Lease:
-    """A complete file, open for reading, until `release`."""
+    """An open cache file that is protected from eviction until `release` is called."""
 
     def __init__(self, entry: _Entry, fd: int, *, found: bool) -> None:
         self._entry = entry
         self.fd = fd
-        # It was there, or somebody else has just filled it.
+        # Whether this was a cache hit.
         self.found = found
         entry.used_by += 1
 
@@ -79,7 +78,7 @@ class Lease:
 
 
 class Cache:
-    """At most `capacity_bytes` in `directory`, which is this cache's alone."""
+    """A cache of at most `capacity_bytes` that has exclusive use of `directory`."""
 
     def __init__(self, directory: Path, capacity_bytes: int) -> None:
         self._directory = directory
@@ -91,7 +90,7 @@ class Cache:
         self.misses = 0
 
     def clear(self) -> None:
-        """Begin with nothing.  Raises OSError."""
+        """Delete and recreate the cache directory. Raises OSError."""
         shutil.rmtree(self._directory, ignore_errors=True)
         self._directory.mkdir(parents=True, mode=_DIRECTORY_MODE)
 
@@ -103,10 +102,9 @@ class Cache:
         return len(self._entries)
 
     async def get(self, key: Key, fill: Fill) -> Lease:
-        """The file, filled first if it is not there.
+        """Lease a cached file, calling `fill` to download it on a miss.
 
-        Raises NoRoom, what `fill` raised, or what it raised for somebody who asked for
-        the same a moment before.
+        Raises `NoRoom` or the download's error, which concurrent requests for the key share.
         """
         while True:
             entry = self._entries.get(key)
@@ -122,11 +120,11 @@ class Cache:
                 self.hits += 1
                 self._entries.move_to_end(key)
                 return lease
-            log.warning("cached file has changed; it is fetched again", uri=key[1])
+            log.warning("cached file was modified; fetching it again", uri=key[1])
             self._remove(key, entry)
 
     def discard(self, key: Key) -> None:
-        """What is there turned out to be bad: nobody gets it again."""
+        """Evict an entry that turned out to be invalid."""
         entry = self._entries.get(key)
         if entry is not None and entry.ready:
             self._remove(key, entry)
@@ -181,7 +179,7 @@ class Cache:
                 needed -= other.size
                 self._remove(key, other)
         if needed > 0:
-            raise NoRoom("the cache is full of what is in use")
+            raise NoRoom("the cache is full of files that are in use")
         entry.size = size
 
     def _remove(self, key: Key, entry: _Entry) -> None:

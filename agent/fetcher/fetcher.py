@@ -1,8 +1,7 @@
-"""The agent's part of fetching: what is shared, who works, for how long, what was said.
+"""The agent side of the fetcher: caching, subprocess management and timeouts.
 
-A fetch runs in processes of its own (`helper`), as the task's user: one for each file
-that the cache has not got, then one that fills the sandbox.  To cancel the coroutine
-ends them.  What happens is told in the task's stderr and in the agent's log.
+A fetch runs one subprocess for each cache miss, then one that fills the sandbox. All run as the
+task's user and are killed on cancellation. Progress goes to the task's stderr and the agent log.
 """
 
 from __future__ import annotations
@@ -33,9 +32,9 @@ from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.fetcher")
 
-# Processes at the same time; further fetches wait.
+# Maximum number of concurrent subprocesses.
 MAX_AT_ONCE: Final = 8
-# What fetching needs of the agent's own environment: ways out, and trust.
+# Agent variables that the subprocess needs: proxies, certificates, locale and Hadoop.
 _PASSED_ON: Final = (
     *("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"),
     *("SSL_CERT_FILE", "SSL_CERT_DIR", "LANG", "LC_ALL", "TZ"),
@@ -46,7 +45,7 @@ _MAX_WORD_BYTES: Final = 64 * 1024
 
 @dataclass(frozen=True)
 class Limits:
-    """What an operator may choose."""
+    """Fetcher settings, taken from the agent's flags."""
 
     cache_bytes: int = 2 << 30
     stall_timeout_s: float = 60.0
@@ -56,7 +55,7 @@ class Limits:
 
 
 class Fetcher:
-    """Fetches for all tasks of one agent.  Used from one event loop."""
+    """Fetches URIs for all of an agent's tasks. Must be used from one event loop."""
 
     def __init__(self, work_dir: str, limits: Limits, metrics: Metrics) -> None:
         self._work_dir = work_dir
@@ -74,7 +73,7 @@ class Fetcher:
         )
 
     def start(self) -> None:
-        """Forget what an earlier run of the agent had cached.  Raises OSError."""
+        """Clear the cache left by a previous agent run. Raises OSError."""
         self.cache.clear()
 
     def begin(
@@ -83,9 +82,9 @@ class Fetcher:
         find_user: Callable[[str], User],
         done: Callable[[Exception | None], None],
     ) -> None:
-        """`run`, beside the loop; `done` is told of its end, with what it raised.
+        """Start a fetch in the background, and call `done` with its error or None.
 
-        After `stop` it is told as well, with None; after `close` it is not.
+        `done` is also called, with None, after `stop`. It is not called after `close`.
         """
         container_id = spec.container_id
         task = asyncio.get_running_loop().create_task(self.run(spec, find_user))
@@ -94,19 +93,19 @@ class Fetcher:
         def ended(task: asyncio.Task[None]) -> None:
             if self._running.pop(container_id, None) is not None:
                 error = None if task.cancelled() else task.exception()
-                # What is no Exception ends the agent anyway.
+                # Any other BaseException terminates the agent anyway.
                 done(error if isinstance(error, Exception) else None)
 
         task.add_done_callback(ended)
 
     def stop(self, container_id: str) -> None:
-        """End what was begun for the container, if anything was."""
+        """Cancel the container's fetch, if one is running."""
         task = self._running.get(container_id)
         if task is not None:
             task.cancel()
 
     async def close(self) -> None:
-        """End all that was begun, telling nobody, and wait until it has."""
+        """Cancel all fetches without calling their callbacks, and wait for them to finish."""
         tasks = list(self._running.values())
         self._running.clear()
         for task in tasks:
@@ -114,10 +113,9 @@ class Fetcher:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def run(self, spec: ContainerSpec, find_user: Callable[[str], User]) -> None:
-        """Put all that the container's command asks for into its sandbox.
+        """Fetch all of the command's URIs into its sandbox. Cancel the coroutine to abort.
 
-        Raises Refused, or whatever `find_user` raises, naming the URI (without secrets) and
-        the cause.  What the task did to be killed is not known here: cancel.
+        Raises Refused with the redacted URI and the cause, or any error from `find_user`.
         """
         outcome = "failed"
         try:
@@ -152,7 +150,7 @@ class Fetcher:
                 await self._all(spec, user, place, current)
         except TimeoutError:
             limit = duration_text(self._limits.timeout_s)
-            raise self._refusal(place, current[-1], f"took longer than {limit} in all") from None
+            raise self._refusal(place, current[-1], f"timed out after {limit}") from None
         except Failed as failure:
             raise self._refusal(place, failure.item["shown"], failure.why) from None
         except InvalidValue as error:
@@ -162,7 +160,7 @@ class Fetcher:
         text = f"cannot fetch {uri}: {why}"
         place.say(text)
         log.warning("fetch failed", container=place.container_id, uri=uri, why=why)
-        # A reader of the task's output finds that it has none, not that it is missing.
+        # Log readers should see empty output rather than a missing file.
         with contextlib.suppress(OSError):
             place.make_stdout()
         return Refused(text, uri=uri, why=why)
@@ -195,7 +193,7 @@ class Fetcher:
                 lease.release()
 
     async def _lease(self, item: Item, user: User, place: _Place) -> Lease | None:
-        """The item from the cache; None: it is fetched without it."""
+        """Lease the item from the cache, or return None if it must be fetched directly."""
 
         async def fill(fd: int, growing: Growing) -> None:
             most = min(self._limits.max_bytes, self.cache.capacity_bytes)
@@ -204,7 +202,7 @@ class Fetcher:
             try:
                 await self._work(job, user, place, growing, [])
             except Failed as failure:
-                # The source's fault is one without the cache, too.
+                # A direct fetch would fail in the same way.
                 if failure.kind in ("source", "checksum"):
                     raise
                 raise NoRoom(failure.why) from None
@@ -227,7 +225,7 @@ class Fetcher:
         growing: Growing | None,
         current: list[str],
     ) -> None:
-        """One process does the job.  Raises Failed and NoRoom."""
+        """Run a job in a subprocess. Raises `Failed` or `NoRoom`."""
         async with self._free:
             with tempfile.TemporaryFile() as errors:
                 process = await _started(job, user, errors)
@@ -256,14 +254,14 @@ class Fetcher:
         except TimeoutError:
             if not stalled.expired():
                 raise
-            text = f"stalled: nothing came for {duration_text(stall_s)}"
+            text = f"stalled: no data for {duration_text(stall_s)}"
             raise Failed(watch.item, "source", text) from None
         except (ConnectionError, ValueError):
-            return  # its last word is missing, which is said then
+            return  # the caller reports the missing final message
 
 
 class _Place:
-    """The sandbox of a fetch, and the words for its owner."""
+    """The sandbox being fetched into, with its stderr for progress messages."""
 
     def __init__(self, directory: int, stderr: int, spec: ContainerSpec) -> None:
         self.directory = directory
@@ -271,7 +269,7 @@ class _Place:
         self._stderr = stderr
 
     def say(self, text: str) -> None:
-        with contextlib.suppress(OSError):  # a full disk must not hide its own report
+        with contextlib.suppress(OSError):  # a full disk must not mask the original error
             os.write(self._stderr, f"fetcher: {text}\n".encode("utf-8", "replace"))
 
     def make_stdout(self) -> None:
@@ -294,11 +292,11 @@ async def _started(job: Job, user: User, errors: IO[bytes]) -> asyncio.subproces
     environment |= {
         "PATH": os.environ.get("PATH", os.defpath),
         "PYTHONPATH": os.pathsep.join(filter(None, [root, os.environ.get("PYTHONPATH", "")])),
-        # Where libraries look for the user's own access to stores.
+        # Storage libraries look for the user's credentials here.
         "HOME": await asyncio.to_thread(_home, user.uid),
     }
     return await asyncio.create_subprocess_exec(
-        # -s: what lies in that HOME is not to be run before it has that user's rights only.
+        # -s: never run code from the user's site-packages before dropping privileges.
         *(sys.executable, "-P", "-s", "-X", "utf8", "-m", "agent.fetcher"),
         env=environment,
         cwd="/",
@@ -312,7 +310,7 @@ async def _started(job: Job, user: User, errors: IO[bytes]) -> asyncio.subproces
 
 
 async def _gone(process: asyncio.subprocess.Process) -> None:
-    """It was killed, or has said its last word: a moment, also for one who is cancelled."""
+    """Reap a subprocess that is exiting, deferring any cancellation until that is done."""
     waiting = asyncio.ensure_future(process.wait())
     cancelled: asyncio.CancelledError | None = None
     while not waiting.done():

@@ -1,8 +1,7 @@
-"""The process that fetches for one task: `python -m agent.fetcher`.
+"""The fetcher subprocess, which downloads and extracts the URIs of one task.
 
-It becomes the task's user before it opens anything, so that it can do no more than the
-task itself could, and whatever happens to it happens to this task alone: it is killed
-when the fetch is stopped or takes too long.  See `job` for what it is told and says.
+It switches to the task's user before opening anything, so it has only the task's permissions. A
+crash, timeout or kill affects only that task. See `job` for its protocol.
 """
 
 from __future__ import annotations
@@ -25,15 +24,15 @@ from agent.fetcher.archives import CHUNK_BYTES, BadArchive, write_all
 from agent.fetcher.job import Item, Job, Word
 from agent.fetcher.tree import Full, Tree, Unsafe
 
-# How often progress is told at most.
+# Minimum interval between progress messages.
 _TELL_EVERY_S: Final = 0.5
-# What unpacking may take beside what is used before it: dictionaries of compressors.
+# Extra address space allowed during extraction, mainly for decompression dictionaries.
 _UNPACK_MEMORY_BYTES: Final = 1 << 30
 _DISK: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, errno.EIO})
 
 
 class _Failure(Exception):
-    """The end of the job; the arguments are kind and reason."""
+    """A job failure, with its category and message."""
 
     def __init__(self, kind: str, why: str) -> None:
         super().__init__(kind, why)
@@ -42,7 +41,7 @@ class _Failure(Exception):
 
 
 class _Telling:
-    """Writes words; of progress not every one."""
+    """Writes messages to the agent, rate-limiting progress updates."""
 
     def __init__(self) -> None:
         self._told_s = 0.0
@@ -60,9 +59,9 @@ class _Telling:
 
 
 def main() -> None:
-    """The process: one line with a job comes in, words go out."""
+    """Read one job from stdin, run it and report progress on stdout."""
     os.umask(0o022)
-    # What fetches leaves no memory behind that might hold passwords.
+    # A core dump could contain credentials.
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     line = sys.stdin.buffer.readline()
     if not line:
@@ -82,15 +81,15 @@ def main() -> None:
     except BrokenPipeError:
         pass
     except Exception as error:
-        # A bug of ours or of a library: still a word that names it.
+        # Report unexpected errors too, so that the task's status names them.
         text = f"{type(error).__name__}: {error}"[:300]
         telling.say({"what": "failed", "kind": "other", "why": text})
-    # Not by way of clean-ups: threads of libraries may hang in the network.
+    # Skip interpreter cleanup, because library threads may be blocked on the network.
     os._exit(code)
 
 
 def run(job: Job, telling: _Telling) -> None:
-    """Do the job.  Raises _Failure."""
+    """Switch to the task's user and fetch each item. Raises _Failure."""
     fetched = [item["uri"] for item in job["items"] if item["source"] is None]
     try:
         sources.prepare(fetched)
@@ -129,14 +128,14 @@ def _become(user: tuple[int, int, list[int]] | None) -> None:
         os.setresgid(gid, gid, gid)
         os.setresuid(uid, uid, uid)
     except OSError as error:
-        raise _Failure("other", f"cannot become uid {uid}: {error.strerror}") from None
+        raise _Failure("other", f"cannot switch to uid {uid}: {error.strerror}") from None
 
 
 def _fetch(item: Item, tree: Tree, telling: _Telling) -> None:
-    """Put one item into the sandbox."""
+    """Fetch one item into the sandbox and extract it if requested."""
     form = archives.format_of(item["target"][-1]) if item["extract"] else None
     if form is not None and item["source"] is not None:
-        # Mesos: of a cached archive only the content appears.
+        # As in Mesos, a cached archive is extracted but not copied.
         _verify(item, item["source"], telling)
         _unpack(sources.as_binary(item["source"]), form, item, tree, telling)
         return
@@ -146,7 +145,7 @@ def _fetch(item: Item, tree: Tree, telling: _Telling) -> None:
         try:
             got = _copy(item, fd, tree, telling)
         except BaseException:
-            # A part of a file must not be taken for the whole.
+            # Do not leave a partial file that looks complete.
             with contextlib.suppress(OSError):
                 tree.remove(item["target"])
             raise
@@ -162,7 +161,7 @@ def _fetch(item: Item, tree: Tree, telling: _Telling) -> None:
 
 
 def _copy(item: Item, fd: int, limit: Tree, telling: _Telling) -> int:
-    """Write what the item leads to into `fd`; how many bytes.  Raises _Failure."""
+    """Copy an item to `fd`, verify it and return its size. Raises _Failure."""
     stream, total = _opened(item)
     digest = hashlib.new(item["checksum"][0]) if item["checksum"] else None
     got = 0
@@ -209,7 +208,7 @@ def _read(item: Item, stream: sources.Stream) -> bytes:
         return stream.read(CHUNK_BYTES)
     except Exception as error:
         text = _without(item, sources.why(error))
-        raise _Failure("source", f"broke off: {text}") from None
+        raise _Failure("source", f"transfer failed: {text}") from None
 
 
 def _verify(item: Item, fd: int, telling: _Telling) -> None:
@@ -256,7 +255,7 @@ def _unpack(
 
 @contextlib.contextmanager
 def _less_memory() -> Iterator[None]:
-    """Archives may ask for absurd amounts of memory: the limit is set around unpacking."""
+    """Limit the address space during extraction, since an archive can demand huge buffers."""
     pages = int(Path("/proc/self/statm").read_text().split()[0])
     before = resource.getrlimit(resource.RLIMIT_AS)
     soft = pages * resource.getpagesize() + _UNPACK_MEMORY_BYTES
@@ -278,5 +277,5 @@ def _disk(error: OSError) -> _Failure:
 
 
 def _without(item: Item, text: str) -> str:
-    """Libraries like to repeat the URI, with all that is secret in it."""
+    """Redact the URI in a library's error message, because it may contain credentials."""
     return text.replace(item["uri"], item["shown"])

@@ -1,10 +1,9 @@
-"""What the agent and the process that fetches tell each other: one JSON text per line.
+"""The newline-delimited JSON protocol between the agent and the fetcher subprocess.
 
-The agent writes one job to the process's standard input and keeps that open: its end
-means that the agent is gone.  The process writes what it has done to its standard
-output, and its last word is either "done" or "failed".
+The agent writes one job to stdin and keeps the pipe open, so EOF means that the agent died. The
+subprocess writes progress messages to stdout, ending with "done" or "failed".
 
-Imported by the process: it must stay small (no mesos_py, no grpc).
+The fetcher subprocess imports this module, so it must not import mesos_py or grpc.
 """
 
 from __future__ import annotations
@@ -13,43 +12,46 @@ from typing import Literal, TypedDict
 
 
 class Item(TypedDict):
-    """One thing to fetch."""
+    """One URI to fetch."""
 
-    # Where it is; without a checksum's fragment.
+    # Without the checksum fragment.
     uri: str
-    # The same for people: no passwords, no signatures.
+    # The URI with credentials and query removed, for messages.
     shown: str
-    # Names beneath the sandbox.
+    # Path components under the sandbox.
     target: list[str]
     executable: bool
     extract: bool
-    # What it must be: ("sha256", hexadecimal digits).
+    # Expected (algorithm, hex digest).
     checksum: tuple[str, str] | None
-    # An open file that it is read from in place of the URI: the agent's cache.
+    # Descriptor of a cache file to read instead of the URI.
     source: int | None
 
 
 class Job(TypedDict):
-    """What one process is to do."""
+    """The work for one fetcher subprocess."""
 
     items: list[Item]
-    # Whom to become first: uid, gid, groups.  None: stay who we are.
+    # uid, gid and groups to switch to, or None to keep the current user.
     user: tuple[int, int, list[int]] | None
-    # The sandbox as an open directory; None: the only item is written to `sink`.
+    # Descriptor of the sandbox, or None to write the only item to `sink`.
     sandbox: int | None
-    # An open file of the agent's cache that is to be filled.
+    # Descriptor of the cache file to fill.
     sink: int | None
-    # The most that may be written in all: what is unpacked counts.
+    # Limit on the total bytes written, including extracted data.
     max_bytes: int
 
 
 class Word(TypedDict, total=False):
-    """What the process says.
+    """A message from the subprocess. The `what` key selects the type:
 
-    "start" an item, "bytes" moved for it so far (of `total` if that is known), "got" it
-    (`bytes` in all), "unpacked" it (`entries`, `bytes`); at the end "done" or "failed"
-    with `why`.  `kind` of a failure: "source", "checksum", "refused" (an archive, a
-    limit), "disk" or "other".
+    - "start": work on `item` has begun.
+    - "bytes": `bytes` have been transferred so far, out of `total` if known.
+    - "got": the download is complete and has `bytes` bytes.
+    - "unpacked": `entries` entries and `bytes` bytes were extracted.
+    - "done": the job succeeded.
+    - "failed": the job failed because of `why`. `kind` is "source", "checksum", "refused" (unsafe
+      archive or limit), "disk" or "other".
     """
 
     what: Literal["start", "bytes", "got", "unpacked", "done", "failed"]

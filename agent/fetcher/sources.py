@@ -1,7 +1,7 @@
-"""Opening what a URI leads to, as a stream of bytes; mostly by fsspec.
+"""Opening of URIs as byte streams, mostly through fsspec.
 
-Imported by the process that fetches: it must stay small until it is known what is
-needed (no mesos_py, no grpc).
+The fetcher subprocess imports this module, so it loads libraries lazily and must not import
+mesos_py or grpc.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from typing import Any, BinaryIO, Final, NamedTuple, Protocol, cast
 from urllib.parse import unquote, urlsplit
 
-# What is read, and the extra of ours that it needs.
+# Supported scheme -> the mesos-py extra that it needs.
 SCHEMES: Final = {
     "file": "",
     "http": "",
@@ -31,7 +31,7 @@ SCHEMES: Final = {
 
 
 class SourceError(Exception):
-    """It cannot be had; the text says why, without the URI."""
+    """A URI cannot be read. The message omits the URI."""
 
 
 class Stream(Protocol):
@@ -42,14 +42,14 @@ class Stream(Protocol):
 
 class Opened(NamedTuple):
     stream: Stream
-    # How many bytes it has, if that is told.
+    # Size in bytes, if known.
     total: int | None
 
 
 def prepare(uris: Iterable[str]) -> None:
-    """Load what is needed to open them: later, as another user, it may be out of reach.
+    """Import the libraries for the URIs now, since the task's user may be unable to read them.
 
-    Raises SourceError naming what is not installed.
+    Raises SourceError if one is not installed.
     """
     for scheme in {_scheme(uri) for uri in uris}:
         if scheme == "file":
@@ -61,13 +61,13 @@ def prepare(uris: Iterable[str]) -> None:
             fsspec.get_filesystem_class(scheme)
         except ImportError as error:
             raise SourceError(
-                f"this agent reads no {scheme}: URIs: {error} "
-                f"(its operator can install mesos-py[{SCHEMES[scheme]}])"
+                f"this agent cannot read {scheme}: URIs: {error} (install "
+                f"mesos-py[{SCHEMES[scheme]}] on the agent)"
             ) from None
 
 
 def open_uri(uri: str) -> Opened:
-    """Raises SourceError, or whatever the file system behind it raises."""
+    """Open a URI for reading. Raises SourceError or a backend-specific exception."""
     scheme = _scheme(uri)
     if scheme == "file":
         return _open_local(unquote(urlsplit(uri).path, errors="surrogateescape"))
@@ -80,22 +80,22 @@ def open_uri(uri: str) -> Opened:
     if details.get("type") == "directory":
         raise SourceError("is a directory")
     size = details.get("size")
-    # One read after another: nothing is to be kept for later.
+    # Reads are sequential, so no block cache is needed.
     file = system.open(path, "rb", cache_type="readahead")
     return Opened(cast(Stream, file), size if isinstance(size, int) else None)
 
 
 def why(error: Exception) -> str:
-    """An error of any file system in words."""
+    """Return a short description of an exception from any storage backend."""
     if isinstance(error, SourceError):
         return str(error)
     status = getattr(error, "status", None)
     if isinstance(status, int):
-        return f"the server answered {status} {getattr(error, 'message', '')}".rstrip()
+        return f"the server returned {status} {getattr(error, 'message', '')}".rstrip()
     if isinstance(error, FileNotFoundError):
-        return "is not there"
+        return "does not exist"
     if isinstance(error, PermissionError):
-        return "may not be read (permission denied)"
+        return "cannot be read (permission denied)"
     if isinstance(error, IsADirectoryError):
         return "is a directory"
     if isinstance(error, OSError) and error.errno and error.strerror:
@@ -109,14 +109,14 @@ def _scheme(uri: str) -> str:
 
 
 def _open_local(path: str) -> Opened:
-    # Not by fsspec: it would wait for ever for somebody to write into a pipe.
+    # fsspec would block forever when opening a FIFO.
     fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         found = os.fstat(fd)
         if stat.S_ISDIR(found.st_mode):
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR))
         if not stat.S_ISREG(found.st_mode):
-            raise SourceError("is no regular file")
+            raise SourceError("is not a regular file")
         return Opened(os.fdopen(fd, "rb", buffering=0), found.st_size)
     except BaseException:
         os.close(fd)
@@ -128,8 +128,7 @@ def _open_http(uri: str) -> Opened:
     import fsspec
 
     options: dict[str, Any] = {
-        # The agent watches the time; bytes come as they are, not unpacked on the way;
-        # proxies are those of the environment.
+        # The agent enforces timeouts. Keep the bytes as sent, and honour proxy variables.
         "timeout": aiohttp.ClientTimeout(total=None),
         "auto_decompress": False,
         "trust_env": True,
@@ -139,20 +138,20 @@ def _open_http(uri: str) -> Opened:
         _scheme(uri), client_kwargs=options, encoded=True, skip_instance_cache=True
     )
     try:
-        # A size keeps it from asking for that first: some servers know no HEAD.
+        # A dummy size avoids a HEAD request, which some servers do not support.
         file = system.open(uri, "rb", block_size=0, size=1)
     except FileNotFoundError:
-        raise SourceError("the server answered 404 Not Found") from None
+        raise SourceError("the server returned 404 Not Found") from None
     answer = file.r
     if answer.status != 200:
-        # Mesos: nothing else will do.
-        raise SourceError(f"the server answered {answer.status} {answer.reason}".rstrip())
+        # As in Mesos, only 200 counts as success.
+        raise SourceError(f"the server returned {answer.status} {answer.reason}".rstrip())
     length = answer.headers.get("Content-Length", "")
     return Opened(_Http(file), int(length) if length.isdigit() else None)
 
 
 class _Http:
-    """fsspec's stream; its reads give what has come, and nothing at the end only."""
+    """Wrapper for an fsspec HTTP stream. Reads may be short, and are empty only at EOF."""
 
     def __init__(self, file: Any) -> None:
         self._file = file
@@ -165,6 +164,6 @@ class _Http:
 
 
 def as_binary(fd: int) -> BinaryIO:
-    """An open file, read from its start; closed with the result."""
+    """Rewind `fd` and wrap it in a binary file object that owns it."""
     os.lseek(fd, 0, os.SEEK_SET)
     return cast(BinaryIO, os.fdopen(fd, "rb"))

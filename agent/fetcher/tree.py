@@ -1,6 +1,6 @@
-"""Writing beneath the sandbox, name by name, following no link.
+"""File creation confined to a sandbox, without following symlinks.
 
-Imported by the process that fetches: it must stay small (no mesos_py, no grpc).
+The fetcher subprocess imports this module, so it must not import mesos_py or grpc.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ MAX_DEPTH: Final = 64
 
 
 class Unsafe(Exception):
-    """It would lead out of the sandbox, or through a link; the text says what."""
+    """An entry was rejected, for example because it escapes the sandbox or traverses a link."""
 
 
 class Full(Exception):
-    """The limit on what may be written is reached."""
+    """The limit on bytes or entries was exceeded."""
 
 
 class Tree:
-    """A directory that is open, and the bytes that may still be written beneath it."""
+    """An open directory with a budget for the bytes written under it."""
 
     def __init__(self, root: int, max_bytes: int) -> None:
         self._root = root
@@ -33,13 +33,13 @@ class Tree:
         self._left = max_bytes
 
     def charge(self, count: int) -> None:
-        """`count` bytes are about to be written.  Raises Full."""
+        """Deduct `count` bytes from the budget. Raise `Full` if it is exhausted."""
         self._left -= count
         if self._left < 0:
             raise Full(f"more than the {self._max_bytes} bytes that a task may fetch and unpack")
 
     def file(self, parts: Sequence[str], mode: int = 0o644) -> int:
-        """A new file for writing, in place of any other; directories above are made."""
+        """Create or replace a file, creating its parents, and return a writable descriptor."""
         parent = self.directory(parts[:-1])
         try:
             self._clear(parent, parts)
@@ -54,7 +54,7 @@ class Tree:
         return fd
 
     def symlink(self, parts: Sequence[str], target: str) -> None:
-        """A link whose target is beneath the root, whatever is there.  Raises Unsafe."""
+        """Create a symlink. Raise `Unsafe` if its target could be outside the root."""
         self._check_link(parts, target)
         parent = self.directory(parts[:-1])
         try:
@@ -64,14 +64,16 @@ class Tree:
             os.close(parent)
 
     def hardlink(self, parts: Sequence[str], target: Sequence[str]) -> None:
-        """Another name for a regular file that is there.  Raises Unsafe and OSError."""
+        """Create a hard link to an existing regular file. Raises `Unsafe` or OSError."""
         if list(parts) == list(target):
             return
         source = self._opened(target[:-1])
         try:
             found = os.stat(target[-1], dir_fd=source, follow_symlinks=False)
             if not stat.S_ISREG(found.st_mode):
-                raise Unsafe(f"{_path(parts)!r} links to {_path(target)!r}, no regular file")
+                raise Unsafe(
+                    f"{_path(parts)!r} links to {_path(target)!r}, which is not a regular file"
+                )
             parent = self.directory(parts[:-1])
             try:
                 self._clear(parent, parts)
@@ -88,7 +90,7 @@ class Tree:
             os.close(source)
 
     def directory(self, parts: Sequence[str], mode: int = 0o755) -> int:
-        """The directory, opened; made where it is missing.  Raises Unsafe."""
+        """Open a directory, creating missing components. Raises `Unsafe`."""
         if len(parts) > MAX_DEPTH:
             raise Unsafe(f"{_path(parts)!r} is more than {MAX_DEPTH} directories deep")
         fd = os.dup(self._root)
@@ -107,7 +109,7 @@ class Tree:
         return fd
 
     def read(self, parts: Sequence[str]) -> int:
-        """A regular file beneath the root for reading."""
+        """Open a file under the root for reading and return its descriptor."""
         parent = self._opened(parts[:-1])
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
         try:
@@ -116,7 +118,7 @@ class Tree:
             os.close(parent)
 
     def remove(self, parts: Sequence[str]) -> None:
-        """Remove a file that `file` has made."""
+        """Remove a file created by `file`."""
         parent = self._opened(parts[:-1])
         try:
             os.unlink(parts[-1], dir_fd=parent)
@@ -144,17 +146,17 @@ class Tree:
             raise
 
     def _clear(self, parent: int, parts: Sequence[str]) -> None:
-        """What is there under the name makes room: a link itself, not what it names."""
+        """Unlink any existing file or symlink at the path."""
         try:
             os.unlink(parts[-1], dir_fd=parent)
         except FileNotFoundError:
             pass
         except IsADirectoryError:
-            raise Unsafe(f"{_path(parts)!r} is there already, as a directory") from None
+            raise Unsafe(f"{_path(parts)!r} already exists as a directory") from None
 
     def _check_link(self, parts: Sequence[str], target: str) -> None:
-        # The link's own directory is a real one, so ".." at the start leads where it
-        # seems to; behind another name it may be a link's ".." and lead anywhere.
+        # Leading ".." components are safe, because the link's ancestors are real directories. A
+        # later ".." could follow a symlink and lead anywhere.
         steps = [part for part in target.split("/") if part not in ("", ".")]
         up = 0
         while up < len(steps) and steps[up] == "..":

@@ -1,4 +1,4 @@
-"""A URI as frameworks give it: what it leads to, where it goes, what it must be."""
+"""Parsing, validation and redaction of `CommandInfo.URI`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from agent.fetcher.sources import SCHEMES
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
-# Hexadecimal digits of each kind of checksum.
+# Algorithm -> length of its hex digest.
 CHECKSUMS: Final = {"sha256": 64, "sha512": 128}
 _MAX_URI: Final = 8192
 _FORBIDDEN: Final = re.compile(r"[\x00-\x20'\\\x7f]")
@@ -21,24 +21,24 @@ _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):")
 
 
 def item_of(uri: pb.CommandInfo.URI, frameworks_home: str | None = None) -> Item:
-    """What is to be fetched for `uri`, as Mesos understands it.
+    """Convert a URI to a fetch item, following the Mesos rules.
 
-    Ours: a checksum as a fragment, "#sha256=..." or "#sha512=...".  Raises
-    InvalidValue, in which no password is shown.
+    As an extension, a "#sha256=..." or "#sha512=..." fragment gives the expected checksum. Raises
+    InvalidValue, with credentials redacted.
     """
     where, checksum = _split_checksum(uri.value)
     where = _located(where, frameworks_home)
     if uri.HasField("output_file"):
         target = _names("uris.output_file", uri.output_file)
     else:
-        # Mesos: what stands after the last slash, a query included.
+        # As in Mesos, the name is everything after the last slash, including any query.
         target = _names("uris.value", where.rpartition("/")[2] or "/", shown(where))
     return Item(
         uri=where,
         shown=shown(where),
         target=target,
         executable=uri.executable,
-        # Mesos: what is to be executed is not unpacked.
+        # As in Mesos, executables are never extracted.
         extract=not uri.executable and (uri.extract or not uri.HasField("extract")),
         checksum=checksum,
         source=None,
@@ -46,7 +46,7 @@ def item_of(uri: pb.CommandInfo.URI, frameworks_home: str | None = None) -> Item
 
 
 def shown(uri: str) -> str:
-    """`uri` for people: without user, password, query and fragment, where secrets stand."""
+    """Remove the credentials, query and fragment from a URI, since they may hold secrets."""
     try:
         parts = urlsplit(uri)
         host = parts.netloc.rpartition("@")[2]
@@ -57,7 +57,7 @@ def shown(uri: str) -> str:
 
 
 def path_of(uri: str) -> str:
-    """The path of a file URI, as a name in the file system."""
+    """Return the decoded filesystem path of a file URI."""
     return unquote(urlsplit(uri).path, errors="surrogateescape")
 
 
@@ -76,7 +76,7 @@ def _split_checksum(value: str) -> tuple[str, tuple[str, str] | None]:
     kind, digits = found[1], found[2].lower()
     if kind not in CHECKSUMS:
         known = ", ".join(CHECKSUMS)
-        raise InvalidValue("uris.value", f"#{kind}=", f"is no known checksum (known: {known})")
+        raise InvalidValue("uris.value", f"#{kind}=", f"is not a known checksum (known: {known})")
     if len(digits) != CHECKSUMS[kind]:
         why = f"has {len(digits)} hexadecimal digits, not {CHECKSUMS[kind]}"
         raise InvalidValue("uris.value", f"#{kind}={digits}", why)
@@ -84,7 +84,7 @@ def _split_checksum(value: str) -> tuple[str, tuple[str, str] | None]:
 
 
 def _located(where: str, frameworks_home: str | None) -> str:
-    """`where` as a URI with a scheme that we know.  Local files: an absolute path."""
+    """Validate a URI, or convert a local path to an absolute file URI."""
     found = _SCHEME.match(where)
     if found is None:
         path = Path(where)
@@ -93,13 +93,13 @@ def _located(where: str, frameworks_home: str | None) -> str:
                 why = "is relative, and this agent has no --frameworks-home"
                 raise InvalidValue("uris.value", shown(where), why)
             path = Path(frameworks_home, where)
-        # A plain path has no escapes, query or fragment: in a URI it must not seem to.
+        # Escape characters that are literal in a path but special in a URI.
         text = re.sub(r"[%?#]", lambda each: f"%{ord(each[0]):02X}", str(path))
         return f"file://{text}"
     scheme = found[1].lower()
     if scheme not in SCHEMES:
         known = ", ".join(SCHEMES)
-        raise InvalidValue("uris.value", shown(where), f"has no known scheme (known: {known})")
+        raise InvalidValue("uris.value", shown(where), f"has an unknown scheme (known: {known})")
     try:
         parts = urlsplit(where)
     except ValueError as error:
@@ -111,18 +111,18 @@ def _located(where: str, frameworks_home: str | None) -> str:
         if "\0" in path_of(where):
             raise InvalidValue("uris.value", shown(where), "has a null character")
     elif not parts.netloc and scheme != "hdfs":
-        raise InvalidValue("uris.value", shown(where), "names no host")
+        raise InvalidValue("uris.value", shown(where), "has no host")
     if parts.path in ("", "/"):
-        raise InvalidValue("uris.value", shown(where), "names no file")
+        raise InvalidValue("uris.value", shown(where), "has no file name")
     return where
 
 
 def _names(field: str, text: str, value: str | None = None) -> list[str]:
-    """The names of a path that leads downwards."""
+    """Split an output path into components. Raise InvalidValue if it escapes the sandbox."""
     parts = [part for part in text.split("/") if part != "."]
     if text.startswith("/") or text.endswith("/") or not parts:
         raise InvalidValue(field, value or text, "must name a file, relative to the sandbox")
     for part in parts:
         if not part or part == ".." or "\0" in part or len(part.encode()) > 255:
-            raise InvalidValue(field, value or text, "must be a usable path beneath the sandbox")
+            raise InvalidValue(field, value or text, "must be a valid path beneath the sandbox")
     return parts

@@ -1,4 +1,4 @@
-"""What one process that fetches says, and what follows from that."""
+"""Monitoring of the messages from a fetcher subprocess."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 
-# How often a long one is mentioned.
+# Interval between progress reports for a long download.
 MENTION_EVERY_S: Final = 10.0
 
 
 class Told(Protocol):
-    """Who owns the sandbox, and is told what happens."""
+    """Destination for progress messages, normally the task's stderr."""
 
     container_id: str
 
@@ -23,7 +23,7 @@ class Told(Protocol):
 
 
 class Failed(Exception):
-    """One process could not do its job."""
+    """A fetcher subprocess failed to fetch `item`."""
 
     def __init__(self, item: Item, kind: str, why: str) -> None:
         super().__init__(why)
@@ -33,7 +33,7 @@ class Failed(Exception):
 
 
 class Watch:
-    """What one process says, and what follows from that."""
+    """Tracks one subprocess's progress, reports it and reserves cache space."""
 
     def __init__(
         self, job: Job, place: Told, growing: Growing | None, current: list[str], now_s: float
@@ -47,7 +47,7 @@ class Watch:
         self.item = self._items[0]
 
     def hear(self, word: Word, now_s: float) -> bool:
-        """Whether it shows that things go on.  Raises NoRoom."""
+        """Handle a message and return whether it shows progress. Raises if the cache is full."""
         self._last = word
         self.item = self._items[word["item"]]
         shown = self.item["shown"]
@@ -60,7 +60,7 @@ class Watch:
             if now_s - self._mentioned_s >= MENTION_EVERY_S:
                 self._mentioned_s = now_s
                 self._mention(word)
-            # The size alone is no progress: it is told before the first byte.
+            # The size is announced before the first byte and does not count as progress.
             return word["bytes"] > 0
         elif word["what"] == "got" and self.item["source"] is None:
             took_s = now_s - self._began_s
@@ -82,7 +82,7 @@ class Watch:
         of = f" of {size_text(total)}" if total is not None else ""
         self._place.say(f"fetching {self.item['shown']}: {size_text(word['bytes'])}{of}")
         log.info(
-            "fetch goes on",
+            "fetch in progress",
             container=self._place.container_id,
             uri=self.item["shown"],
             bytes=word["bytes"],
@@ -90,14 +90,14 @@ class Watch:
         )
 
     def settle(self, errors: str, code: int | None) -> None:
-        """It has ended.  Raises Failed unless its last word was "done"."""
+        """Raise `Failed` unless the exited subprocess's last message was "done"."""
         last = self._last
         if last is not None and last["what"] == "done":
             return
         if last is not None and last["what"] == "failed":
             raise Failed(self.item, last["kind"], last["why"])
-        log.error("fetching process broke", code=code, errors=errors)
-        why = f"the process that fetches ended unexpectedly (status {code})"
+        log.error("fetcher subprocess crashed", code=code, errors=errors)
+        why = f"the fetcher subprocess exited unexpectedly (status {code})"
         raise Failed(self.item, "other", f"{why}: {errors}" if errors else why)
 
 

@@ -1,1 +1,1 @@
-"""Isolators: what keeps containers from each other."""
+"""Isolators, which limit and measure the resources that containers use."""

@@ -1,13 +1,12 @@
-"""The interface of isolators: what keeps containers within what they were given.
+"""The plug-in interface for isolators, which limit and measure a container's resource use.
 
-An isolator is chosen by name (`mesos-py agent --isolation cgroups,disk`): one of ours,
-or an entry point in the group `mesos_py.isolators` of any distribution.  The name must
-lead to a callable that takes an `AgentFacts` and returns an `Isolator`.
+Isolators are selected by name, as in `mesos-py agent --isolation cgroups,disk`. A name refers to a
+built-in isolator or to an entry point in the group `mesos_py.isolators`. Its target must be a
+callable that takes an `AgentFacts` and returns an `Isolator`.
 
-All methods run in a worker thread: they may block, and must not touch the agent's
-event loop.  For one container they are called one at a time, in the order of the
-methods below; for different containers at the same time.  What `Isolator` itself does
-is nothing, so that a class overrides only what it needs.
+Per-container methods, except `addresses`, run in worker threads. They may block, and must not use
+the agent's event loop. Calls for one container are serialized and follow the order in which the
+methods are defined. Calls for different containers run concurrently.
 """
 
 from __future__ import annotations
@@ -30,49 +29,60 @@ BUILTINS: Final[Mapping[str, str]] = {
     "network": "agent.isolation.network.isolator:NetworkIsolator",
 }
 
-# What a task may ask for only where an isolator provides it: `Isolator.provides`.
+# Optional task features, for use in `Isolator.provides`.
 RLIMITS: Final = "rlimits"
 NETWORKS: Final = "networks"
 
 
 @dataclass(frozen=True)
 class AgentFacts:
-    """What an isolator may know of the agent that it works for.
+    """Information about the agent that an isolator runs in.
 
-    `agent_id` names this agent among all others of the cluster and of the machine:
-    whatever an isolator makes carries it in full, in a path or a label, and only
-    what carries it is the agent's own.
+    Attributes:
+        agent_id: The agent's unique id. Several agents can share a host, so an isolator must put
+            the full id in the path or label of everything it creates, and touch nothing else.
+        work_dir: The agent's work directory.
+        resources: The agent's total resources, without reservations.
+        flags: The agent's flags, keyed by field name. May be empty in tests.
     """
 
     agent_id: str
     work_dir: str
     resources: Resources
-    # The agent's flags by their fields' names; empty in other programs' tests.
     flags: Mapping[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
 class Container:
-    """A container that is to be started."""
+    """A container that is about to be launched.
+
+    Attributes:
+        container_id: The container's unique id.
+        framework_id: The id of the framework that owns it.
+        executor_id: The executor id, or the task id for a command task.
+        sandbox: Path of the existing sandbox. The task can write to it, so do not follow symlinks
+            inside it.
+        uid: The task's user id, which owns the sandbox.
+        gid: The task's group id.
+        resources: Total resources of the executor and its initial tasks.
+        info: The framework's ContainerInfo, or None if it set none.
+        labels: The labels of the first task.
+    """
 
     container_id: str
     framework_id: str
     executor_id: str
-    # The sandbox, made and owned by the task's user; may be written by tasks: see
-    # agent.containers.sandbox for how to open what is in it.
     sandbox: str
     uid: int
     gid: int
-    # What it has at its start: the executor's and the first tasks' resources.
     resources: Resources
-    # What the framework asked for; None where it asked for nothing special.
     info: pb.ContainerInfo | None
     labels: Mapping[str, str]
 
 
 @dataclass(frozen=True)
 class Recovered:
-    """A container of an earlier run of the agent that still runs."""
+    """A container that is still running from a previous agent run. `pid` is its main process."""
 
     container_id: str
     framework_id: str
@@ -84,12 +94,13 @@ class Recovered:
 
 @dataclass(frozen=True)
 class Preparation:
-    """What an isolator adds to the start of a container's first process.
+    """Settings that an isolator applies to a new process before it executes its program.
 
-    `environment` goes over what the agent sets and under what the framework does.
-    `enter` are files that the new process writes "0" into before its program runs
-    (`cgroup.procs` of a cgroup), `namespaces` files of namespaces that it enters,
-    `rlimits` are (resource, soft, hard) as `resource.setrlimit` takes them.
+    Attributes:
+        environment: Variables that override the agent's and are overridden by the framework's.
+        enter: Files to which the process writes "0", such as a cgroup's `cgroup.procs`.
+        namespaces: Namespace files that the process enters with setns.
+        rlimits: `(resource, soft, hard)` values for `resource.setrlimit`.
     """
 
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -100,11 +111,14 @@ class Preparation:
 
 @dataclass(frozen=True)
 class Limitation:
-    """A container took more than it was given: the agent kills it for that.
+    """A report that a container exceeded a resource limit.
 
-    `message` is for people and names the limit and what was used; `resources` are
-    those that were exceeded.  Not `fatal`: the container has lost a part of itself and
-    goes on; its tasks are told.
+    Attributes:
+        reason: The reason to set in the tasks' status updates.
+        message: A human-readable description of the limit and the actual usage.
+        resources: The resources that were exceeded.
+        fatal: Whether the agent kills the container. If False, it only sends a status update, as
+            when the OOM killer killed one child process.
     """
 
     reason: pb.TaskStatus.Reason.ValueType
@@ -113,124 +127,132 @@ class Limitation:
     fatal: bool = True
 
 
-# Cumulative or momentary numbers by name, in base units: "cpu_user_seconds",
-# "memory_bytes".  Every isolator chooses names that no other one uses.
+# Counters and gauges by name, in base units, such as "cpu_user_seconds" or "memory_bytes". Names
+# must be unique across isolators.
 Usage = Mapping[str, float]
 
 NOTHING: Final = Preparation()
 
 
 class Isolator:
-    """Does nothing; the base of all isolators.  See the module for threads and order."""
+    """Base class for isolators. All methods default to no-ops, so override only those you need."""
 
-    # What tasks may ask for because this isolator is there (RLIMITS, NETWORKS): without
-    # it the agent refuses such tasks in words.
+    # Optional features that this isolator enables (RLIMITS, NETWORKS). The agent rejects tasks that
+    # need a feature that no isolator provides.
     provides: ClassVar[frozenset[str]] = frozenset()
 
     def __init__(self, facts: AgentFacts) -> None:
-        """Called once, after the agent knows its id and before the first container.
+        """Initialize the isolator, once the agent has its id and before the first launch.
 
-        Raises MesosPyError when the machine lacks what is needed, naming it: the
-        agent then does not start.
+        Raises:
+            MesosPyError: The host lacks a required feature. The agent then exits.
         """
         self.facts = facts
 
     def recover(self, containers: Sequence[Recovered]) -> None:
-        """The agent was started again (or for the first time: `containers` is empty then).
+        """Resume managing running containers and remove this agent's leftover state.
 
-        Called once, before all other methods, with the containers of this agent that
-        still run.  It takes them up again, so that `update`, `usage` and `cleanup` work
-        for them, and removes what carries this agent's full id and is not among them.
-        `watch` is called for each of them afterwards.  Raises MesosPyError as
-        `__init__` does.
+        Called once, before any other method. Afterwards, `update`, `usage` and `cleanup` must work
+        for each container, and `watch` is called for each. Anything else that carries this agent's
+        full id should be removed.
+
+        Args:
+            containers: The containers that are still running. Empty on the first start.
+
+        Raises:
+            MesosPyError: Recovery is impossible. The agent then exits.
         """
 
     def prepare(self, container: Container) -> Preparation:
-        """Make ready what the container needs; called once, before its process exists.
+        """Set up isolation for a container and return the settings for its main process.
 
-        An error fails the launch: its text becomes the task's message (REASON_
-        CONTAINER_LAUNCH_FAILED), and `cleanup` is called.
+        Called once, before the process exists. An exception fails the task with
+        REASON_CONTAINER_LAUNCH_FAILED and the exception's message, and `cleanup` is called.
         """
         return NOTHING
 
     def join(self, container_id: str, pid: int) -> Preparation:
-        """What one more process needs that is started in the container beside its own.
+        """Return the settings for an additional process, such as a nested container.
 
-        Called any number of times while it runs, also after `recover`; `pid` is its
-        first process.  An error fails the start of that process alone.
+        May be called at any time while the container runs, including after `recover`. `pid` is its
+        main process. An exception fails only the new process.
         """
         return NOTHING
 
     def isolate(self, container_id: str, pid: int) -> None:
-        """Its first process exists and runs already; called once, after `prepare`.
+        """Apply isolation that needs the pid of the container's main process.
 
-        For what can only be done from outside by its pid: nothing that must hold
-        from the first instruction on.  An error kills the container.
+        Called once, after `prepare`. The process is already running, so limits that must hold from
+        the start belong in `prepare`. An exception kills the container.
         """
 
     def update(self, container_id: str, resources: Resources) -> None:
-        """Its tasks have come or gone: from now on it has `resources` in all.
+        """Set a running container's limits to the new total `resources`.
 
-        Called any number of times while it runs, with the newest amount only.  An
-        error is logged, and the next `update` is tried as if there had been none.
+        Called when tasks start or end. Pending updates are coalesced, so only the latest value is
+        passed. An exception is logged and does not affect later updates.
         """
 
     def usage(self, container_id: str) -> Usage:
-        """What it has used so far.  Called at any time between `prepare` and `cleanup`.
+        """Return the container's resource usage, omitting unavailable values instead of raising.
 
-        Numbers that cannot be had are left out; nothing is raised for them.
+        May be called at any time between `prepare` and `cleanup`.
         """
         return {}
 
     def addresses(self, container_id: str) -> tuple[str, ...]:
-        """The IP addresses of its own network, for its tasks' statuses; () without one.
+        """Return the container's own IP addresses for status updates, or () if it has none.
 
-        Called on the event loop, after `prepare` or `recover`: it must not block.
+        Called on the event loop after `prepare` or `recover`, so it must not block.
         """
         return ()
 
     def watch(self, container_id: str, exceeded: Callable[[Limitation], None]) -> None:
-        """Watch its limits: `exceeded` may be called, from any thread.
+        """Start monitoring the container's limits, and return immediately.
 
-        Once at most with a fatal limitation.  Called once after `isolate` or `recover`;
-        returns at once.  A call of `exceeded` after `end` has returned does nothing.
+        Called once, after `isolate` or `recover`. Report violations by calling `exceeded` from any
+        thread, at most once with a fatal limitation. Calls made after `end` has returned are
+        ignored.
         """
 
     def end(self, container_id: str) -> Limitation | None:
-        """It must be over: kill what still runs of it, return when nothing does.
+        """Kill the container's remaining processes and wait for them to exit.
 
-        Called when the container is killed, and always once its processes are gone as
-        far as the agent can see: only when this has returned is its end reported.
-        Returns the limitation that ended it, if one did and `watch` has not told.
-        Idempotent; raises Unavailable for what cannot be ended yet: it is called again.
+        Called when the container is killed, and always after the agent sees it exit, so it must be
+        idempotent. The exit is reported only after this returns.
+
+        Returns:
+            The limitation that caused the exit, if there was one that `watch` did not report.
+
+        Raises:
+            Unavailable: Some processes are still running. The agent retries the call.
         """
         return None
 
     def cleanup(self, container_id: str) -> None:
-        """Its processes are gone, or never were: remove what is left of it.
+        """Remove everything that was created for a container that has no processes left.
 
-        Called once after every container, also when `prepare` was not called or has
-        failed, and for containers of an earlier run of the agent that are not known
-        here.  Idempotent; raises nothing for what is not there.  An error is logged
-        and the call repeated later, until it succeeds or the agent ends.
+        Called for every container, even if `prepare` failed or never ran, or if the container is
+        from a previous agent run. It must be idempotent and ignore missing state. After an
+        exception, it is retried until it succeeds or the agent exits.
         """
 
     def close(self) -> None:
-        """The agent ends.  Containers that still run go on, for its next run to find.
+        """Release agent-wide state that no running container needs.
 
-        Called once, after all other methods: removes what was made for the agent as a
-        whole, unless containers need it.
+        Called once, last, when the agent exits. Running containers must be left intact for the next
+        agent run to recover.
         """
 
 
 def provided(factories: Iterable[Callable[[AgentFacts], Isolator]]) -> frozenset[str]:
-    """What all of them provide."""
+    """Return the union of the factories' `provides` sets."""
     nothing: frozenset[str] = frozenset()
     return nothing.union(*(getattr(each, "provides", nothing) for each in factories))
 
 
 def resolve(names: tuple[str, ...]) -> list[Callable[[AgentFacts], Isolator]]:
-    """The isolators' factories, in order.  Raises InvalidValue for an unknown name."""
+    """Return the named isolators' factories. Raise InvalidValue for unknown or repeated names."""
     if len(set(names)) != len(names):
         raise InvalidValue("isolation", ",".join(names), "names an isolator twice")
     return [plugins.resolve(GROUP, BUILTINS, name, "isolation") for name in names]

@@ -1,4 +1,4 @@
-"""No isolation at all: processes of the machine, told apart by session and user."""
+"""The default isolator: plain host processes, separated only by session and user."""
 
 from __future__ import annotations
 
@@ -6,4 +6,4 @@ from agent.isolation.base import Isolator
 
 
 class PosixIsolator(Isolator):
-    """The default.  It is not called at all: launches need no worker thread then."""
+    """A no-op isolator. The agent never calls it, so launches need no worker thread."""

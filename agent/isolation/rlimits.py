@@ -1,4 +1,4 @@
-"""Resource limits of processes (setrlimit), as `ContainerInfo.rlimit_info` asks for them."""
+"""The `rlimits` isolator, which applies `ContainerInfo.rlimit_info` with setrlimit."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 RLimit = pb.RLimitInfo.RLimit
 FIELD: Final = "container.rlimit_info"
-# What Python takes for "no limit", and the kernel's own number for it.
+# "Unlimited" in Python and in the kernel.
 UNLIMITED: Final = resource.RLIM_INFINITY
 _INFINITY: Final = 2**64 - 1
-# setrlimit of Python takes signed numbers.
+# Python's setrlimit takes signed integers.
 _MAX: Final = 2**63 - 1
 
-# The kernel's numbers.  Python has none for LOCKS, which Linux ignores since 2.6.
+# Kernel resource numbers. Python has no RLIMIT_LOCKS, which Linux ignores since 2.6.
 NUMBERS: Final[Mapping[int, int]] = {
     RLimit.RLMT_AS: resource.RLIMIT_AS,
     RLimit.RLMT_CORE: resource.RLIMIT_CORE,
@@ -43,7 +43,7 @@ NUMBERS: Final[Mapping[int, int]] = {
 
 
 class RlimitsIsolator(Isolator):
-    """Has the limits set before a task's program runs; they hold for all that it starts."""
+    """Sets rlimits before a task's program runs, so that all its children inherit them."""
 
     provides = frozenset({RLIMITS})
 
@@ -63,8 +63,10 @@ class RlimitsIsolator(Isolator):
 
 
 def limits_of(text: str) -> list[tuple[int, int, int]]:
-    """What /proc/PID/limits says, in the kernel's order of its numbers.  (prlimit(2) wants a
-    right for it that not even root has everywhere.)"""
+    """Parse /proc/PID/limits into (resource, soft, hard) tuples.
+
+    prlimit(2) needs a capability that even root may lack.
+    """
 
     def value(column: str) -> int:
         return UNLIMITED if column.strip() == "unlimited" else int(column)
@@ -74,28 +76,28 @@ def limits_of(text: str) -> list[tuple[int, int, int]]:
 
 
 def most_files() -> int:
-    """What the kernel allows NOFILE to be, for anybody."""
+    """Return the kernel's maximum for RLIMIT_NOFILE."""
     return int(Path("/proc/sys/fs/nr_open").read_text())
 
 
 def own() -> dict[int, int]:
-    """Our own hard limits, by the kernel's numbers: without root's rights, the most to give."""
+    """Return the agent's hard limits, which are the most that a non-root agent can grant."""
     return {number: resource.getrlimit(number)[1] for number in NUMBERS.values()}
 
 
 def parse(
     info: pb.RLimitInfo, most_files: int, own: Mapping[int, int] | None
 ) -> tuple[tuple[int, int, int], ...]:
-    """The limits as setrlimit takes them.  Raises InvalidValue naming limit and value.
+    """Convert RLimitInfo to (resource, soft, hard) tuples. Raises InvalidValue.
 
-    own: hard limits that may not be exceeded; None where they may.
+    If given, the last argument holds hard limits that must not be exceeded.
     """
     found: dict[int, tuple[int, int, int]] = {}
     for limit in info.rlimits:
         number = NUMBERS.get(limit.type)
         if number is None:
             shown = name_of(RLimit.Type, limit.type)
-            raise InvalidValue(f"{FIELD}.type", shown, "is no limit that is known here")
+            raise InvalidValue(f"{FIELD}.type", shown, "is not a known rlimit")
         name = f"{FIELD}.{RLimit.Type.Name(limit.type)}"
         if number in found:
             raise InvalidValue(name, _text(limit), "is given twice")
@@ -133,7 +135,7 @@ def _check(
         raise InvalidValue(name, _text(limit), reason)
     most = UNLIMITED if own is None else own.get(number, UNLIMITED)
     if most != UNLIMITED and (hard == UNLIMITED or hard > most):
-        reason = f"this agent runs without root's rights, and may give at most {most}"
+        reason = f"this agent is not root and can grant at most {most}"
         raise InvalidValue(name, _text(limit), reason)
 
 

@@ -1,4 +1,4 @@
-"""The isolators of an agent at work: in order for each container, beside the event loop."""
+"""Execution of isolator calls in worker threads, in order for each container."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ T = TypeVar("T")
 log = logs.get("agent.isolation")
 
 THREADS = 4
-# What could not be ended or cleaned up is tried again, at pauses that double.
+# Initial and maximum retry delay for a failed `end` or `cleanup`.
 AGAIN_S = 1.0
 AGAIN_AT_MOST_S = 60.0
 
 
 class Isolating:
-    """Calls isolators in worker threads: all calls for one container in one thread.
+    """Calls the agent's isolators, using the same worker thread for all calls of a container.
 
-    With none that does something it only does other work beside the loop (`run`).
+    Even with no active isolators, `run` is available for other blocking launch work.
     """
 
     def __init__(self, isolators: Sequence[Isolator]) -> None:
         self._isolators = [each for each in isolators if not isinstance(each, PosixIsolator)]
-        # One queue for each thread keeps the order of a container's calls.
+        # Single-threaded pools keep each container's calls in order.
         self._threads = [
             ThreadPoolExecutor(1, thread_name_prefix="isolation") for _ in range(THREADS)
         ]
-        # Amounts that no thread has taken up yet.
+        # Pending resource updates, coalesced per container.
         self._newest: dict[str, Resources] = {}
         self._closed = False
 
@@ -45,15 +45,15 @@ class Isolating:
         return bool(self._isolators)
 
     def run(self, container_id: str, work: Callable[[], T]) -> asyncio.Future[T]:
-        """Do some work after all that was asked for before for this container."""
+        """Run `work` in the container's thread, after its earlier calls."""
         return asyncio.wrap_future(self._submit(container_id, work))
 
     def prepare(self, container: Container) -> Preparation:
-        """Of all isolators, in their order.  In a thread; raises what one raised."""
+        """Call `prepare` on each isolator and merge the results. Blocks; propagates exceptions."""
         return _sum([each.prepare(container) for each in self._isolators])
 
     async def join(self, container_id: str, pid: int) -> Preparation:
-        """What a further process of the container needs.  Raises what one raised."""
+        """Return the merged isolator settings for an additional process in the container."""
         if not self.active:
             return NOTHING
 
@@ -63,7 +63,7 @@ class Isolating:
         return await self.run(container_id, work)
 
     def addresses(self, container_id: str) -> tuple[str, ...]:
-        """Those of the container's own network.  Not in a thread."""
+        """Return the container's own IP addresses. Does not block."""
         return tuple(found for each in self._isolators for found in each.addresses(container_id))
 
     def isolate(
@@ -73,7 +73,7 @@ class Isolating:
         exceeded: Callable[[Limitation], None],
         failed: Callable[[Exception], None],
     ) -> None:
-        """Take hold of the first process and watch.  Both callbacks come from threads."""
+        """Isolate the main process and watch its limits. Both callbacks run in other threads."""
 
         def work() -> None:
             try:
@@ -88,19 +88,19 @@ class Isolating:
             self._submit(container_id, work)
 
     def recover(self, containers: Sequence[Recovered]) -> None:
-        """Before anything else.  In a thread; raises what one raised."""
+        """Call `recover` on each isolator, before any other call. Blocks; propagates exceptions."""
         for each in self._isolators:
             each.recover(containers)
 
     def resume(self, container_id: str, exceeded: Callable[[Limitation], None]) -> None:
-        """Watch a container that was recovered."""
+        """Start watching the limits of a recovered container."""
 
         def work() -> None:
             for each in self._isolators:
                 try:
                     each.watch(container_id, exceeded)
                 except Exception as error:
-                    log.warning("limits are not watched", container=container_id, error=error)
+                    log.warning("failed to watch limits", container=container_id, error=error)
 
         if self.active:
             self._submit(container_id, work)
@@ -131,15 +131,17 @@ class Isolating:
         gone: Callable[[Limitation | None], None],
         again_s: float = AGAIN_S,
     ) -> None:
-        """End what may be left of the container; `gone` is called, on the loop, when
-        nothing is, with the limitation that was the cause, if one was."""
+        """Kill the container's remaining processes, retrying until none is left.
+
+        `gone` is then called on the event loop with the limitation that caused the exit, if any.
+        """
         loop = asyncio.get_running_loop()
 
         def work() -> None:
             try:
                 found = self._end(container_id)
             except Unavailable as error:
-                log.warning("container does not end", container=container_id, error=error)
+                log.warning("container processes did not exit", container=container_id, error=error)
                 later_s = min(again_s * 2, AGAIN_AT_MOST_S)
                 self._later(loop, again_s, self.end, container_id, gone, later_s)
             else:
@@ -148,13 +150,13 @@ class Isolating:
         self._submit(container_id, work)
 
     def kill(self, container_id: str) -> None:
-        """End all of it now, as far as isolators can reach it.  Its end is told apart."""
+        """Kill all processes that the isolators can reach. The exit is reported separately."""
 
         def work() -> None:
             try:
                 self._end(container_id)
             except Unavailable as error:
-                log.warning("container does not end", container=container_id, error=error)
+                log.warning("container processes did not exit", container=container_id, error=error)
 
         if self.active:
             self._submit(container_id, work)
@@ -167,9 +169,9 @@ class Isolating:
             except Unavailable:
                 raise
             except Exception as error:
-                # Not that something still runs: it must not keep the task for ever.
+                # An isolator bug must not keep the task from terminating.
                 log.exception(
-                    "end failed",
+                    "isolator failed to end container",
                     container=container_id,
                     isolator=type(each).__name__,
                     error=error,
@@ -179,14 +181,14 @@ class Isolating:
         return found
 
     def cleanup(self, container_id: str, again_s: float = AGAIN_S) -> None:
-        """Remove what isolators have made for the container; again if that fails."""
+        """Call `cleanup` on each isolator, retrying with backoff on failure."""
         if not self.active:
             return
         loop = asyncio.get_running_loop()
 
         def work() -> None:
             clean = True
-            # What was made last is removed first.
+            # Tear down in reverse order of setup.
             for each in reversed(self._isolators):
                 try:
                     each.cleanup(container_id)
@@ -206,19 +208,19 @@ class Isolating:
         self._submit(container_id, work)
 
     async def used(self, container_id: str) -> Mapping[str, float]:
-        """What all isolators can say; {} where none counts."""
+        """Read the container's usage in its worker thread. Return {} if there are no isolators."""
         return await self.run(container_id, lambda: self.usage(container_id)) if self.active else {}
 
     def usage(self, container_id: str) -> dict[str, float]:
-        """What all isolators can say.  In a thread."""
+        """Merge the usage that each isolator reports for the container. Blocks."""
         numbers: dict[str, float] = {}
         for each in self._isolators:
             try:
                 numbers.update(each.usage(container_id))
             except Exception as error:
-                # The others' numbers are good all the same.
+                # Keep the other isolators' statistics.
                 log.warning(
-                    "usage failed",
+                    "failed to read usage",
                     container=container_id,
                     isolator=type(each).__name__,
                     error=error,
@@ -226,7 +228,7 @@ class Isolating:
         return numbers
 
     async def close(self) -> None:
-        """Finish what was asked for, and end the threads."""
+        """Wait for pending calls, stop the threads and close the isolators."""
         self._closed = True
         for each in self._threads:
             await asyncio.to_thread(each.shutdown)
@@ -246,7 +248,7 @@ class Isolating:
         method: Callable[..., None],
         *arguments: object,
     ) -> None:
-        """From a thread: call `method` on the loop after a pause, unless all has ended."""
+        """Schedule `method` on the event loop after a delay, unless closed. Thread-safe."""
 
         def call() -> None:
             if not self._closed:
@@ -271,7 +273,7 @@ def _sum(parts: Sequence[Preparation]) -> Preparation:
 
 
 def described(spec: ContainerSpec, where: str, uid: int, gid: int) -> Container:
-    """The container as isolators are told of it.  `where`: its sandbox."""
+    """Build the isolators' view of a container whose sandbox path is `where`."""
     first = next((each for each in spec.holders if isinstance(each, pb.TaskInfo)), None)
     labels = first.labels.labels if first is not None else ()
     return Container(

@@ -1,5 +1,1 @@
-"""Sandboxes after their tasks have ended, and their logs while they run.
-
-`collector` removes old sandboxes, `erasing` is how, `removals` remembers which;
-`rotation` keeps stdout and stderr from growing without end.
-"""
+"""Garbage collection of old sandboxes, and rotation of running tasks' logs."""

@@ -1,8 +1,7 @@
-"""Removes the sandboxes of ended containers, by age: the fuller the disk, the sooner.
+"""Garbage collection of sandboxes, with a maximum age that shrinks as the disk fills.
 
-What there is is found by looking, so nothing is lost with a restart.  A container that
-the agent has not done with is never touched, and that is asked once more just before
-each removal: ids of containers do not come back.
+Sandboxes are discovered by scanning, so no state is lost in a restart. Liveness is checked again
+just before each removal, which is safe because container ids are never reused.
 """
 
 from __future__ import annotations
@@ -25,21 +24,21 @@ from mesos_py.telemetry.metrics import Metrics
 
 log = logs.get("agent.sandboxes")
 
-# A directory that tasks put there what others may still read after their end.
+# Sandbox subdirectory for data that others read after the task has ended.
 PUBLISHED: Final = "published"
 TRASH: Final = "trash"
-# The ends of containers are noted in their sandboxes that often.
+# Interval at which container exit times are written to sandbox mtimes.
 NOTE_EVERY_S: Final = 5.0
-# Tasks can give their files any time: what lies that far ahead is none.
+# Tasks can set any mtime, so ignore ones that are this far in the future.
 _CLOCK_SLACK_S: Final = 3600.0
-# Between two looks at everything only what has ended meanwhile is new.
+# Interval between full scans. In between, only newly exited containers are added.
 RESCAN_S: Final = 3600.0
 _MAX_PROBLEMS_LOGGED: Final = 5
 
 
 @dataclass(frozen=True)
 class Limits:
-    """What an operator may choose; the defaults are those of Mesos."""
+    """Garbage collection settings, with the Mesos defaults."""
 
     gc_delay_s: float = 604_800.0
     headroom: float = 0.1
@@ -48,8 +47,7 @@ class Limits:
 
 
 class Found(NamedTuple):
-    """A sandbox that is there: names beneath the work directory, since when it is idle,
-    and whether something is published in it."""
+    """A sandbox on disk: its path, last activity time and whether it has published data."""
 
     parts: tuple[str, ...]
     idle_since_wall_s: float
@@ -61,21 +59,21 @@ class Found(NamedTuple):
 
 
 def age_limit_s(limits: Limits, usage: float) -> float:
-    """How old ended sandboxes may get while `usage` (0 to 1) of the disk is in use."""
+    """Return the maximum sandbox age in seconds at the given disk `usage` (0 to 1)."""
     return limits.gc_delay_s * max(0.0, 1.0 - limits.headroom - usage)
 
 
 def disk_usage(path: str) -> float:
-    """From 0 to 1, as Mesos counts: what only root may use counts as free."""
+    """Return the used fraction of a filesystem. As in Mesos, root's reserve counts as free."""
     found = os.statvfs(path)
     return (found.f_blocks - found.f_bfree) / found.f_blocks if found.f_blocks else 0.0
 
 
 class Collector:
-    """Of one work directory.  `sweep` is for a worker thread, the rest for the loop.
+    """The sandbox garbage collector of a work directory. Only `sweep` blocks.
 
-    `is_live` may be called from any thread, and is true from before a container's
-    sandbox is made until the agent has done with it.
+    `is_live` must be thread-safe, and true from before a sandbox is created until the agent has
+    finished with its container.
     """
 
     def __init__(
@@ -93,26 +91,26 @@ class Collector:
         self._removals = removals
         self._usage = usage
         self._ended: list[tuple[str, ...]] = []
-        # Sandboxes by since when they are idle, as far as that was looked at.
+        # Known sandboxes -> time of last activity.
         self._idle: dict[tuple[str, ...], float] = {}
         self._scanned_wall_s: float | None = None
         self._removed = metrics.counter("sandboxes_removed_total", "Sandboxes removed")
-        self._failed = metrics.counter("sandbox_removals_failed_total", "Sandboxes that stay")
+        self._failed = metrics.counter("sandbox_removals_failed_total", "Failed sandbox removals")
         metrics.watch(
-            "work_dir_usage", "Used share of the work directory's disk", lambda: usage(work_dir)
+            "work_dir_usage", "Used fraction of the work directory's disk", lambda: usage(work_dir)
         )
         metrics.watch(
             "sandbox_age_limit_seconds",
-            "How old ended sandboxes may get, as full as the disk is",
+            "Maximum age of a completed sandbox at the current disk usage",
             lambda: age_limit_s(limits, usage(work_dir)),
         )
 
     def ended(self, parts: tuple[str, ...]) -> None:
-        """The container with this sandbox has ended: its age begins."""
+        """Start ageing the sandbox of an exited container."""
         self._ended.append(parts)
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Collect sandboxes periodically until cancelled."""
         next_s = time.monotonic()
         while True:
             await asyncio.to_thread(self._note_ends)
@@ -120,13 +118,16 @@ class Collector:
                 try:
                     await asyncio.to_thread(self.sweep, time.time())
                 except Exception as error:
-                    # One bad sweep must not be the last one.
-                    log.exception("sweep of the sandboxes failed", error=error)
+                    # Keep collecting after a failed sweep.
+                    log.exception("sandbox garbage collection failed", error=error)
                 next_s = time.monotonic() + self._limits.interval_s
             await asyncio.sleep(min(NOTE_EVERY_S, self._limits.interval_s))
 
     def sweep(self, now_wall_s: float) -> int:
-        """Remove what is too old; how many.  Raises OSError for the work directory only."""
+        """Remove expired sandboxes and return their count.
+
+        Raises OSError only if the work directory itself is unusable.
+        """
         usage = self._usage(self._work_dir)
         oldest_s = now_wall_s - age_limit_s(self._limits, usage)
         with sandbox.opened(self._work_dir) as root:
@@ -135,7 +136,7 @@ class Collector:
                 due = self._due(root, now_wall_s, oldest_s)
                 removed = self._remove(root, trash, [x for x in due if not x.published], now_wall_s)
                 self._report(trash.empty())
-                # What is published goes for its age, or when nothing else helps.
+                # Published data gets the full gc_delay, unless the disk is still too full.
                 pressed = self._usage(self._work_dir) > 1.0 - self._limits.headroom
                 given_s = now_wall_s - self._limits.gc_delay_s
                 last = [
@@ -152,7 +153,7 @@ class Collector:
         return removed
 
     def _due(self, root: int, now_wall_s: float, oldest_s: float) -> list[Found]:
-        """What may go, the oldest first."""
+        """Return the expired sandboxes, oldest first."""
         scanned_s = self._scanned_wall_s
         if scanned_s is None or not 0 <= now_wall_s - scanned_s < self._limits.rescan_s:
             self._idle = {each.parts: each.idle_since_wall_s for each in _scan(root, now_wall_s)}
@@ -164,9 +165,9 @@ class Collector:
             try:
                 found = _found(root, parts, now_wall_s)
             except OSError:
-                del self._idle[parts]  # somebody else has removed it
+                del self._idle[parts]  # removed externally
                 continue
-            # Somebody may have written into it since.
+            # It may have been modified since the scan.
             self._idle[parts] = found.idle_since_wall_s
             if found.idle_since_wall_s <= oldest_s:
                 due.append(found)
@@ -186,7 +187,7 @@ class Collector:
                 self._keep(each, "something is mounted in it")
                 continue
             removal = Removal(each.container_id, each.parts[3], each.parts[5], now_wall_s)
-            # Before it is gone: somebody may ask for it in that moment.
+            # Record it first, so that a concurrent reader learns why it is missing.
             self._removals.expect(removal)
             try:
                 _take(root, trash, each)
@@ -209,21 +210,21 @@ class Collector:
             self._removals.add(removal)
         except OSError as error:
             where = removal.container_id
-            log.warning("removal cannot be written down", error=error, container=where)
+            log.warning("failed to record sandbox removal", error=error, container=where)
 
     def _report(self, problems: list[OSError]) -> None:
         for error in problems[:_MAX_PROBLEMS_LOGGED]:
-            log.warning("file of a sandbox cannot be removed", error=error, in_all=len(problems))
+            log.warning("failed to remove sandbox file", error=error, in_all=len(problems))
 
     def _note_ends(self) -> None:
-        """Put the time of its end into each sandbox: it is there after a restart, too."""
+        """Touch the sandboxes of exited containers, so that the exit time survives a restart."""
         ended, self._ended = self._ended, []
         if not ended:
             return
         with contextlib.suppress(OSError), sandbox.opened(self._work_dir) as root:
             for parts in ended:
                 with (
-                    contextlib.suppress(OSError),  # it was never made, or is gone already
+                    contextlib.suppress(OSError),  # never created, or already removed
                     sandbox.closing(sandbox.open_directory(root, parts)) as fd,
                 ):
                     os.utime(fd)
@@ -231,7 +232,7 @@ class Collector:
 
 
 def _scan(root: int, now_wall_s: float) -> Iterator[Found]:
-    """All sandboxes: agents/ID/frameworks/ID/executors/ID/runs/ID, of any agent's id."""
+    """Yield every sandbox that matches agents/*/frameworks/*/executors/*/runs/*."""
     for agent in _directories(root, ("agents",)):
         for framework in _directories(root, (*agent, "frameworks")):
             for executor in _directories(root, (*framework, "executors")):
@@ -241,7 +242,7 @@ def _scan(root: int, now_wall_s: float) -> Iterator[Found]:
 
 
 def _directories(root: int, parts: tuple[str, ...]) -> list[tuple[str, ...]]:
-    """The directories beneath; links are none."""
+    """Return the paths of a directory's subdirectories, excluding symlinks."""
     try:
         with (
             sandbox.closing(sandbox.open_directory(root, parts)) as fd,
@@ -272,14 +273,14 @@ def _found(root: int, parts: tuple[str, ...], now_wall_s: float) -> Found:
 
 
 def _take(root: int, trash: Trash, each: Found) -> None:
-    """Move the sandbox away, and what leads to it as far as it leads to nothing else."""
+    """Move a sandbox to the trash, and remove its `latest` link and empty parents."""
     *above, name = each.parts
     with sandbox.closing(sandbox.open_directory(root, above)) as runs:
         trash.take(runs, name)
         with contextlib.suppress(OSError):
             if os.readlink(sandbox.LATEST, dir_fd=runs) == name:
                 os.unlink(sandbox.LATEST, dir_fd=runs)
-    # runs, the executor, executors, the framework: not empty, and that is the end of it.
+    # Stop at the first parent that is not empty.
     for length in range(len(above), 2, -1):
         parent = sandbox.open_directory(root, each.parts[: length - 1])
         with sandbox.closing(parent):

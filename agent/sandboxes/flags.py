@@ -1,4 +1,4 @@
-"""The agent's flags for sandboxes: what is fetched into them, kept and served."""
+"""Flags for the fetcher, sandbox garbage collection and log rotation."""
 
 from __future__ import annotations
 
@@ -13,64 +13,66 @@ from mesos_py.config.flags import at_least, between, flag
 
 @dataclass(frozen=True)
 class SandboxFlags:
-    """Inherited by `AgentFlags`."""
+    """Sandbox flags, inherited by `AgentFlags`."""
 
     fetcher_cache_size_bytes: int = flag(
         2 << 30,
         kind=flags.size_bytes,
-        help="Room for fetched files that tasks share; 0: they share none",
+        help="Size of the fetcher cache; 0 disables it",
     )
     fetcher_stall_timeout_s: float = flag(
         60.0,
         kind=flags.duration_s,
         check=at_least(0.01),
-        help="A fetch of which nothing comes for so long fails",
+        help="Time without receiving data after which a download fails",
     )
     fetcher_timeout_s: float = flag(
         1800.0,
         kind=flags.duration_s,
         check=at_least(0.01),
-        help="The URIs of a task that are not all fetched and unpacked by then fail it",
+        help="Timeout for fetching and extracting all URIs of a task",
     )
     fetcher_max_size_bytes: int = flag(
         10 << 30,
         kind=flags.size_bytes,
         check=at_least(1),
-        help="The most that may be fetched and unpacked for one task",
+        help="Maximum total size of the data fetched and extracted for a task",
     )
     frameworks_home: str | None = flag(
         None,
         kind=flags.text,
-        help="Directory in which URIs that are relative paths are looked for",
+        help="Base directory for URIs that are relative paths",
     )
     gc_delay_s: float = flag(
         604_800.0,
         kind=flags.duration_s,
         check=at_least(0),
-        help="Sandboxes of ended tasks are kept so long, less if the disk fills",
+        help="Maximum time to keep a completed task's sandbox; shrinks as the disk fills",
     )
     gc_disk_headroom: float = flag(
         0.1,
         kind=flags.number,
         check=between(0, 1),
-        help="Share of the disk that is to stay free: the age of sandboxes goes to 0 there",
+        help=(
+            "Fraction of the disk to keep free; with less, completed sandboxes are removed at once"
+        ),
     )
     disk_watch_interval_s: float = flag(
         60.0,
         kind=flags.duration_s,
         check=at_least(0.01),
-        help="How often to look at the disk and for sandboxes to remove",
+        help="Interval between checks for disk usage and expired sandboxes",
     )
     max_log_size_bytes: int = flag(
         100 << 20,
         kind=flags.size_bytes,
-        help="stdout and stderr of a running task that are larger are rotated; 0: never",
+        help="Size at which a running task's stdout or stderr is rotated; 0 disables rotation",
     )
     max_log_files: int = flag(
         3,
         kind=flags.integer,
         check=between(1, MAX_PARTS),
-        help="How many rotated parts of a log are kept beside it",
+        help="Number of rotated files to keep per log",
     )
     max_log_backlog_bytes: int = flag(
         2 << 30,

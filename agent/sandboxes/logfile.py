@@ -1,9 +1,8 @@
-"""A log as its readers see it: one text that grows, whatever is rotated away in front.
+"""Reading of a rotated log as one continuous stream.
 
-Positions count from the first byte ever written.  The file that the task writes to loses
-what was copied into its rotated parts ("stdout.1" is the newest): `Cuts` says how much,
-and what the parts hold.  A reader takes no lock; it looks whether a cut came between and
-reads again then.
+Offsets count from the first byte ever written. Rotation moves the start of the active file into
+numbered parts ("stdout.1" is the newest), and `Cuts` records their offsets. Readers take no lock;
+they retry if a rotation happened during the read.
 """
 
 from __future__ import annotations
@@ -17,16 +16,16 @@ from typing import Final, NamedTuple
 
 from agent.containers.os_level import sandbox
 
-# More parts than anybody keeps.
+# Upper bound for --max-log-files.
 MAX_PARTS: Final = 100
-# The attribute of a part that says where it begins.
+# Extended attribute that stores a part's start offset.
 START: Final = "user.mesos_py.start"
 _TRIES: Final = 1000
 _PAUSE_S: Final = 0.002
 
 
 class Extent(NamedTuple):
-    """What a rotated part holds."""
+    """The byte range of the log that a rotated part holds."""
 
     start: int
     size: int
@@ -34,16 +33,16 @@ class Extent(NamedTuple):
 
 @dataclass(slots=True)
 class Cuts:
-    """What was cut off the front of one file.
+    """The rotation state of one log.
 
-    Changed by one thread, between two steps of `version`: while it is odd the parts, the
-    file and these numbers do not agree.
+    `version` works as a seqlock: it is odd while the rotating thread is changing the files and
+    these fields.
     """
 
     version: int = 0
-    # Where the file's first byte stands.
+    # Log offset of the active file's first byte.
     cut: int = 0
-    # Of the parts 1, 2 ...
+    # Newest first.
     parts: list[Extent] = field(default_factory=list)
     # ReadOutput has delivered everything before this position.
     delivered: int = 0
@@ -52,12 +51,12 @@ class Cuts:
 
 
 class LogFile:
-    """An open file of a sandbox.  For worker threads; `close` when done."""
+    """An open sandbox file with its rotated parts. Methods block; the caller must `close` it."""
 
     def __init__(self, directory: int, parts: list[str], cuts: Callable[[str, int], Cuts]) -> None:
-        """`cuts` knows them by the log's name and its directory.
+        """Open the file, raising OSError as `sandbox.open_file` does.
 
-        Raises OSError as `sandbox.open_file` does.
+        `cuts` returns the rotation state for a log name and directory descriptor.
         """
         self._name = parts[-1]
         self.fd = sandbox.open_file(directory, parts)
@@ -81,26 +80,26 @@ class LogFile:
         self._cuts.delivered = position
 
     def bounds(self) -> tuple[int, int, int]:
-        """The first position that is still there, that of the file itself, and the end."""
+        """Return the oldest available offset, the active file's start offset and the end."""
         for _ in range(_TRIES):
             version = self._settled()
             cut, parts = self._cuts.cut, list(self._cuts.parts)
             end = cut + os.fstat(self.fd).st_size
             if self._cuts.version == version:
                 return min([cut, *(part.start for part in parts)]), cut, end
-        raise OSError(0, "is rotated all the time", self._name)
+        raise OSError(0, "is being rotated too often to read", self._name)
 
     def read(self, at: int, count: int) -> tuple[int, bytes]:
-        """At most `count` bytes from `at`, or from the next position that is still there.
+        """Read up to `count` bytes from `at`, or from the next offset that still exists.
 
-        The position of what was read, and the bytes: none at the end.
+        Returns the actual offset and the data, which is empty at the end of the log.
         """
         for _ in range(_TRIES):
             version = self._settled()
             found = self._read(at, count)
             if self._cuts.version == version:
                 return found
-        raise OSError(0, "is rotated all the time", self._name)
+        raise OSError(0, "is being rotated too often to read", self._name)
 
     def _settled(self) -> int:
         while (version := self._cuts.version) % 2:
@@ -109,7 +108,7 @@ class LogFile:
 
     def _read(self, at: int, count: int) -> tuple[int, bytes]:
         cut = self._cuts.cut
-        # The oldest one that ends behind `at`.
+        # Find the oldest part that ends after `at`.
         for number, part in reversed(list(enumerate(self._cuts.parts, 1))):
             start = max(at, part.start)
             if at < cut and start < part.start + part.size:
@@ -134,9 +133,9 @@ def part_name(name: str, number: int) -> str:
 
 
 def cuts_on_disk(directory: int, name: str) -> Cuts:
-    """What the parts that are there amount to, for a log of which nothing is known.
+    """Reconstruct a log's rotation state from its parts on disk.
 
-    Only ours count, which say where they begin: tasks may call their files like that.
+    Only parts with the START attribute count, since a task may use the same file names.
     """
     parts: list[Extent] = []
     for number in range(1, MAX_PARTS + 1):
@@ -151,6 +150,6 @@ def cuts_on_disk(directory: int, name: str) -> Cuts:
                 break
             part = Extent(start, os.fstat(fd).st_size)
         if part.start < 0 or (parts and part.start + part.size > parts[-1].start):
-            break  # somebody else's numbers
+            break  # inconsistent offsets, so not written by the agent
         parts.append(part)
     return Cuts(cut=parts[0].start + parts[0].size if parts else 0, parts=parts)

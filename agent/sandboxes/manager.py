@@ -1,4 +1,4 @@
-"""All that looks after the sandboxes of one agent, in one hand: for `agent.app`."""
+"""A facade over sandbox garbage collection, log rotation and file serving."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from mesos_py.telemetry.metrics import Metrics
 
 @dataclass(frozen=True)
 class Limits:
-    """What an operator may choose."""
+    """Garbage collection and log rotation settings."""
 
     collector: collector.Limits = field(default_factory=collector.Limits)
     rotation: rotation.Limits = field(default_factory=rotation.Limits)
 
 
 class SandboxKeeper:
-    """Removes and rotates from `keep` on."""
+    """Owns the agent's sandbox garbage collector, log rotator and file server."""
 
     def __init__(
         self, work_dir: Path, limits: Limits, agent_id: Callable[[], str], metrics: Metrics
@@ -43,8 +43,10 @@ class SandboxKeeper:
         )
 
     def keep(self, live: Mapping[str, Placed]) -> None:
-        """Begin, once all containers that still run are in `live`, and stay so until the
-        agent has done with them: no other sandbox is safe."""
+        """Start garbage collection and log rotation.
+
+        `live` must contain every active container from now on. Any other sandbox may be deleted.
+        """
         self._live = live
         runs = (self._collector.run(), self._rotator.run())
         self._tasks += [asyncio.create_task(each) for each in runs]
@@ -55,7 +57,7 @@ class SandboxKeeper:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def ended(self, parts: tuple[str, ...]) -> None:
-        """The container with this sandbox has ended; () if nothing is known of it."""
+        """Handle the exit of the container with sandbox `parts`, which is () if it is unknown."""
         if parts:
             self._collector.ended(parts)
             self.files.ended(parts)

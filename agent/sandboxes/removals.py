@@ -1,4 +1,4 @@
-"""Which sandboxes were removed, and when: for those who ask for their logs later."""
+"""A record of garbage-collected sandboxes, used to tell clients why their logs are gone."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Removal(NamedTuple):
 
 
 class Removals:
-    """The newest removals, in a file with a line for each."""
+    """The most recent sandbox removals, stored as one JSON line each."""
 
     def __init__(self, path: Path, limit: int = LIMIT) -> None:
         self._path = path
@@ -40,22 +40,22 @@ class Removals:
         return self._by_container.get(container_id)
 
     def of_executor(self, framework_id: str, executor_id: str) -> Removal | None:
-        """The newest one of this executor, or of the command task with this id."""
+        """Return the latest removal for an executor or command task id, if any."""
         return self._by_executor.get((framework_id, executor_id))
 
     def expect(self, removal: Removal) -> None:
-        """It is about to be: who misses the sandbox from now on is told so."""
+        """Record an imminent removal in memory only."""
         self._take(removal)
 
     def unexpect(self, removal: Removal) -> None:
-        """It was not removed after all."""
+        """Undo `expect` after the removal failed."""
         self._by_container.pop(removal.container_id, None)
         key = (removal.framework_id, removal.executor_id)
         if self._by_executor.get(key) is removal:
             del self._by_executor[key]
 
     def add(self, removal: Removal) -> None:
-        """Remember it.  Raises OSError; it is known to this process all the same."""
+        """Record a removal in memory and on disk. If this raises OSError, it stays in memory."""
         self._take(removal)
         if self._lines >= 2 * self._limit:
             self._write()
@@ -89,8 +89,8 @@ class Removals:
                 damaged += 1
         self._lines = len(lines)
         if damaged:
-            # Written anew: the next line must not be glued to half of one.
-            log.warning("removals cannot all be read", path=self._path, lines=damaged)
+            # Rewrite the file, so that the next line is not appended to a partial one.
+            log.warning("skipped corrupt sandbox removal records", path=self._path, lines=damaged)
             self._write()
 
     def _write(self) -> None:

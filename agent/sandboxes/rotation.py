@@ -1,10 +1,9 @@
-"""Keeps stdout and stderr of running tasks from growing without end.
+"""Size-based rotation of running tasks' stdout and stderr.
 
-Tasks write into their files directly and know nothing of this.  When a file is larger
-than allowed, what is in it is copied to "stdout.1" (older parts move on, the oldest goes),
-and then cut off its front.  On ext4 and xfs that is one step in which no byte is lost
-(fallocate, COLLAPSE_RANGE); elsewhere the file is truncated right after the last byte was
-copied, and what the task writes in between, some microseconds, is lost.
+Tasks write to their logs directly. When a log is too large, its start is copied to "stdout.1",
+older parts are renumbered, and the copied range is removed. On ext4 and XFS, this is lossless
+(fallocate with COLLAPSE_RANGE). Elsewhere the file is truncated after the copy, which loses
+anything written in the microseconds between the two.
 
 A followed log (`mesos-py run`) keeps its undelivered bytes in the file, up to a backlog limit.
 """
@@ -38,7 +37,7 @@ _MIN_PAUSE_S: Final = 0.01
 SWEEP_EVERY_S: Final = 2.0
 _SWEEP_S_PER_CONTAINER: Final = 0.002
 CHUNK_BYTES: Final = 1 << 20
-# Logs that were rotated or read; older ones are counted anew from what is on the disk.
+# Number of cached rotation states. Evicted ones are rebuilt from disk.
 MAX_KNOWN: Final = 10_000
 _COLLAPSE_RANGE: Final = 0x08
 _NAMES: Final = (sandbox.STDOUT, sandbox.STDERR)
@@ -52,7 +51,7 @@ _NO_COPY_RANGE: Final = frozenset(
 
 @dataclass(frozen=True)
 class Limits:
-    """What an operator may choose.  `max_bytes` 0: no rotation."""
+    """Log rotation settings. A `max_bytes` of 0 disables rotation."""
 
     max_bytes: int = 100 << 20
     max_parts: int = 3
@@ -60,19 +59,18 @@ class Limits:
 
 
 class Placed(Protocol):
-    """What is known of a live container."""
+    """The view of a running container that log rotation needs."""
 
     @property
     def output_followed(self) -> bool: ...
 
     def log_places(self) -> Iterator[tuple[str, tuple[str, ...]]]:
-        """The directories beneath the work directory that have a stdout and a stderr of
-        it, each with a name that no other one has."""
+        """Yield a unique name and a work-directory path for each directory that has logs."""
         ...
 
 
 class Rotator:
-    """Of one work directory.  `sweep` is for a worker thread, one at a time."""
+    """Rotates the logs under a work directory. `sweep` blocks and must not run concurrently."""
 
     def __init__(
         self,
@@ -87,12 +85,12 @@ class Rotator:
         self._lock = threading.Lock()
         self._known: OrderedDict[tuple[str, str], Cuts] = OrderedDict()
         self._running: Container[str] = ()
-        # Containers whose logs could not be rotated: logged once, and when to try again.
+        # Container id -> retry time after a failed rotation, which is logged only once.
         self._failed: dict[str, float] = {}
-        self._rotations = metrics.counter("log_rotations_total", "Logs of tasks rotated")
+        self._rotations = metrics.counter("log_rotations_total", "Task log rotations")
 
     def cuts(self, container_id: str, name: str, directory: int) -> Cuts:
-        """What was and will be cut off a log; from any thread.  `directory` is its sandbox."""
+        """Return the shared rotation state of a log in the sandbox `directory`. Thread-safe."""
         key = (container_id, name)
         with self._lock:
             cuts = self._known.get(key)
@@ -100,7 +98,7 @@ class Rotator:
             return cuts
         found = cuts_on_disk(directory, name)
         with self._lock:
-            # Whoever was faster may have rotated it already.
+            # Another thread may have added it, and rotated the log, in the meantime.
             cuts = self._known.setdefault(key, found)
             if len(self._known) > MAX_KNOWN:
                 oldest = next(iter(self._known))
@@ -112,7 +110,7 @@ class Rotator:
         return cuts
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Rotate oversized logs periodically until cancelled."""
         pause_s = min(max(self._limits.max_bytes / _FAST_BYTES_PER_S, _MIN_PAUSE_S), SWEEP_EVERY_S)
         due: Mapping[str, tuple[str, ...]] = {}
         followed: set[str] = set()
@@ -121,7 +119,7 @@ class Rotator:
             await asyncio.sleep(pause_s)
             if time.monotonic() >= full_sweep_s:
                 live = self._live()
-                # Copies: the loop changes them while the thread looks.
+                # Take copies, because the event loop changes the originals during the sweep.
                 due = dict(place for each in live.values() for place in each.log_places())
                 followed = {name for name, each in live.items() if each.output_followed}
                 self._running = due
@@ -145,7 +143,7 @@ class Rotator:
                 continue
             place = "/".join((self._work_dir, *parts))
             for name in _NAMES:
-                # All above the sandbox is the agent's: only the name itself may be a link.
+                # The agent owns the sandbox's ancestors, so only the file can be a symlink.
                 try:
                     found = os.lstat(f"{place}/{name}")
                 except OSError:
@@ -230,7 +228,7 @@ def rotate(
     with _opened(directory, name) as (fd, found):
         if span is None:
             block = os.fstatvfs(fd).f_bsize
-            # Not all of it: the range that is cut out must end before the end.
+            # A collapsed range must end before the end of the file.
             whole = (found.st_size - 1) // block * block
             span = max(0, whole - min(_MOST, limits.max_parts) * limits.max_bytes), whole
         start, whole = span
@@ -244,11 +242,11 @@ def rotate(
                 held.callback(os.close, sandbox.open_file(directory, [oldest]))
             try:
                 _copy(fd, out, start, whole)
-                with contextlib.suppress(OSError):  # not every file system has these
+                with contextlib.suppress(OSError):  # xattrs may be unsupported
                     os.setxattr(out, START, b"%d" % (cuts.cut + start))
                 cuts.version += 1
                 try:
-                    # Nothing is cut before its copy has its name.
+                    # Put the copy in place before removing any data.
                     _shift(directory, name, cuts, limits.max_parts)
                     _rename(directory, copying, part_name(name, 1))
                     at = whole
@@ -270,7 +268,7 @@ def rotate(
 
 
 def _new(directory: int, name: str, like: os.stat_result) -> int:
-    """A new file that belongs to whom the log does."""
+    """Create or replace a file with the same owner as `like`, and return its descriptor."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(name, dir_fd=directory)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -285,7 +283,7 @@ def _new(directory: int, name: str, like: os.stat_result) -> int:
 
 
 def _copy(fd: int, out: int, at: int, end: int) -> int:
-    """Copy from `at` up to `end`, or as far as there is something; how far."""
+    """Copy from offset `at` up to `end` or EOF, and return the offset reached."""
     while at < end:
         try:
             count = os.copy_file_range(fd, out, min(CHUNK_BYTES, end - at), at)
@@ -310,7 +308,7 @@ def _copy_to_the_end(fd: int, out: int, at: int) -> int:
 
 
 def _collapse(fd: int, length: int) -> bool:
-    """Take the first `length` bytes out of the file, all others staying what they are."""
+    """Remove the first `length` bytes of a file in place. Return whether it succeeded."""
     if not length:
         return False
     libc = ctypes.CDLL(None, use_errno=True)
@@ -326,7 +324,7 @@ def _can_collapse(fd: int) -> bool:
 
 
 def _shift(directory: int, name: str, cuts: Cuts, keep: int) -> None:
-    """Each part becomes the next older one; what is too old goes."""
+    """Renumber the rotated parts to free number 1, deleting the oldest."""
     del cuts.parts[keep - 1 :]
     # Renaming over an existing file makes ext4 flush the new one, which stalls the rotation.
     with contextlib.suppress(FileNotFoundError):

@@ -1,8 +1,7 @@
-"""Removing what tasks have left, whatever they have put there.
+"""Safe recursive deletion of untrusted directory trees.
 
-Everything goes by open directories and names in them: no link is followed.  What is to
-be removed is moved into a directory of the agent's own first, in one step, so that an
-agent that ends in the middle goes on there with the next one.
+All operations use directory descriptors and follow no symlinks. A tree is first renamed into a
+trash directory, so that a restarted agent can finish an interrupted deletion.
 """
 
 from __future__ import annotations
@@ -21,33 +20,35 @@ from typing import Final
 from agent.containers.os_level.sandbox import check_part
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-# Deeper directories are moved up first: a task can nest more than there are descriptors.
+# Deeper directories are moved to the top of the trash, to bound open descriptors.
 _MAX_DEPTH: Final = 32
 # ioctl_iflags(2).
 _GET_FLAGS: Final = 0x80086601
 _SET_FLAGS: Final = 0x40086602
 _IMMUTABLE: Final = 0x10 | 0x20  # and append-only
 
-# Of what is moved into a trash: threads that use the same one never choose the same name.
+# Shared by all threads, so that their trash names never collide.
 _NUMBERS: Final = itertools.count()
 
 
 class Trash:
-    """What is about to be removed: a directory `name` beneath `root`."""
+    """A staging directory, `name` under `root`, for trees that are being deleted."""
 
     def __init__(self, root: int, name: str) -> None:
         with contextlib.suppress(FileExistsError):
             os.mkdir(name, 0o700, dir_fd=root)
         self._fd = os.open(name, _DIRECTORY, dir_fd=root)
-        # What was moved here by this object, and is not removed.
+        # Entries added through this object that are not yet deleted.
         self._taken: list[str] = []
 
     def close(self) -> None:
         os.close(self._fd)
 
     def take(self, parent: int, name: str) -> None:
-        """Move `name` of the open directory `parent` here.  Raises OSError, and ValueError
-        for what is no name: a path might lead elsewhere, over a link of a task's."""
+        """Move the entry `name` of the directory `parent` to the trash.
+
+        Raises OSError, or ValueError if `name` is a path, which could traverse a task's symlink.
+        """
         check_part(name)
         target = self._free_name(name)
         try:
@@ -58,19 +59,18 @@ class Trash:
         self._taken.append(target)
 
     def empty_taken(self) -> list[OSError]:
-        """Remove what was moved here by this object, and leave others what is theirs; what
-        stood in the way."""
+        """Delete only the entries added through this object, and return any errors."""
         problems: list[OSError] = []
         while self._taken:
-            # What is moved up from deep below is appended.
+            # This appends directories that are nested too deeply.
             self._remove(self._fd, self._taken.pop(), 0, problems)
         return problems
 
     def empty(self) -> list[OSError]:
-        """Remove all that is here; what stood in the way of the rest."""
+        """Delete everything in the trash, and return any errors."""
         problems: list[OSError] = []
         self._taken.clear()
-        # What is moved up from deep below comes into the next round.
+        # Directories that were nested too deeply are handled in the next round.
         while True:
             names = _names(self._fd)
             before = len(problems)
@@ -122,24 +122,24 @@ class Trash:
 
     def _free_name(self, name: str) -> str:
         for number in _NUMBERS:
-            # Bytes are counted, and a name may be of as many as there can be.
+            # The name may already be NAME_MAX bytes long.
             target = os.fsdecode(os.fsencode(f"{number}-{name}")[:200])
             try:
                 os.stat(target, dir_fd=self._fd, follow_symlinks=False)
             except FileNotFoundError:
                 return target
-        raise AssertionError("there is always a next number")
+        raise AssertionError("unreachable")
 
 
 def mounted_beneath(directory: Path) -> set[str]:
-    """Where something is mounted beneath `directory`, in full.
+    """Return the absolute paths of all mount points under `directory`.
 
-    Another mount of the same file system cannot be told by its device.
+    This reads mountinfo, because st_dev does not reveal a bind mount of the same filesystem.
     """
     base = os.path.realpath(directory).rstrip("/") + "/"
     found: set[str] = set()
     for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
-        # Blanks and the like are written as octal numbers.
+        # Whitespace is octal-escaped.
         escaped = line.split(b" ")[4]
         place = os.fsdecode(escaped.decode("unicode_escape").encode("latin-1"))
         if place.startswith(base):
@@ -156,14 +156,14 @@ def _opened(parent: int, name: str) -> int:
     try:
         return os.open(name, _DIRECTORY, dir_fd=parent)
     except PermissionError:
-        # Its owner, without root's rights, may not look into it but change that.
+        # A non-root owner must restore the permissions first.
         with _path_only(parent, name) as fd:
             Path(f"/proc/self/fd/{fd}").chmod(0o700)
         return os.open(name, _DIRECTORY, dir_fd=parent)
 
 
 def soften(parent: int, name: str) -> None:
-    """Take from a file or directory, and from what it is in, what forbids removing it."""
+    """Clear the flags and permissions on an entry and its parent that prevent its deletion."""
     for fd in _pliable(parent, name):
         with contextlib.suppress(OSError):
             packed = fcntl.ioctl(fd, _GET_FLAGS, struct.pack("l", 0))
@@ -182,7 +182,7 @@ def _pliable(parent: int, name: str) -> Iterator[int]:
     try:
         fd = os.open(name, flags, dir_fd=parent)
     except OSError:
-        return  # a link, a pipe, a device: these have no flags
+        return  # symlinks and special files have no flags
     try:
         yield fd
     finally:

@@ -1,1 +1,1 @@
-"""What containers use: measured when somebody asks, for the operator API and Prometheus."""
+"""On-demand container resource usage for the operator API and Prometheus."""

@@ -1,4 +1,4 @@
-"""Asks isolators and processes what the containers use, once for all who want to know."""
+"""Collection of container usage from isolators and /proc, shared between concurrent requests."""
 
 from __future__ import annotations
 
@@ -16,31 +16,30 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.usage")
 
-# An isolator that takes longer is not waited for: its numbers are missing this time.
+# Timeout after which a slow isolator's statistics are omitted.
 ISOLATORS_S: Final = 1.0
 
 
-# What counts for them knows of a container; {} if nothing does.  Names and units: Usage in
-# agent.isolation.base.
+# Returns a container's usage (see agent.isolation.base.Usage), or {} if it is not measured.
 UsageOf: TypeAlias = Callable[[str], Coroutine[Any, Any, Mapping[str, float]]]
 
 
 class UsageCollector:
-    """Measures when it is asked.  Used from the event loop."""
+    """Measures container usage on demand. Must be used from the event loop."""
 
     def __init__(self, state: AgentState, usage_of: UsageOf, clock: Clock) -> None:
         self._state = state
         self._usage_of = usage_of
         self._clock = clock
         self._running: asyncio.Task[list[Container]] | None = None
-        # Answers that are still waited for: a slow isolator is not asked again meanwhile.
+        # Queries in progress, so that a slow isolator is not queried twice.
         self._asked: dict[str, asyncio.Task[Mapping[str, float]]] = {}
         self._sample: Callable[[Mapping[str, int]], Mapping[str, Mapping[str, float]]] = (
             processes.sample
         )
 
     async def collect(self) -> list[Container]:
-        """All containers with what they use; whoever asks meanwhile gets the same ones."""
+        """Return all containers with their usage. Concurrent callers share one result."""
         if self._running is None:
             self._running = asyncio.create_task(self._collect())
             self._running.add_done_callback(self._done)
@@ -91,14 +90,14 @@ class UsageCollector:
         numbers: dict[str, Mapping[str, float]] = {}
         for container_id, asked in list(self._asked.items()):
             if not asked.done():
-                log.warning("isolators are slow to say what is used", container=container_id)
+                log.warning("timed out reading usage from isolators", container=container_id)
                 continue
             del self._asked[container_id]
             if asked.cancelled():
                 continue
             error = asked.exception()
             if error is not None:
-                log.warning("usage is not known", container=container_id, error=error)
+                log.warning("failed to read container usage", container=container_id, error=error)
             else:
                 numbers[container_id] = asked.result()
         return numbers

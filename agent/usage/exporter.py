@@ -1,7 +1,6 @@
-"""The agent's numbers and those of its containers for Prometheus.
+"""Prometheus metrics for container resource usage.
 
-A container has its series while its processes live: there are never more than live
-containers times the numbers of each.
+Series exist only while a container is running, which bounds their cardinality.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,60}")
 
 
 def families(containers: Iterable[Container]) -> list[Metric]:
-    """One family per number, with a sample for each container that has it."""
+    """Build one metric family per statistic, with a sample for each container that has it."""
     found: dict[str, CounterMetricFamily | GaugeMetricFamily] = {}
     for container in containers:
         labels = labels_of(container)
@@ -34,7 +33,7 @@ def families(containers: Iterable[Container]) -> list[Metric]:
 
 
 def labels_of(container: Container) -> Sequence[str]:
-    """A custom executor's container is that of no one task."""
+    """Return a container's label values. The task label is empty for custom executors."""
     task = container.task_ids[0].value if _is_of_one_task(container) else ""
     framework, executor = container.framework_id.value, container.executor_id.value
     return (framework, executor, task, container.container_id.value)
@@ -52,4 +51,4 @@ def _family(name: str) -> CounterMetricFamily | GaugeMetricFamily | None:
         return GaugeMetricFamily(PREFIX + name, known.help, labels=LABELS)
     if not _NAME.fullmatch(name):
         return None
-    return GaugeMetricFamily(PREFIX + name, "As an isolator gives it", labels=LABELS)
+    return GaugeMetricFamily(PREFIX + name, "Reported by a custom isolator", labels=LABELS)

@@ -1,8 +1,7 @@
-"""What containers use by their processes, where no isolator counts for them.
+"""Fallback usage measurement from /proc, for containers that no isolator measures.
 
-One look through the machine's processes for all containers together: cheap enough to be
-done when somebody asks, and never otherwise.  What ended in between is lost, so a sum
-over processes may also shrink.
+One on-demand scan of the host's processes covers all containers. Exited processes are not counted,
+so cumulative values can decrease.
 """
 
 from __future__ import annotations
@@ -16,12 +15,12 @@ import psutil
 
 from agent.containers.os_level.processes import marked_container
 
-# What there is of every container that has a process.
+# Statistics that are available for every running container.
 BASICS: Final = frozenset({"cpu_user_seconds", "cpu_system_seconds", "memory_rss_bytes", "pids"})
 
 
 def sample(leaders: Mapping[str, int]) -> dict[str, dict[str, float]]:
-    """The usage of containers, given as the pids of their first processes, by id."""
+    """Return usage by container id, given each container's main pid."""
     found: dict[str, list[int]] = {container_id: [] for container_id in leaders}
     by_session = {pid: container_id for container_id, pid in leaders.items()}
     for pid in psutil.pids():
@@ -32,26 +31,26 @@ def sample(leaders: Mapping[str, int]) -> dict[str, dict[str, float]]:
 
 
 def _owner(pid: int, by_session: Mapping[int, str], known: Mapping[str, int]) -> str | None:
-    """By its session; of one that has left that, by the environment it was started in."""
+    """Return the container that a process belongs to, by session or else by environment."""
     try:
         container_id = by_session.get(os.getsid(pid))
     except (ProcessLookupError, PermissionError):
         return None
     if container_id is None:
-        # A probe has a marker of its own, which begins with its container's.
+        # A probe's id starts with its container's id.
         container_id = marked_container(pid).partition(".")[0]
     return container_id if container_id in known else None
 
 
 def total(pids: Iterable[int]) -> dict[str, float]:
-    """The sums over these processes; those that have just ended are passed over."""
+    """Sum the usage of the given processes, skipping any that have exited."""
     sums: dict[str, float] = dict.fromkeys((*BASICS, "memory_bytes"), 0.0)
     for pid in pids:
         with contextlib.suppress(psutil.Error):
             process = psutil.Process(pid)
             with process.oneshot():
                 times, memory_bytes = process.cpu_times(), process.memory_info().rss
-                # Theirs and that of the children that they have waited for.
+                # Include children that have been reaped.
                 sums["cpu_user_seconds"] += times.user + times.children_user
                 sums["cpu_system_seconds"] += times.system + times.children_system
                 sums["memory_rss_bytes"] += memory_bytes
@@ -65,7 +64,7 @@ def _add_io(sums: dict[str, float], process: psutil.Process) -> None:
     try:
         io = process.io_counters()
     except (psutil.Error, NotImplementedError, OSError):
-        return  # not ours to see, or a kernel that does not count
+        return  # permission denied, or no I/O accounting in this kernel
     for name, value in (
         ("io_read_bytes", io.read_bytes),
         ("io_write_bytes", io.write_bytes),

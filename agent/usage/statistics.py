@@ -1,4 +1,4 @@
-"""The numbers of a container's usage: their names, what they are, their place on the wire."""
+"""Definitions of container usage statistics and their ResourceStatistics fields."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class Kind(enum.Enum):
-    """Whether a number only grows while the container lives, or is that of a moment."""
+    """The Prometheus type of a statistic."""
 
     COUNTER = "counter"
     GAUGE = "gauge"
@@ -19,54 +19,48 @@ class Kind(enum.Enum):
 
 class Number(NamedTuple):
     kind: Kind
-    # Of ResourceStatistics.
+    # Field name in ResourceStatistics.
     field: str
     help: str
 
 
-# By their names in agent.isolation.base.Usage.
+# Keyed by the names in agent.isolation.base.Usage.
 NUMBERS: Final[Mapping[str, Number]] = {
-    "cpu_user_seconds": Number(
-        Kind.COUNTER, "cpus_user_time_secs", "Processor time outside of the kernel"
-    ),
-    "cpu_system_seconds": Number(
-        Kind.COUNTER, "cpus_system_time_secs", "Processor time in the kernel"
-    ),
-    "cpu_limit_cores": Number(Kind.GAUGE, "cpus_limit", "Cores that it cannot use more than"),
-    "cpu_periods": Number(Kind.COUNTER, "cpus_nr_periods", "Periods in which it wanted to run"),
+    "cpu_user_seconds": Number(Kind.COUNTER, "cpus_user_time_secs", "User CPU time"),
+    "cpu_system_seconds": Number(Kind.COUNTER, "cpus_system_time_secs", "System CPU time"),
+    "cpu_limit_cores": Number(Kind.GAUGE, "cpus_limit", "CPU limit in cores"),
+    "cpu_periods": Number(Kind.COUNTER, "cpus_nr_periods", "CFS periods with runnable threads"),
     "cpu_throttled_periods": Number(
-        Kind.COUNTER, "cpus_nr_throttled", "Periods in which it was stopped at its limit"
+        Kind.COUNTER, "cpus_nr_throttled", "CFS periods that were throttled"
     ),
     "cpu_throttled_seconds": Number(
-        Kind.COUNTER, "cpus_throttled_time_secs", "Time for which it was stopped at its limit"
+        Kind.COUNTER, "cpus_throttled_time_secs", "Time throttled by the CPU limit"
     ),
-    "memory_bytes": Number(Kind.GAUGE, "mem_total_bytes", "Memory that is charged to it"),
-    "memory_rss_bytes": Number(Kind.GAUGE, "mem_rss_bytes", "Memory without files behind it"),
-    "memory_cache_bytes": Number(Kind.GAUGE, "mem_cache_bytes", "Page cache charged to it"),
-    "memory_peak_bytes": Number(Kind.GAUGE, "mem_peak_bytes", "The most memory it ever had"),
-    "memory_limit_bytes": Number(Kind.GAUGE, "mem_limit_bytes", "Memory that it cannot exceed"),
-    "memory_oom_kills": Number(
-        Kind.COUNTER, "mem_oom_kills", "Processes that were killed for memory"
-    ),
-    "pids": Number(Kind.GAUGE, "processes", "Its processes"),
-    "pids_limit": Number(Kind.GAUGE, "processes_limit", "Processes that it cannot exceed"),
-    "io_read_bytes": Number(Kind.COUNTER, "io_read_bytes", "Read from disks"),
-    "io_write_bytes": Number(Kind.COUNTER, "io_write_bytes", "Written to disks"),
-    "io_reads": Number(Kind.COUNTER, "io_reads", "Reads"),
-    "io_writes": Number(Kind.COUNTER, "io_writes", "Writes"),
-    "disk_bytes": Number(Kind.GAUGE, "disk_used_bytes", "Size of its sandbox and volumes"),
-    "disk_limit_bytes": Number(Kind.GAUGE, "disk_limit_bytes", "Size that they cannot exceed"),
-    "net_rx_bytes": Number(Kind.COUNTER, "net_rx_bytes", "Received"),
-    "net_tx_bytes": Number(Kind.COUNTER, "net_tx_bytes", "Sent"),
+    "memory_bytes": Number(Kind.GAUGE, "mem_total_bytes", "Total memory usage"),
+    "memory_rss_bytes": Number(Kind.GAUGE, "mem_rss_bytes", "Anonymous memory usage"),
+    "memory_cache_bytes": Number(Kind.GAUGE, "mem_cache_bytes", "Page cache usage"),
+    "memory_peak_bytes": Number(Kind.GAUGE, "mem_peak_bytes", "Peak memory usage"),
+    "memory_limit_bytes": Number(Kind.GAUGE, "mem_limit_bytes", "Memory limit"),
+    "memory_oom_kills": Number(Kind.COUNTER, "mem_oom_kills", "Processes killed by the OOM killer"),
+    "pids": Number(Kind.GAUGE, "processes", "Number of processes"),
+    "pids_limit": Number(Kind.GAUGE, "processes_limit", "Maximum number of processes"),
+    "io_read_bytes": Number(Kind.COUNTER, "io_read_bytes", "Bytes read from disk"),
+    "io_write_bytes": Number(Kind.COUNTER, "io_write_bytes", "Bytes written to disk"),
+    "io_reads": Number(Kind.COUNTER, "io_reads", "Read operations"),
+    "io_writes": Number(Kind.COUNTER, "io_writes", "Write operations"),
+    "disk_bytes": Number(Kind.GAUGE, "disk_used_bytes", "Disk space used by the sandbox"),
+    "disk_limit_bytes": Number(Kind.GAUGE, "disk_limit_bytes", "Disk quota"),
+    "net_rx_bytes": Number(Kind.COUNTER, "net_rx_bytes", "Bytes received"),
+    "net_tx_bytes": Number(Kind.COUNTER, "net_tx_bytes", "Bytes sent"),
     "net_rx_packets": Number(Kind.COUNTER, "net_rx_packets", "Packets received"),
     "net_tx_packets": Number(Kind.COUNTER, "net_tx_packets", "Packets sent"),
-    "net_rx_dropped": Number(Kind.COUNTER, "net_rx_dropped", "Packets dropped on their way in"),
-    "net_tx_dropped": Number(Kind.COUNTER, "net_tx_dropped", "Packets dropped on their way out"),
+    "net_rx_dropped": Number(Kind.COUNTER, "net_rx_dropped", "Incoming packets dropped"),
+    "net_tx_dropped": Number(Kind.COUNTER, "net_tx_dropped", "Outgoing packets dropped"),
 }
 
-# So many numbers of isolators that are not ours are passed on.
+# Maximum number of statistics passed through from custom isolators.
 MAX_OTHER: Final = 32
-# Times and cores are fractions, all else is counted.
+# Suffixes of floating-point statistics. All others are integers.
 _FRACTIONS: Final = ("_seconds", "_cores")
 _MIB: Final = 1024 * 1024
 _UINT32: Final = frozenset(
@@ -75,7 +69,7 @@ _UINT32: Final = frozenset(
 
 
 def statistics(numbers: Mapping[str, float], at_s: float) -> pb.ResourceStatistics:
-    """The wire form.  What is no amount (NaN, infinite, below zero) is left out."""
+    """Convert usage to ResourceStatistics, skipping negative and non-finite values."""
     message = pb.ResourceStatistics(timestamp=at_s)
     for name, value in numbers.items():
         if not math.isfinite(value) or value < 0:
@@ -89,7 +83,7 @@ def statistics(numbers: Mapping[str, float], at_s: float) -> pb.ResourceStatisti
 
 
 def note_asked(message: pb.ResourceStatistics, resources: Iterable[pb.Resource]) -> None:
-    """What was asked for, beside what is used."""
+    """Add the allocated CPUs and memory to the statistics as soft limits."""
     for each in resources:
         if each.name == "cpus":
             message.cpus_soft_limit += each.scalar.value
@@ -98,8 +92,10 @@ def note_asked(message: pb.ResourceStatistics, resources: Iterable[pb.Resource])
 
 
 def as_mesos(given: pb.ResourceStatistics) -> pb.ResourceStatistics:
-    """With what Mesos has under other names, too, and where it says what was asked for: a
-    container that is held to nothing has that as its limit of memory."""
+    """Return a copy with the extra fields that Mesos clients expect.
+
+    If no memory limit is enforced, the allocated memory is reported as the limit.
+    """
     message = pb.ResourceStatistics()
     message.CopyFrom(given)
     if message.HasField("mem_rss_bytes"):
@@ -112,7 +108,7 @@ def as_mesos(given: pb.ResourceStatistics) -> pb.ResourceStatistics:
 
 
 def numbers_of(message: pb.ResourceStatistics) -> Iterator[tuple[str, float]]:
-    """The numbers that are there, by their names."""
+    """Yield (name, value) for each statistic that is set in the message."""
     for name, known in NUMBERS.items():
         if message.HasField(known.field):  # type: ignore[arg-type]
             yield name, getattr(message, known.field)

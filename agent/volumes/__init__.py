@@ -1,1 +1,1 @@
-"""Where persistent volumes are on the disk, and what becomes of those that are destroyed."""
+"""On-disk storage, linking and deletion of persistent and named volumes."""

@@ -1,4 +1,4 @@
-"""Erases destroyed volumes in a thread of its own, for as long as that takes."""
+"""Deletion of destroyed volumes' data in a background thread."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ _MAX_PROBLEMS_LOGGED: Final = 5
 
 
 class Eraser:
-    """Of one store.  Nobody waits for it: what the process does not come to, the next does."""
+    """Deletes destroyed volumes asynchronously. The next agent run finishes interrupted work."""
 
     def __init__(self, store: VolumeStore, metrics: Metrics) -> None:
         self._store = store
         self._metrics = metrics
         self._lock = threading.Lock()
-        # The generations that are to be erased; None: nothing is asked for.
+        # Generations to delete, or None if no pass is requested.
         self._asked: set[int] | None = None
         self._thread: threading.Thread | None = None
 
     def erase(self, *generations: int) -> None:
-        """What these have put aside, which are in the checkpoint; and what is left over."""
+        """Schedule deletion of these checkpointed generations and of any leftover trash."""
         with self._lock:
             self._asked = {*(self._asked or ()), *generations}
             if self._thread is None:
@@ -34,7 +34,7 @@ class Eraser:
                 self._thread.start()
 
     def join(self) -> None:
-        """Wait until nothing is asked for any more: for tests."""
+        """Wait until all scheduled deletions have finished. For tests."""
         while (thread := self._thread) is not None:
             thread.join()
 

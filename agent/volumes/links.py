@@ -1,4 +1,4 @@
-"""Persistent volumes in sandboxes: a symbolic link for each."""
+"""Symlinks that attach persistent volumes to sandboxes."""
 
 from __future__ import annotations
 
@@ -15,17 +15,16 @@ from mesos_py.errors import MesosPyError, Unavailable
 
 
 class VolumeLinks:
-    """In sandboxes beneath one work directory."""
+    """Creates and removes volume symlinks in the sandboxes of one work directory."""
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = work_dir
         self._store = VolumeStore(work_dir)
 
     def show(self, uses: Iterable[VolumeUse], place: Place) -> None:
-        """Give the volumes to whom the sandbox belongs, and link them there.
+        """Chown each volume to the sandbox's owner and link it into the sandbox. Idempotent.
 
-        A link may be there already.  Raises InvalidValue where something else is, and
-        Unavailable for a volume that is not there.
+        Raises InvalidValue if the link path is occupied, and Unavailable if a volume is missing.
         """
         for use in uses:
             self._store.give(use.key, place.uid, place.gid)
@@ -34,7 +33,7 @@ class VolumeLinks:
             link_volume(place.fd, path, target, place.uid, place.gid, field=PATH_FIELD)
 
     def show_beneath(self, uses: Iterable[VolumeUse], sandbox: tuple[str, ...]) -> None:
-        """The same in a sandbox that is there.  Raises MesosPyError."""
+        """Open an existing sandbox by path and link volumes into it. Raises MesosPyError."""
         try:
             with opened(self._work_dir) as root, closing(open_directory(root, sandbox)) as fd:
                 found = os.fstat(fd)
@@ -45,7 +44,7 @@ class VolumeLinks:
             raise Unavailable(f"the sandbox {where} cannot be opened: {error.strerror}") from None
 
     def hide_beneath(self, uses: Iterable[VolumeUse], sandbox: tuple[str, ...]) -> None:
-        """Remove their links, if they still are what was made there."""
+        """Remove the volumes' symlinks from a sandbox, unless the task has replaced them."""
         for use in uses:
             with contextlib.suppress(OSError, MesosPyError), opened(self._work_dir) as root:
                 *above, name = names_of_link(PATH_FIELD, use.container_path)

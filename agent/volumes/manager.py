@@ -1,4 +1,4 @@
-"""All that is done with volumes while the agent runs, for who carries out its decisions."""
+"""The volume services that the shell needs to run volume effects."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from agent.volumes.links import VolumeLinks
 
 
 class VolumeKeeper(NamedTuple):
-    """Of one agent."""
+    """An agent's volume linker and background eraser."""
 
     links: VolumeLinks
     eraser: Eraser

@@ -1,15 +1,14 @@
-"""The directories of persistent volumes, beneath the agent's work directory.
+"""Crash-safe storage of persistent volumes under the agent's work directory.
 
-    volumes/roles/ROLE/ID                    what is in a volume ("/" of a role is written " ")
-    volumes/.destroyed/GENERATION/ROLE/ID    of a volume that is destroyed, perhaps
-    volumes/.trash                           what is being erased
+    volumes/roles/ROLE/ID                    volume data ("/" in a role becomes " ")
+    volumes/.destroyed/GENERATION/ROLE/ID    destroyed, but possibly not yet checkpointed
+    volumes/.trash                           being deleted
 
-Neither a directory nor the checkpoint can be changed together with the other, so the
-directory comes first: whenever the agent dies, a volume that its checkpoint has has its
-directory, with all that was in it.  What was put aside by an operation that the checkpoint
-does not know of is put back at the next start.
+Directories and the checkpoint cannot be changed atomically, so directories change first. A destroy
+that was not checkpointed is rolled back at the next start. Every checkpointed volume therefore
+keeps its data across a crash.
 
-Tasks write into volumes, and the agent may be root: no link is followed.
+Tasks write to volumes and the agent may be root, so symlinks are never followed.
 """
 
 from __future__ import annotations
@@ -37,36 +36,36 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.volumes")
 
-# May be a link of the operator's to another disk.
+# The operator may make this a symlink to another disk.
 VOLUMES: Final = "volumes"
 ROLES: Final = "roles"
 DESTROYED: Final = ".destroyed"
 TRASH: Final = ".trash"
 
 _ABOVE: Final = 0o755
-# Of a volume's own directory: as of a sandbox, it is given to who uses it.
+# Mode of a volume directory, which is chowned to its user like a sandbox.
 MODE: Final = 0o750
 _MAX_NAMED: Final = 5
-# Why a directory that is there is not removed when an empty one would be.
+# rmdir errors which mean that the path is occupied.
 _IN_THE_WAY: Final = frozenset({errno.EEXIST, errno.ENOTEMPTY, errno.ENOTDIR, errno.EBUSY})
 
 
 class _Aside(NamedTuple):
-    """The directory of a volume that was destroyed, perhaps."""
+    """A volume directory in `.destroyed`."""
 
     key: VolumeKey
     generation: int
 
 
 def _parts(key: VolumeKey) -> tuple[str, ...]:
-    """Where the volume is, as names beneath the directory of all.  Raises ValueError."""
-    # No role has a blank in it.
+    """Return a volume's path components under `volumes/`. Raises ValueError."""
+    # Role names cannot contain spaces.
     role = key.role.replace("/", " ")
     return ROLES, check_part(role), check_part(key.volume_id)
 
 
 def path_of(work_dir: str, key: VolumeKey) -> str:
-    """Where the volume is.  Raises ValueError."""
+    """Return the full path of a volume. Raises ValueError."""
     return "/".join((work_dir, VOLUMES, *_parts(key)))
 
 
@@ -75,7 +74,7 @@ def _aside_parts(aside: _Aside) -> tuple[str, ...]:
 
 
 class VolumeStore:
-    """Of one work directory.  `erase` is for a worker thread, the rest for the loop."""
+    """The volume directories of a work directory. `erase` must run in a worker thread."""
 
     def __init__(self, work_dir: str) -> None:
         self._work_dir = work_dir
@@ -85,10 +84,7 @@ class VolumeStore:
         return path_of(self._work_dir, key)
 
     def give(self, key: VolumeKey, uid: int, gid: int) -> None:
-        """Its directory belongs to who uses it; what is in it stays as it is.
-
-        Raises Unavailable where it is not there.
-        """
+        """Chown a volume's top directory only. Raise Unavailable if it is missing."""
         try:
             with self._volumes() as root, closing(open_directory(root, _parts(key))) as fd:
                 found = os.fstat(fd)
@@ -99,20 +95,22 @@ class VolumeStore:
 
     @property
     def used(self) -> bool:
-        """Whether there has ever been a volume."""
+        """Whether a volume has ever been created."""
         return Path(self._work_dir, VOLUMES).exists()
 
     @contextlib.contextmanager
     def _volumes(self) -> Iterator[int]:
-        """The directory of all, opened.  Raises FileNotFoundError: there has never been one."""
+        """Open the `volumes` directory. Raises FileNotFoundError if it was never created."""
         with opened(f"{self._work_dir}/{VOLUMES}") as fd:
             yield fd
 
-    # ---- Operations (core.volumes.Directories) -------------------------------------
+    # --- VolumeStorage ---------------------------------------------------------------------------
 
     def create(self, volumes: Sequence[VolumeKey]) -> None:
-        """As `Directories` says.  An empty directory that is there already was left by an
-        agent that died before its checkpoint had the volume."""
+        """Create and fsync empty volume directories, either all or none.
+
+        An existing empty directory is left over from a crash and is replaced.
+        """
         done: list[VolumeKey] = []
         try:
             with opened(self._work_dir) as work_dir:
@@ -127,49 +125,48 @@ class VolumeStore:
             self._undo_create(done)
             if isinstance(error, Conflict):
                 raise
-            raise _unavailable("cannot be made", _next(volumes, done), error) from None
+            raise _unavailable("cannot be created", _next(volumes, done), error) from None
 
     def _create(self, made: _Above, key: VolumeKey) -> None:
         *above, name = _parts(key)
         with closing(made.opened(above)) as parent:
             try:
-                # Made anew, for it may have been given to somebody.
+                # Recreate it, because it may have been chowned.
                 os.rmdir(name, dir_fd=parent)
             except FileNotFoundError:
                 pass
             except OSError as error:
                 if error.errno not in _IN_THE_WAY:
                     raise
-                text = f"{self.path_of(key)} is there and cannot be used ({error.strerror})"
-                hint = "no volume is known for it: see to what is in it, and remove it"
+                text = f"{self.path_of(key)} already exists and cannot be used ({error.strerror})"
+                hint = "it belongs to no known volume: save any data in it and remove it"
                 raise Conflict(f"{text}; {hint}", field="volumes") from None
             os.close(new_directory(parent, name, MODE))
 
     def _undo_create(self, done: list[VolumeKey]) -> None:
         for key in done:
             *above, name = _parts(key)
-            # What stays is empty, and in nobody's way.
+            # A leftover empty directory is harmless.
             with contextlib.suppress(OSError), self._volumes() as root:
                 with closing(open_directory(root, above)) as parent:
                     os.rmdir(name, dir_fd=parent)
 
     def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
-        """As `Directories` says.  Conflict: something is mounted there or below, which is
-        more than a volume's."""
+        """Move volumes to `.destroyed`, either all or none. Raise Conflict if one has a mount."""
         self._require_unmounted(volumes)
         begun: list[_Aside] = []
         try:
             with self._volumes() as root:
                 made = _Above(root)
                 for key in volumes:
-                    # Whatever of it was done when it fails.
+                    # Record it first, so that a partial move is rolled back too.
                     begun.append(_Aside(key, generation))
                     self._put_aside(made, begun[-1])
                 made.sync()
         except OSError as error:
             self._undo_destroy(begun)
             key = begun[-1].key if begun else volumes[0]
-            raise _unavailable("cannot be put aside", key, error) from None
+            raise _unavailable("cannot be destroyed", key, error) from None
 
     def _require_unmounted(self, volumes: Sequence[VolumeKey]) -> None:
         root = f"{self._work_dir}/{VOLUMES}"
@@ -185,17 +182,17 @@ class VolumeStore:
     def _put_aside(self, made: _Above, aside: _Aside) -> None:
         *above, name = _parts(aside.key)
         with (
-            # In this order they are brought to the platter: it is there before it is gone.
+            # This is also the fsync order: the new name is durable before the old one goes.
             closing(made.opened(_aside_parts(aside)[:-1])) as target,
             closing(made.opened(above)) as source,
         ):
             try:
                 os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
             except FileNotFoundError:
-                # Somebody has done it already.
+                # Removed externally.
                 log.warning("volume was gone before it was destroyed", volume=str(aside.key))
             except PermissionError:
-                # Its own bits, or flags, do not keep a volume.
+                # Permissions or immutable flags must not prevent destruction.
                 soften(source, name)
                 os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
 
@@ -206,8 +203,8 @@ class VolumeStore:
                     if not _is_there(root, aside.key):
                         self._put_back(root, aside)
             except OSError as error:
-                # The next start puts it back.
-                log.error("volume cannot be put back", volume=str(aside.key), error=error)
+                # The next start restores it.
+                log.error("failed to restore volume", volume=str(aside.key), error=error)
 
     def _put_back(self, root: int, aside: _Aside) -> None:
         *above, name = _parts(aside.key)
@@ -215,7 +212,7 @@ class VolumeStore:
             closing(open_directory(root, _aside_parts(aside)[:-1])) as source,
             closing(_Above(root).opened(above)) as target,
         ):
-            # One that was made in its place is as little known as that it was destroyed.
+            # A replacement created after the destroy was not checkpointed either.
             with contextlib.suppress(FileNotFoundError):
                 os.rmdir(name, dir_fd=target)
             os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
@@ -225,10 +222,9 @@ class VolumeStore:
     # ---- Erasing -------------------------------------------------------------------
 
     def erase(self, generations: Collection[int]) -> list[OSError]:
-        """Erase what operations of these generations have put aside, which the checkpoint
-        knows, and what an earlier run did not come to.
+        """Delete the volumes destroyed in these checkpointed generations, and leftover trash.
 
-        What stood in the way is returned, and tried again with the next.  Raises OSError.
+        Returns the errors for entries that remain, which the next call retries. Raises OSError.
         """
         with self._erasing, contextlib.ExitStack() as stack:
             try:
@@ -239,23 +235,21 @@ class VolumeStore:
             stack.callback(trash.close)
             for fd in _present(root, (DESTROYED,)):
                 for name in map(str, generations):
-                    # One operation may have found nothing to put aside.
+                    # The operation may have had nothing to move.
                     with contextlib.suppress(FileNotFoundError):
                         trash.take(fd, name)
-            # It may have come since, and may be of the same file system.
+            # A bind mount may have been added since the volume was destroyed.
             for mount in sorted(mounted_beneath(Path(self._work_dir, VOLUMES, TRASH))):
-                return [OSError(errno.EBUSY, "is a mount, below what is to be erased", mount)]
+                return [OSError(errno.EBUSY, "is a mount point inside a destroyed volume", mount)]
             return trash.empty()
 
-    # ---- The start -----------------------------------------------------------------
+    # --- Recovery --------------------------------------------------------------------------------
 
     def recover(self, known: Collection[VolumeKey], generation: int) -> list[str]:
-        """Before anything else: see to it that the volumes of the checkpoint, and no others,
-        are in their places.
+        """Reconcile the directories with the checkpointed volumes and `generation` at start-up.
 
-        generation: what the checkpoint knows.  Returns the paths of what is there and
-        nobody's; it is left alone.  Raises InvalidValue, naming what an operator can do,
-        where a volume's directory is missing: what was in it is not given up in silence.
+        Returns the paths of unknown non-empty directories, which are left alone. Raises
+        InvalidValue if a volume's directory is missing, so that data loss is never silent.
         """
         try:
             with self._volumes() as root:
@@ -267,11 +261,11 @@ class VolumeStore:
                 return []
             raise _missing([self.path_of(key) for key in sorted(known)]) from None
         except OSError as error:
-            text = f"cannot be put in order: {error.strerror} ({error.filename or 'no name'})"
+            text = f"cannot be recovered: {error.strerror} ({error.filename or 'no name'})"
             raise InvalidValue("volumes", f"{self._work_dir}/{VOLUMES}", text) from None
 
     def _settle(self, root: int, known: Collection[VolumeKey], generation: int) -> None:
-        """Nothing is left of what was put aside, so that generations may begin anew."""
+        """Restore or trash everything in `.destroyed`, so that generation numbers can be reused."""
         for fd in _present(root, (DESTROYED,)):
             asides = sorted(_asides(fd), key=lambda each: each.generation)
             back: dict[VolumeKey, _Aside] = {}
@@ -279,19 +273,22 @@ class VolumeStore:
                 if each.key not in known:
                     continue
                 if each.generation > generation:
-                    # The earliest is what the checkpoint has: later ones were made after it.
+                    # The earliest is the checkpointed volume. Later ones were created after it.
                     back.setdefault(each.key, each)
                 elif not _is_there(root, each.key):
-                    # It could not be put back by who failed to destroy it.
+                    # The rollback of a failed destroy did not complete.
                     back[each.key] = each
             trash = Trash(root, TRASH)
             try:
-                # First, so that a start after this one does not take them for the earliest.
+                # Trash these first, so that after another crash they do not look like the earliest.
                 for each in asides:
                     if back.get(each.key) != each:
                         self._throw_away(root, trash, each)
                 for each in back.values():
-                    log.warning("volume stays: its end was not written down", volume=str(each.key))
+                    log.warning(
+                        "restoring volume whose destruction was not checkpointed",
+                        volume=str(each.key),
+                    )
                     self._put_back(root, each)
                 for name in _names(fd):
                     trash.take(fd, name)
@@ -312,7 +309,7 @@ class VolumeStore:
             raise _missing(missing)
 
     def _left_over(self, root: int, known: Collection[VolumeKey]) -> list[str]:
-        """Directories of no volume; those that are empty were left by a crash, and go."""
+        """Return the directories of unknown volumes, after removing empty ones left by a crash."""
         places = {_parts(key) for key in known}
         found: list[str] = []
         for roles in _present(root, (ROLES,)):
@@ -331,7 +328,7 @@ def _names(fd: int) -> list[str]:
 
 
 def _is_there(root: int, key: VolumeKey) -> bool:
-    """Whether the directory is there, whoever may look into it."""
+    """Return whether a volume's directory exists, even if it is unreadable."""
     *above, name = _parts(key)
     for fd in _present(root, above):
         with contextlib.suppress(FileNotFoundError):
@@ -348,7 +345,7 @@ def _is_removed(parent: int, name: str) -> bool:
 
 
 def _present(root: int, parts: Sequence[str]) -> Iterator[int]:
-    """The directory, opened, if it is one and there."""
+    """Yield the directory's descriptor once, or nothing if it does not exist."""
     try:
         fd = open_directory(root, parts)
     except (FileNotFoundError, NotADirectoryError):
@@ -358,7 +355,7 @@ def _present(root: int, parts: Sequence[str]) -> Iterator[int]:
 
 
 def _asides(fd: int) -> Iterator[_Aside]:
-    """What was put aside; what else is there is nobody's."""
+    """Yield the volumes in `.destroyed`, ignoring unrelated entries."""
     for generation in filter(str.isdigit, _names(fd)):
         for roles in _present(fd, (generation,)):
             for role in _names(roles):
@@ -368,20 +365,19 @@ def _asides(fd: int) -> Iterator[_Aside]:
 
 
 class _Above:
-    """The directories that volumes are in, of one operation: made where they are missing, and
-    each brought to the platter once, however many volumes there are."""
+    """Creates the parent directories for one operation and fsyncs each of them once."""
 
     def __init__(self, root: int) -> None:
         self._root = root
-        # In which something was made or moved; the first ones are above the others.
+        # Directories to fsync, parents first.
         self._changed: dict[tuple[str, ...], None] = {}
 
     def opened(self, parts: Sequence[str]) -> int:
-        """One of them, for something to be made or moved in it."""
+        """Open or create a directory, and mark it and its ancestors for fsync."""
         fd = os.dup(self._root)
         for depth, part in enumerate(parts):
             try:
-                # Also where it is there: a crash has left it perhaps before it was written.
+                # Even an existing directory may not have been fsynced before a crash.
                 self._changed[tuple(parts[:depth])] = None
                 with contextlib.suppress(FileExistsError):
                     os.close(new_directory(fd, part, _ABOVE))
@@ -393,21 +389,21 @@ class _Above:
         return fd
 
     def sync(self) -> None:
-        """What was done is there whatever becomes of the machine."""
+        """Fsync all marked directories."""
         for parts in self._changed:
             with closing(open_directory(self._root, parts)) as fd:
                 os.fsync(fd)
 
 
 def _next(volumes: Sequence[VolumeKey], done: Sequence[object]) -> VolumeKey:
-    """Of which volume something went wrong; the last one if it was of all."""
+    """Return the volume that failed, or the last one if the final fsync did."""
     return volumes[min(len(done), len(volumes) - 1)]
 
 
 def _make(parent: int, name: str) -> None:
     with contextlib.suppress(FileExistsError):
         os.close(new_directory(parent, name, _ABOVE))
-    # Also of one that a crash has left perhaps before it was on the platter.
+    # Even an existing directory may not have been fsynced before a crash.
     os.fsync(parent)
 
 
@@ -420,8 +416,8 @@ def _missing(places: list[str]) -> InvalidValue:
     if len(places) > _MAX_NAMED:
         shown += f" and {len(places) - _MAX_NAMED} more"
     text = (
-        f"must be there, for tasks may have kept something in it: {shown}; mount or restore what"
-        " is missing, or make an empty directory there to go on without what was in it"
+        f"these directories may have held task data: {shown}; mount or restore them, or create an "
+        "empty directory for each to continue without the data"
     )
     return InvalidValue("volumes", f"{len(places)} missing", text)
 

@@ -1,1 +1,1 @@
-"""What the agent answers by HTTP: executors, sandboxes, metrics."""
+"""The agent's HTTP endpoints for executors, operators, sandbox files and metrics."""

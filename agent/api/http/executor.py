@@ -1,8 +1,7 @@
-"""`/api/v1/executor`: the way in for executors that were written for Apache Mesos.
+"""The Mesos v1 executor HTTP API (`/api/v1/executor`).
 
-An executor subscribes with one request, whose answer is its stream of events, and makes
-its other calls with requests of their own.  What becomes of them is the core's business,
-as for executors that come over gRPC.
+The response to SUBSCRIBE is the executor's event stream. Every other call is a separate request.
+The core handles these calls in the same way as gRPC calls.
 """
 
 from __future__ import annotations
@@ -34,27 +33,27 @@ Event = executor_pb2.Event
 
 
 class ExecutorApi:
-    """Answers requests of executors; before `open` there is nobody to ask."""
+    """Handler for executor requests. Responds with 503 until `open` is called."""
 
     def __init__(self, server: HttpServer, heartbeat_s: float, *, echoed: bool = False) -> None:
-        """`echoed`: a heartbeat follows each event."""
+        """Create the handler. If `echoed` is set, a heartbeat is sent after every event."""
         self._server = server
         self._heartbeat_s = heartbeat_s
         self._echoed = echoed
         self._streams: ExecutorStreams | None = None
 
     def open(self, streams: ExecutorStreams) -> None:
-        """The agent knows what ran before: executors are welcome."""
+        """Start accepting executors, once recovery has finished."""
         self._streams = streams
 
     def close(self) -> None:
-        """The agent goes: end the streams."""
+        """Close all event streams and stop accepting requests."""
         if self._streams is not None:
-            self._streams.close("the agent ends")
+            self._streams.close("the agent is shutting down")
             self._streams = None
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        """The order of the checks is that of Mesos.  Raises MesosPyError."""
+        """Handle one call, validating it in the same order as Mesos. Raises MesosPyError."""
         self._opened()
         if request.method != "POST":
             raise not_allowed(request.method, "POST")
@@ -76,8 +75,8 @@ class ExecutorApi:
         return self._streams
 
     def _of_one(self, key: ExecutorKey, *, subscribing: bool) -> ExecutorStreams:
-        """Raises HttpRefusal unless the executor is there."""
-        # Asked again: the agent may have begun to go while the body came.
+        """Return the stream registry, or raise HttpRefusal if the executor may not call."""
+        # Check again: shutdown may have begun while the body was being read.
         streams = self._opened()
         standing = streams.events.executor_standing(key)
         if standing is Standing.SUBSCRIBED or (subscribing and standing is Standing.SILENT):
@@ -93,7 +92,7 @@ class ExecutorApi:
         elif call.type == Call.MESSAGE:
             streams.events.executor_message(key, call.message.data)
         else:
-            raise HttpRefusal(501, f"type: {Call.Type.Name(call.type)}: there is no such call")
+            raise HttpRefusal(501, f"type: {Call.Type.Name(call.type)}: unsupported call")
         streams.events.executors_told()
 
     async def _subscribe(
@@ -127,10 +126,10 @@ def _refused(reason: str) -> HttpRefusal:
 
 
 class _HttpStream:
-    """An executor's stream: what is put in goes out as records of its kind of body."""
+    """An executor event stream, encoded as RecordIO in the negotiated media type."""
 
     def __init__(self, request: web.Request, media: Media, echo: bytes) -> None:
-        """`echo`: the record that follows each; empty: none."""
+        """Create the stream. If not empty, `echo` is a record to send after every event."""
         cut = cutter(request)
         self.records: Outbox[bytes] = Outbox(on_overflow=lambda _: cut())
         self._media = media
@@ -148,7 +147,7 @@ class _HttpStream:
 
 
 def as_mesos(event: Event) -> Event:
-    """The event as its receiver reads it: an agent of Mesos has one port, that of HTTP."""
+    """Adapt an event for Mesos executors, which expect `AgentInfo.port` to be the HTTP port."""
     if event.type != Event.SUBSCRIBED:
         return event
     told = Event()

@@ -1,4 +1,4 @@
-"""`/files/browse`, `/files/read`, `/files/download` and `/files/debug`, as Mesos has them."""
+"""The Mesos endpoints `/files/browse`, `/files/read`, `/files/download` and `/files/debug`."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ _NS: Final = 10**9
 
 
 class FilesEndpoints:
-    """Answers any method, as Mesos does; from `open` on."""
+    """Handlers for the `/files/*` routes. As in Mesos, they accept any HTTP method."""
 
     def __init__(self) -> None:
         self._open: tuple[VirtualFiles, AgentState] | None = None
 
     def open(self, files: VirtualFiles, state: AgentState) -> None:
-        """The agent knows what it has."""
+        """Start serving requests, once recovery has finished."""
         self._open = (files, state)
 
     def add_to(self, routes: Routes) -> None:
-        """Have them answered."""
+        """Register the `/files/*` routes."""
         routes.add("/files/browse", self.browse)
         routes.add("/files/read", self.read)
         routes.add("/files/download", self.download)
@@ -44,7 +44,7 @@ class FilesEndpoints:
         return json_answer(request, [_shape(each) for each in found])
 
     async def read(self, request: web.Request) -> web.StreamResponse:
-        """Without an offset, or with -1, the size of the file in its place and no data."""
+        """Return part of a file, or only its size if `offset` is absent or -1."""
         callback_of(request.query)
         path = path_of(request)
         offset, length = number_of(request, "offset"), number_of(request, "length")

@@ -1,4 +1,4 @@
-"""The agent's flags for HTTP."""
+"""Flags for the agent's HTTP server."""
 
 from __future__ import annotations
 
@@ -12,58 +12,64 @@ from mesos_py.http.server import Limits
 
 @dataclass(frozen=True)
 class HttpFlags:
-    """Inherited by `AgentFlags`."""
+    """HTTP server flags, inherited by `AgentFlags`."""
 
     http_port: int = flag(
         5051,
         kind=flags.port_number,
-        help="Port for HTTP: executors written for Mesos, sandboxes and published data, metrics;"
-        " 0 picks one, and keeps it over restarts while it is free",
+        help=(
+            "HTTP port for the Mesos APIs, sandbox files and metrics; 0 picks a free port "
+            "and reuses it after a restart if possible"
+        ),
     )
     advertise_http_port: int | None = flag(
-        None, kind=flags.port_number, help="HTTP port that others are told (default: http-port)"
+        None,
+        kind=flags.port_number,
+        help="HTTP port to advertise to other hosts (default: http-port)",
     )
     http_max_body_bytes: int = flag(
         32 * 1024 * 1024,
         kind=flags.size_bytes,
         check=at_least(1024),
-        help="No request over HTTP may be larger",
+        help="Maximum size of an HTTP request body",
     )
     http_max_connections: int = flag(
         10_000,
         kind=flags.integer,
         check=at_least(1),
-        help="When so many clients are connected over HTTP, the longest idle makes room",
+        help="Maximum number of HTTP connections; at the limit, the longest-idle one is closed",
     )
     http_heartbeat_after_event: bool = flag(
         False,
         kind=flags.boolean,
-        help="Send a heartbeat right after each event to executors that come over HTTP, for"
-        " those that see a record only when the next one has come",
+        help=(
+            "Send HTTP executors a heartbeat after every event, for clients that only "
+            "process a record when the next one arrives"
+        ),
     )
     http_heartbeat_interval_s: float = flag(
         30.0,
         kind=flags.duration_s,
         check=at_least(0.01),
-        help="How often a stream of what a container writes has a heartbeat",
+        help="Interval between heartbeats on container output streams",
     )
     executor_heartbeat_interval_s: float = flag(
         1800.0,
         kind=flags.duration_s,
         check=at_least(0.01),
-        help="How often executors that have subscribed over HTTP are sent a heartbeat",
+        help="Interval between heartbeats sent to HTTP executors",
     )
 
     def http_limits(self) -> Limits:
-        """What the server takes from its clients."""
+        """Return the body size and connection limits for the HTTP server."""
         return Limits(body_bytes=self.http_max_body_bytes, connections=self.http_max_connections)
 
 
 def executor_ip(ip: str, advertised: str | None) -> str:
-    """The address by which executors on this machine reach an agent that listens on `ip`.
+    """Return the address at which local executors reach an agent listening on `ip`.
 
-    One that listens on all addresses is reached by the one that others are told, also from
-    a network of the executor's own; without that, on the loopback.
+    For a wildcard `ip`, prefer the advertised address, which also works from another network
+    namespace. Fall back to loopback.
     """
     listening = ipaddress.ip_address(ip)
     if not listening.is_unspecified:

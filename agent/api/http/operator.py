@@ -1,6 +1,6 @@
-"""POST /api/v1: the operator API of Mesos' agents, answered by AgentOperator.
+"""The Mesos v1 agent operator API (`POST /api/v1`), backed by AgentOperator.
 
-The order of the checks, and which status each gives, are those of Mesos.
+The order of validation and the status codes match Mesos.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from mesos_py.version import MESOS_VERSION
 
 PATH: Final = "/api/v1"
 
-# Calls whose own member may be absent although they have one.
+# Calls whose payload field is optional.
 _OPTIONAL: Final = frozenset({"get_containers", "prune_images"})
-# Of these Mesos writes each list, also an empty one.
+# Responses in which Mesos serializes empty lists too.
 _IN_FULL: Final = frozenset(
     {
         Response.GET_STATE,
@@ -39,14 +39,12 @@ _IN_FULL: Final = frozenset(
         Response.GET_TASKS,
     }
 )
-# Answers without a body.
+# Responses without a body.
 _STATUSES: Final[dict[int, int]] = {Response.DONE: 200, Response.DONE_BEFORE: 202}
-_NO_STANDALONE: Final = (
-    "this agent launches containers within those of tasks and executors only (give a parent)"
-)
+_NO_STANDALONE: Final = "standalone containers are not supported (set a parent container)"
 _NO_PROVIDERS: Final = "this agent has no resource providers"
 _NOT_THERE: Final = {
-    Call.UNKNOWN: "is no call",
+    Call.UNKNOWN: "is not a valid call",
     Call.ADD_RESOURCE_PROVIDER_CONFIG: _NO_PROVIDERS,
     Call.UPDATE_RESOURCE_PROVIDER_CONFIG: _NO_PROVIDERS,
     Call.REMOVE_RESOURCE_PROVIDER_CONFIG: _NO_PROVIDERS,
@@ -56,28 +54,28 @@ _NOT_THERE: Final = {
 
 class _Asked(NamedTuple):
     call: Call
-    # What follows if it was the first record of a stream.
+    # The remaining records of a streaming request.
     rest: Records | None
 
 
 class OperatorApi:
-    """Answers requests; before `open` there is nobody to ask."""
+    """Handler for operator requests. Responds with 503 until `open` is called."""
 
     def __init__(
         self, server: HttpServer, heartbeat_s: float = 30.0, slice_s: float = SLICE_S
     ) -> None:
-        """`heartbeat_s`: between the heartbeats of a stream."""
+        """Create the handler. `heartbeat_s` is the heartbeat interval of streaming responses."""
         self._server = server
         self._heartbeat_s = heartbeat_s
         self._slice_s = slice_s
         self._operator: AgentOperator | None = None
 
     def open(self, operator: AgentOperator) -> None:
-        """The agent knows what it has."""
+        """Start serving requests, once recovery has finished."""
         self._operator = operator
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        """Raises MesosPyError."""
+        """Validate and execute one operator call. Raises MesosPyError."""
         operator = self._operator
         if operator is None:
             raise Unavailable("Agent has not finished recovery")
@@ -88,7 +86,7 @@ class OperatorApi:
         check(call)
         if (asked.rest is not None) is not (call.type == Call.ATTACH_CONTAINER_INPUT):
             name, given = Call.Type.Name(call.type), request.headers.get("Content-Type")
-            raise HttpRefusal(415, f"Content-Type: {given!r}: is not how {name} comes")
+            raise HttpRefusal(415, f"Content-Type: {given!r}: is not supported for {name}")
         if call.type in STREAMED:
             return await self._sessions_of(operator).answer(request, call, asked.rest)
         media = _wanted(request, call)
@@ -100,7 +98,7 @@ class OperatorApi:
         return web.Response(body=body, content_type=media.value)
 
     async def _asked(self, request: web.Request) -> _Asked:
-        """The call of a request.  Raises MesosPyError."""
+        """Decode the call from the request body or its first record. Raises MesosPyError."""
         headers = request.headers
         if headers.get("Content-Type") != RECORDIO:
             media = content_media(headers)
@@ -111,7 +109,7 @@ class OperatorApi:
         async with within_time():
             first = await records.next()
         if first is None:
-            raise InvalidValue("body", "", "ended before there was a record")
+            raise InvalidValue("body", "", "ended before the first record")
         return _Asked(first, records)
 
     def _sessions_of(self, operator: AgentOperator) -> Sessions:
@@ -119,26 +117,26 @@ class OperatorApi:
 
 
 def check(call: Call) -> None:
-    """Raises InvalidValue naming what a call lacks."""
-    # A number that is no type of ours is none for a proto2 peer either.
+    """Raise InvalidValue if the call lacks a required field or has an invalid container id."""
+    # As in proto2, an unknown enum value counts as unset.
     if not call.HasField("type") or call.type not in Call.Type.values():
-        raise InvalidValue("type", "", "must be there, and one of the types of calls")
+        raise InvalidValue("type", "", "is required and must be a known call type")
     member = Call.Type.Name(call.type).lower()
     if member not in Call.DESCRIPTOR.fields_by_name or member in _OPTIONAL:
         return
     if not call.HasField(member):  # type: ignore[arg-type]
-        raise InvalidValue(member, "", "must be there")
+        raise InvalidValue(member, "", "is required")
     body = getattr(call, member)
     if call.type == Call.ATTACH_CONTAINER_INPUT and not _names_container(body):
         return
     if "container_id" in body.DESCRIPTOR.fields_by_name:
         _check_container(f"{member}.container_id", body.container_id)
         if "nested" in member and not body.container_id.HasField("parent"):
-            raise InvalidValue(f"{member}.container_id.parent", "", "must be there")
+            raise InvalidValue(f"{member}.container_id.parent", "", "is required")
 
 
 def _names_container(asked: Call.AttachContainerInput) -> bool:
-    """Raises InvalidValue unless it has what its type says."""
+    """Return whether an input record carries a container id. Raise InvalidValue if malformed."""
     kinds = {
         Call.AttachContainerInput.CONTAINER_ID: "container_id",
         Call.AttachContainerInput.PROCESS_IO: "process_io",
@@ -147,7 +145,7 @@ def _names_container(asked: Call.AttachContainerInput) -> bool:
     if member is None:
         raise InvalidValue("attach_container_input.type", "", "must be CONTAINER_ID or PROCESS_IO")
     if not asked.HasField(member):  # type: ignore[arg-type]
-        raise InvalidValue(f"attach_container_input.{member}", "", "must be there")
+        raise InvalidValue(f"attach_container_input.{member}", "", "is required")
     return member == "container_id"
 
 
@@ -158,13 +156,13 @@ def _check_container(field: str, given: pb.ContainerID) -> None:
 
 
 def _wanted(request: web.Request, call: Call) -> Media:
-    """How to write the answer.  Raises HttpRefusal 406."""
+    """Negotiate the media type of the response. Raises HttpRefusal (406)."""
     accept = request.headers.get("Accept")
     if accept is not None and accept.strip() == RECORDIO:
         name = Call.Type.Name(call.type)
-        raise HttpRefusal(406, f"Accept: the answer to {name} is no stream")
+        raise HttpRefusal(406, f"Accept: {name} does not have a streaming response")
     if "Message-Accept" in request.headers:
-        raise HttpRefusal(406, "Message-Accept: is for answers that are streams")
+        raise HttpRefusal(406, "Message-Accept: is only valid for streaming responses")
     return accepted_media(request.headers)
 
 
@@ -178,15 +176,15 @@ def _refuse_what_is_not_there(call: Call) -> None:
         raise HttpRefusal(501, f"type: {Call.Type.Name(call.type)}: {why}")
 
 
-# ---- Answers ----------------------------------------------------------------------------
+# --- Responses -----------------------------------------------------------------------------------
 
 
 async def written(response: Response, media: Media, slice_s: float = SLICE_S) -> bytes:
-    """An answer as a body, as Mesos would write it."""
+    """Serialize a response in the same form as Mesos."""
     if response.type == Response.GET_CONTAINERS:
         response = _with_mesos_names(response)
     elif response.type == Response.GET_VERSION:
-        # By this clients of Mesos see what they can ask for.
+        # Mesos clients use the version for feature detection.
         response.get_version.version_info.version = MESOS_VERSION
     if media is not Media.JSON or response.type not in _IN_FULL:
         return media.dumps(response)
@@ -196,7 +194,7 @@ async def written(response: Response, media: Media, slice_s: float = SLICE_S) ->
 
 
 async def _in_full(message: Message, slice_s: float) -> str:
-    """An object of lists, or of objects of lists."""
+    """Serialize a message of (possibly nested) repeated fields to JSON, keeping empty lists."""
     members: list[str] = []
     for field in message.DESCRIPTOR.fields:
         if field.number >= OURS:
@@ -211,7 +209,7 @@ async def _in_full(message: Message, slice_s: float) -> str:
 
 
 def _with_mesos_names(given: Response) -> Response:
-    # What was measured is shared with others who have asked.
+    # Copy first, because concurrent requests share the statistics.
     response = Response()
     response.CopyFrom(given)
     for each in response.get_containers.containers:

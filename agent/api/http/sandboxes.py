@@ -1,9 +1,8 @@
-"""`/files`: sandboxes to look into, to download from and to follow.
+"""The `/files` endpoint, which lists, downloads and follows sandbox files.
 
-It serves what is on the disk, so data that a task has put there outlives it, its executor
-and the agent's run; what is in a directory named "published" longest (see the collector).
-Tasks own their sandboxes and may plant there what they like: files are opened name by
-name beneath the sandbox and no link is followed.
+Files are served from disk, so they stay available after the task exits or the agent restarts. The
+garbage collector keeps the `published` directory longest. Sandbox contents are untrusted: paths are
+opened one component at a time and symlinks are not followed.
 """
 
 from __future__ import annotations
@@ -37,9 +36,9 @@ log = logs.get("agent.http")
 
 CHUNK_BYTES: Final = 256 * 1024
 MAX_ENTRIES: Final = 10_000
-# Each has some descriptors of this process.
+# Each follower holds several file descriptors.
 MAX_FOLLOWERS: Final = 500
-# A follower looks again after this long even if it was told of no change.
+# Poll interval for followed files, in case inotify reports no change.
 LOOK_AGAIN_S: Final = 1.0
 _STATUS: Final[dict[type[MesosPyError], int]] = {InvalidValue: 400, NotFound: 404, Refused: 403}
 _KINDS: Final = {
@@ -47,7 +46,7 @@ _KINDS: Final = {
     stat.S_IFDIR: "directory",
     stat.S_IFLNK: "link",
 }
-# What tasks write is theirs: no browser may take it for a page of ours.
+# Task files are untrusted, so browsers must not run them in the agent's origin.
 _HEADERS: Final = {
     "X-Content-Type-Options": "nosniff",
     "Content-Security-Policy": "sandbox",
@@ -56,31 +55,31 @@ _HEADERS: Final = {
 
 
 class _Gone(NotFound):
-    """It was there, and was removed."""
+    """The sandbox has been garbage collected."""
 
 
 class InTheWay(Refused):
-    """What is no directory of the sandbox, and no file that is served, stands on the path."""
+    """A path cannot be opened because a component is a symlink or has the wrong file type."""
 
     def __init__(self, message: str, mode: int, *, last: bool) -> None:
-        """`mode`: of what stands there; `last`: it is what the path names."""
+        """Record the offending component's `mode` and whether it is the `last` in the path."""
         super().__init__(message)
         self.is_link = stat.S_ISLNK(mode)
         self.last = last
 
     def __reduce__(self) -> tuple[object, ...]:
-        # Its kind is not known elsewhere.
+        # Pickle as the base class, because other processes do not know this one.
         return (Refused, (self.message,))
 
 
 class Opened(NamedTuple):
-    """A file or a directory of a sandbox, to be closed."""
+    """An open sandbox file or directory. The caller must close it."""
 
     # The container's id.
     run: str
     fd: int
     status: os.stat_result
-    # For a file that is to be followed.
+    # Set if the file was opened for following.
     log: LogFile | None = None
 
     @property
@@ -112,28 +111,28 @@ class SandboxFiles:
         self._is_live = is_live
         self._removals = removals
         self._answers = metrics.counter(
-            "http_answers_total", "Answers of the file server, by status", ("status",)
+            "http_answers_total", "File server responses, by status code", ("status",)
         )
         self._followers: dict[str, set[asyncio.Event]] = {}
         self._following = 0
         self._closing = False
 
     def close(self) -> None:
-        """Followers stop at the end of what there is."""
+        """Make all followers stop at end of file."""
         self._closing = True
         for waiting in self._followers.values():
             for changed in waiting:
                 changed.set()
 
     def ended(self, parts: tuple[str, ...]) -> None:
-        """The container with this sandbox has ended: followers stop at the end."""
+        """Wake the followers of an exited container's sandbox, so they stop at end of file."""
         for changed in self._followers.get(parts[-1], ()):
             changed.set()
 
-    # ---- Answering ----------------------------------------------------------------
+    # --- Request handling ------------------------------------------------------------------------
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        """What GET and HEAD of a path below /files give."""
+        """Handle a GET or HEAD request for a path under `/files`."""
         if request.method not in ("GET", "HEAD"):
             raise not_allowed(request.method, "GET", "HEAD")
         try:
@@ -142,7 +141,7 @@ class SandboxFiles:
             status = 410 if isinstance(error, _Gone) else _status(error)
             answer = _refusal(status, error.code, error.message)
         except OSError as error:
-            log.error("a sandbox cannot be read", error=error)
+            log.error("failed to read sandbox", error=error)
             answer = _refusal(503, "unreadable", f"cannot be read: {error.strerror}")
         self._answers.labels(str(answer.status)).inc()
         return answer
@@ -162,7 +161,7 @@ class SandboxFiles:
             if found.log is None:
                 return await send(request, found, offset, headers)
             if self._following >= MAX_FOLLOWERS:
-                return _refusal(503, "unavailable", f"{MAX_FOLLOWERS} others are following")
+                return _refusal(503, "unavailable", f"limit of {MAX_FOLLOWERS} followers reached")
             self._following += 1
             try:
                 return await self._follow(request, found.run, found.log, offset, headers)
@@ -181,10 +180,10 @@ class SandboxFiles:
         self._followers.setdefault(run, set()).add(changed)
         try:
             with contextlib.ExitStack() as stack:
-                # Without a watch it only looks again less often.
+                # Fall back to polling if inotify watches are exhausted.
                 with contextlib.suppress(OSError):
                     stack.enter_context(Changes(changed)).watch(file.fd)
-                with contextlib.suppress(ConnectionError):  # the client has gone
+                with contextlib.suppress(ConnectionError):  # the client disconnected
                     async for data in self._growing(run, file, offset, changed):
                         await answer.write(data)
         finally:
@@ -197,15 +196,15 @@ class SandboxFiles:
         self, run: str, file: LogFile, offset: int, changed: asyncio.Event
     ) -> AsyncIterator[bytes]:
         first, cut, end = await asyncio.to_thread(file.bounds)
-        # As of the file that a plain GET gives; its end may reach into rotated parts.
+        # Offsets refer to the current file, but negative ones may reach into rotated files.
         at = cut + offset if offset >= 0 else max(first, end + offset)
         while True:
             changed.clear()
-            # Asked before reading: what was written before the end is read.
+            # Check before reading, so that the container's final output is not missed.
             ended = self._closing or not self._is_live(run)
             _, cut, end = await asyncio.to_thread(file.bounds)
             if end < at:
-                at = cut  # it was cut off, and grows again from its start
+                at = cut  # the file was truncated
             while at < end:
                 at, data = await asyncio.to_thread(file.read, at, CHUNK_BYTES)
                 if not data:
@@ -218,10 +217,10 @@ class SandboxFiles:
                 async with asyncio.timeout(LOOK_AGAIN_S):
                     await changed.wait()
 
-    # ---- Opening: in a thread -------------------------------------------------------
+    # --- Opening files (blocking) ----------------------------------------------------------------
 
     def open(self, location: Location, follow: bool = False) -> Opened:
-        """What is asked for.  Raises MesosPyError and OSError."""
+        """Open the file or directory at `location`. Raises MesosPyError or OSError."""
         above = (
             *("agents", self._agent_id(), "frameworks", location.framework_id),
             *("executors", location.executor_id, "runs"),
@@ -260,7 +259,7 @@ def _run(runs: int, location: Location) -> str:
 def _opened(
     directory: int, run: str, parts: list[str], cuts: Callable[[str, int], Cuts] | None
 ) -> Opened:
-    """With `cuts`: a file to be followed."""
+    """Open a path under `directory`. If `cuts` is given, open it as a log to follow."""
     path = "/".join(parts)
     try:
         try:
@@ -275,13 +274,13 @@ def _opened(
     except OSError as error:
         message = f"{path!r} cannot be read: {error.strerror}"
         if error.errno in (errno.ELOOP, errno.ENOTDIR):
-            message = f"{path!r} is or passes a link or a file; links are not followed"
+            message = f"{path!r} contains a symlink or a non-directory; links are not followed"
         raise _refused(message, directory, parts) from None
     return Opened(run, fd, os.fstat(fd))
 
 
 def _refused(message: str, directory: int, parts: list[str]) -> Refused:
-    """The error for a path that cannot be opened, with what stands in the way if it is found."""
+    """Build the error for an unopenable path, identifying the offending component if possible."""
     with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
         above = directory
         for index, part in enumerate(parts):
@@ -294,7 +293,7 @@ def _refused(message: str, directory: int, parts: list[str]) -> Refused:
 
 
 def _listing(fd: int) -> dict[str, object]:
-    """What is in a directory, in order of names."""
+    """List a directory, sorted by name and limited to MAX_ENTRIES."""
     with os.scandir(fd) as entries:
         names = heapq.nsmallest(MAX_ENTRIES + 1, (entry.name for entry in entries))
     return {"entries": list(_rows(fd, names[:MAX_ENTRIES])), "more": len(names) > MAX_ENTRIES}
@@ -305,9 +304,9 @@ def _rows(fd: int, names: list[str]) -> Iterator[dict[str, object]]:
         try:
             found = os.stat(name, dir_fd=fd, follow_symlinks=False)
         except OSError:
-            continue  # it has just gone
+            continue  # deleted since the scan
         yield {
-            # JSON has no bytes: what is no text is shown, not usable.
+            # JSON cannot hold bytes, so names that are not UTF-8 are for display only.
             "name": os.fsencode(name).decode("utf-8", "replace"),
             "kind": _KINDS.get(stat.S_IFMT(found.st_mode), "other"),
             "size": found.st_size,
@@ -322,7 +321,7 @@ def _rows(fd: int, names: list[str]) -> Iterator[dict[str, object]]:
 async def send(
     request: web.Request, opened: Opened, offset: int, headers: dict[str, str]
 ) -> web.StreamResponse:
-    """A file, or the part of it that Range (or `offset`) asks for, by sendfile."""
+    """Send a file with sendfile, honouring the Range header or `offset`."""
     size = opened.status.st_size
     start, end, status = _start(size, offset), size, 200
     if (
@@ -348,13 +347,13 @@ async def send(
         return answer
     transport = request.transport
     with (
-        contextlib.suppress(ConnectionError),  # the client has gone
+        contextlib.suppress(ConnectionError),  # the client disconnected
         os.fdopen(os.dup(opened.fd), "rb") as file,
     ):
         if transport is not None:
             sent = await asyncio.get_running_loop().sendfile(transport, file, start, count)
             if sent < count:
-                # It was cut off meanwhile; the client must not wait for the rest.
+                # The file was truncated. Abort so the client does not wait for the rest.
                 transport.abort()
     return answer
 
@@ -364,13 +363,13 @@ def _start(size: int, offset: int) -> int:
 
 
 def _unsatisfiable(size: int) -> web.Response:
-    answer = _refusal(416, "invalid-value", "Range: nothing of the file is in it")
+    answer = _refusal(416, "invalid-value", "Range: cannot be satisfied")
     answer.headers["Content-Range"] = f"bytes */{size}"
     return answer
 
 
 def file_headers(name: str, status: os.stat_result, *, download: bool) -> dict[str, str]:
-    """Of an answer with a file of that name."""
+    """Build the response headers for a file."""
     headers = {
         **_HEADERS,
         "Accept-Ranges": "bytes",
@@ -387,7 +386,7 @@ def file_headers(name: str, status: os.stat_result, *, download: bool) -> dict[s
 
 
 def _type(name: str) -> str:
-    """Logs can be looked at; nothing else is guessed."""
+    """Return the content type: plain text for logs and text files, otherwise binary."""
     if name in (sandbox.STDOUT, sandbox.STDERR) or name.endswith((".txt", ".log")):
         return "text/plain; charset=utf-8"
     return "application/octet-stream"

@@ -1,4 +1,4 @@
-"""The agent's one HTTP server: who answers which path, and where it listens."""
+"""The agent's HTTP server and its routing table."""
 
 from __future__ import annotations
 
@@ -26,13 +26,16 @@ from mesos_py.telemetry.prometheus import Render
 
 log = logs.get("agent.http")
 
-# What Mesos calls this part of an agent; its routes are found below that, too.
+# The agent's libprocess id in Mesos. Routes are also served under this prefix.
 PROCESS: Final = "slave(1)"
 
 
 class AgentHttp:
-    """Listens before there is an agent to ask, since tasks are told the port; what is not
-    there yet is refused."""
+    """The agent's HTTP server.
+
+    It binds before the core is created, because the port goes into task environments. Endpoints
+    that need the core respond with 503 until they are opened.
+    """
 
     def __init__(self, work_dir: Path, files: SandboxFiles, flags: HttpFlags) -> None:
         self._port_file = work_dir / "sandboxes" / "http-port"
@@ -44,7 +47,7 @@ class AgentHttp:
             flags.executor_heartbeat_interval_s,
             echoed=flags.http_heartbeat_after_event,
         )
-        # What /metrics answers, once the agent is up.
+        # Renders /metrics. Set once the agent has started.
         self.metrics: Render | None = None
         self.operator = OperatorApi(self._server, flags.http_heartbeat_interval_s)
         self.older = OlderEndpoints(mesos_compat.as_texts(flags))
@@ -63,20 +66,23 @@ class AgentHttp:
         return self._server.port
 
     async def serve(self, ip: str, port: int) -> None:
-        """Serve; with port 0 at the port of the agent's earlier run if that is free, since
-        executors and tasks were told its address.  Raises PortInUse."""
+        """Start listening. Raises PortInUse.
+
+        Port 0 reuses the previous run's port if it is free, because running executors and tasks
+        still have that address.
+        """
         if port == 0 and (earlier := self._earlier_port()):
             try:
                 await self._server.start(ip, earlier)
             except PortInUse:
-                log.info("another port for HTTP: the earlier one is taken", earlier=earlier)
+                log.info("previous http port is in use; picking another", earlier=earlier)
             else:
                 return
         await self._server.start(ip, port)
         try:
             write_atomically(self._port_file, f"{self.port}\n")
         except OSError as error:
-            log.warning("port for HTTP cannot be written down", error=error)
+            log.warning("failed to save the http port", error=error)
 
     async def close(self) -> None:
         self.sandboxes.close()
@@ -84,14 +90,20 @@ class AgentHttp:
         await self._server.close()
 
     def count(self, metrics: Metrics) -> None:
-        """Show in `metrics` what was answered, and what was not."""
+        """Register the server's request and connection counters in `metrics`."""
         server = self._server
         counts: dict[str, tuple[str, Callable[[], float]]] = {
-            "requests": ("Requests that were answered", lambda: sum(server.answered.values())),
-            "requests_refused": ("Those with a status from 400 on", self._refused),
-            "requests_failed": ("Those that a fault of ours ended", lambda: server.failures),
-            "unreadable": ("What is no request, or not its body", lambda: server.unreadable),
-            "crowded_out": ("Connections that made or got no room", lambda: server.crowded_out),
+            "requests": ("HTTP requests handled", lambda: sum(server.answered.values())),
+            "requests_refused": ("HTTP responses with status 400 or higher", self._refused),
+            "requests_failed": (
+                "HTTP requests that hit an internal error",
+                lambda: server.failures,
+            ),
+            "unreadable": ("Malformed HTTP requests or bodies", lambda: server.unreadable),
+            "crowded_out": (
+                "Connections dropped at the connection limit",
+                lambda: server.crowded_out,
+            ),
         }
         for name, (text, read) in counts.items():
             metrics.watch(f"http_{name}", text, read)

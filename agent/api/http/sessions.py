@@ -1,4 +1,4 @@
-"""Calls of the operator API that are streams: what comes out of a session, and what goes in."""
+"""Streaming operator calls that carry the input and output of nested container sessions."""
 
 from __future__ import annotations
 
@@ -37,28 +37,29 @@ STREAMED: Final = frozenset(
     }
 )
 MAX_INPUT_BYTES: Final = 4 * 1024 * 1024
-# What is kept for one who looks on and reads slowly.
+# Output buffer limit for a slow ATTACH_CONTAINER_OUTPUT client.
 MAX_BEHIND_BYTES: Final = 1024 * 1024
-# For so long a session's own client may take nothing; its process waits for it meanwhile.
+# Write timeout for the client that owns a session. The process blocks meanwhile.
 MAX_STALL_S: Final = 300.0
 _FIRST_RECORD_S: Final = 60.0
-# How often it is seen to whether one who sends input is still there.
+# Interval between checks that an input client is still connected.
 _LOOK_S: Final = 1.0
 _GONE: Final = select.POLLRDHUP | select.POLLHUP | select.POLLERR
-# So many records of one client are taken before others have their turn.
+# Number of records to process before yielding to the event loop.
 _AT_ONCE: Final = 64
 _KINDS: Final = {Kind.STDOUT: ProcessIO.Data.STDOUT, Kind.STDERR: ProcessIO.Data.STDERR}
 
 
 class Records:
-    """The calls of a request that is a stream."""
+    """Decoder for the calls in a streaming (RecordIO) request."""
 
     def __init__(self, request: web.Request, media: Media) -> None:
-        """Raises HttpRefusal for one that is packed: a few of its bytes can be any number of
-        records."""
+        """Reject compressed streams with HttpRefusal, because they can expand without bound."""
         packed = request.headers.get("Content-Encoding", "identity")
         if packed.lower() != "identity":
-            raise HttpRefusal(415, f"Content-Encoding: {packed[:100]!r}: no stream is packed")
+            raise HttpRefusal(
+                415, f"Content-Encoding: {packed[:100]!r}: streams must not be compressed"
+            )
         self._content = request.content
         self._media = media
         self._taken = 0
@@ -66,15 +67,15 @@ class Records:
         self._ready: deque[bytes] = deque()
 
     async def next(self) -> Call | None:
-        """None: there are no more.  Raises InvalidValue, TooLarge, HttpRefusal."""
+        """Return the next call, or None at EOF. Raises InvalidValue, TooLarge or HttpRefusal."""
         while not self._ready:
             try:
                 data = await self._content.readany()
             except (web.RequestPayloadError, HttpProcessingError) as error:
-                raise HttpRefusal(400, f"body: is broken: {error}") from None
+                raise HttpRefusal(400, f"body: is malformed: {error}") from None
             if not data:
                 if self._reader.within:
-                    raise InvalidValue("record", "", "is cut off")
+                    raise InvalidValue("record", "", "is truncated")
                 return None
             self._ready.extend(self._reader.feed(data))
         self._taken += 1
@@ -85,7 +86,7 @@ class Records:
 
 @contextlib.asynccontextmanager
 async def within_time() -> AsyncIterator[None]:
-    """Raises HttpRefusal if the first record does not come."""
+    """Raise HttpRefusal (408) if the first record does not arrive in time."""
     try:
         async with asyncio.timeout(_FIRST_RECORD_S):
             yield
@@ -94,7 +95,7 @@ async def within_time() -> AsyncIterator[None]:
 
 
 class _Form(NamedTuple):
-    """How a stream is written."""
+    """Media type and headers of a streaming response."""
 
     media: Media
     headers: Mapping[str, str]
@@ -114,7 +115,7 @@ class _Form(NamedTuple):
 
 
 class Sessions:
-    """Answers those calls."""
+    """Handler for the calls that launch a session or attach to its input or output."""
 
     def __init__(self, nested: Nested, heartbeat_s: float) -> None:
         self._nested = nested
@@ -123,7 +124,7 @@ class Sessions:
     async def answer(
         self, request: web.Request, call: Call, rest: Records | None
     ) -> web.StreamResponse:
-        """Raises MesosPyError."""
+        """Dispatch a streaming call. Raises MesosPyError."""
         if rest is not None:
             return await self._input(request, call.attach_container_input, rest)
         form = _form(request.headers)
@@ -157,16 +158,16 @@ class Sessions:
                 async for kind, data in pieces:
                     async with asyncio.timeout(MAX_STALL_S):
                         await answer.write(form.data(kind, data))
-            # Nothing may go out behind the end, and nobody needs to wait until that is taken.
+            # No heartbeat may follow EOF, and the session need not wait for the last write.
             beating.cancel()
             session.close()
             async with asyncio.timeout(MAX_STALL_S):
                 await answer.write_eof()
         except TimeoutError:
-            log.warning("session cut off: nobody takes its output", peer=request.remote)
+            log.warning("session aborted: client is not reading its output", peer=request.remote)
             cutter(request)()
         except ConnectionError:
-            log.debug("session's client has gone", peer=request.remote)
+            log.debug("session client disconnected", peer=request.remote)
         finally:
             beating.cancel()
         return answer
@@ -192,7 +193,7 @@ class Sessions:
             writing = asyncio.create_task(_written(session, rest))
             gone = asyncio.create_task(_gone(request))
             try:
-                # It may end while its client has nothing to say.
+                # The session may end while the client is idle.
                 done = {writing, session.closed, gone}
                 await asyncio.wait(done, return_when=asyncio.FIRST_COMPLETED)
                 if writing.done():
@@ -202,13 +203,13 @@ class Sessions:
                 gone.cancel()
                 await asyncio.wait({writing, gone})
         if not gone.cancelled():
-            log.debug("input's client has gone", peer=request.remote)
+            log.debug("input client disconnected", peer=request.remote)
             cutter(request)()
         return empty(200)
 
 
 class _Listener:
-    """One who looks on at a session."""
+    """Forwards session output to an ATTACH_CONTAINER_OUTPUT client."""
 
     def __init__(self, form: _Form, records: Outbox[bytes]) -> None:
         self.records = records
@@ -230,11 +231,14 @@ async def _beat(answer: web.StreamResponse, heartbeat: Heartbeat) -> None:
 
 
 async def _gone(request: web.Request) -> None:
-    """Until its client has gone.  While the process takes nothing, nothing is read from the
-    connection, and its end is not found there."""
+    """Wait until the client disconnects.
+
+    The socket is polled because it is not read, and EOF goes unnoticed, while the process is not
+    consuming its input.
+    """
     watch = select.poll()
     while (transport := request.transport) is not None and not transport.is_closing():
-        # While the transport is open this is the number of its socket, and of nothing else.
+        # The descriptor cannot be reused while the transport is open.
         watch.register(transport.get_extra_info("socket").fileno(), _GONE)
         if watch.poll(0):
             return
@@ -242,11 +246,11 @@ async def _gone(request: web.Request) -> None:
 
 
 async def _written(session: Session, records: Records) -> None:
-    """Until there are no more records, or the process takes none."""
+    """Forward input records to the session until EOF or until the process closes stdin."""
     while (call := await records.next()) is not None:
         asked = call.attach_container_input
         if call.type != Call.ATTACH_CONTAINER_INPUT or not asked.HasField("process_io"):
-            text = "must be there: only the first record names a container"
+            text = "is required: only the first record names a container"
             raise InvalidValue("attach_container_input.process_io", "", text)
         io = asked.process_io
         if io.type == ProcessIO.DATA:
@@ -266,15 +270,17 @@ async def _written(session: Session, records: Records) -> None:
 
 
 def _form(headers: Mapping[str, str]) -> _Form:
-    """Raises HttpRefusal 406."""
+    """Negotiate the format of a streaming response. Raises HttpRefusal (406)."""
     accept = headers.get("Accept")
     if any(accepts(accept, media.value) for media in Media):
         if "Message-Accept" in headers:
-            raise HttpRefusal(406, f"Message-Accept: is only for answers as {RECORDIO}")
+            raise HttpRefusal(406, f"Message-Accept: is only valid for {RECORDIO} responses")
         media = accepted_media(headers)
         return _Form(media, {"Content-Type": media.value})
     if not accepts(accept, RECORDIO):
-        raise HttpRefusal(406, f"Accept: {(accept or '')[:100]!r}: allows no stream")
+        raise HttpRefusal(
+            406, f"Accept: {(accept or '')[:100]!r}: does not allow a streaming response"
+        )
     media = accepted_media(headers, "Message-Accept")
     return _Form(media, {"Content-Type": RECORDIO, "Message-Content-Type": media.value})
 

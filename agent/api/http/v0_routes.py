@@ -1,4 +1,4 @@
-"""The agent's older endpoints over HTTP: /state and its siblings."""
+"""Routes for the agent's v0 HTTP endpoints, such as `/state`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _DURATION: Final = re.compile(r"[0-9]+(\.[0-9]+)?(ns|us|ms|secs|mins|hrs|days|we
 
 
 class OlderEndpoints:
-    """Answers any method, as Mesos does; what is about tasks, from `open` on."""
+    """Handlers for the v0 endpoints. As in Mesos, they accept any HTTP method."""
 
     def __init__(self, flags: Mapping[str, str]) -> None:
         self._flags = dict(flags)
@@ -31,12 +31,12 @@ class OlderEndpoints:
         self._numbers: Callable[[], Mapping[str, float]] = dict
 
     def open(self, pages: Pages, numbers: Callable[[], Mapping[str, float]]) -> None:
-        """The agent knows what it has.  `numbers`: those of /metrics/snapshot."""
+        """Enable the endpoints that need recovered state. `numbers` feeds /metrics/snapshot."""
         self._pages = pages
         self._numbers = numbers
 
     def add_to(self, routes: Routes) -> None:
-        """Have them answered."""
+        """Register the v0 routes."""
         routes.add("/health", self.health)
         routes.add("/version", self.version)
         routes.add("/flags", self.flags)
@@ -50,7 +50,7 @@ class OlderEndpoints:
         return empty(200)
 
     async def version(self, request: web.Request) -> web.StreamResponse:
-        # Clients turn each part of `version` into a number, and look what of Mesos is there.
+        # Clients parse `version` to detect Mesos features.
         return json_answer(
             request, json_models.version(MESOS_VERSION) | {"mesos_py_version": VERSION}
         )
@@ -59,14 +59,14 @@ class OlderEndpoints:
         return json_answer(request, {"flags": self._flags})
 
     async def system(self, request: web.Request) -> web.StreamResponse:
-        """The machine's numbers."""
+        """Return the host's load and memory statistics."""
         return json_answer(request, stats())
 
     async def metrics(self, request: web.Request) -> web.StreamResponse:
         self._opened()
         timeout = request.query.get("timeout")
         if timeout is not None and not _DURATION.fullmatch(timeout):
-            raise InvalidValue("timeout", timeout, "is no duration, such as 5secs")
+            raise InvalidValue("timeout", timeout, "is not a valid duration, such as 5secs")
 
         async def make() -> bytes:
             return text(dict(sorted(self._numbers().items()))).encode()

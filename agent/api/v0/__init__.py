@@ -1,1 +1,1 @@
-"""The JSON pages of an agent that dashboards and clients of Apache Mesos poll."""
+"""The agent's v0 JSON endpoints, which Mesos dashboards and clients poll."""

@@ -1,7 +1,6 @@
-"""The objects that an agent's older endpoints are made of, from the core's records.
+"""Conversion of core records to the JSON objects of the v0 endpoints.
 
-Names, nesting and the choice of what is always there are those of Apache Mesos 1.11 (reference,
-section 2.6; its own answers where that is silent).  Pure: nothing here waits or changes anything.
+Field names, nesting and presence match Apache Mesos 1.11. All functions are pure.
 """
 
 from __future__ import annotations
@@ -36,12 +35,12 @@ _SHOWN_OF_TASKS: Final = ("discovery", "container", "health_check")
 
 
 def version(text: str) -> Shape:
-    """Of a build there is nothing to say but its version."""
+    """Build the version object. The build fields are placeholders."""
     return {"version": text, "build_date": "", "build_time": 0.0, "build_user": ""}
 
 
 def agent(s: AgentState, *, version_text: str, started_wall_s: float, as_json: AsJson) -> Shape:
-    """What /state says of the agent."""
+    """Build the agent-level fields of `/state`."""
     info = s.info
     total = s.total
     used = [each for executor in s.executors.values() for each in operator_views.held(executor)]
@@ -76,7 +75,7 @@ def agent(s: AgentState, *, version_text: str, started_wall_s: float, as_json: A
 
 
 def framework(given: Framework) -> Shape:
-    """All of a framework but its executors."""
+    """Build the JSON object for a framework, without its executors."""
     info = given.info
     shape: Shape = {
         "id": given.framework_id,
@@ -96,7 +95,7 @@ def framework(given: Framework) -> Shape:
 
 
 def executor(given: Executor, directory: str) -> Shape:
-    """All of an executor but its tasks."""
+    """Build the JSON object for an executor, without its tasks."""
     info = operator_views.executor_info(given)
     shape: Shape = {
         "id": given.key[1],
@@ -118,13 +117,13 @@ def executor(given: Executor, directory: str) -> Shape:
 
 
 def task(s: AgentState, given: Task, as_json: AsJson) -> Shape:
-    """A task that its executor has, or had."""
+    """Build the JSON object for a launched or completed task."""
     info, owner = given.info, given.executor
     shape: Shape = {
         "id": given.key[1],
         "name": info.name,
         "framework_id": given.key[0],
-        # Of a command there is none.
+        # Empty for command tasks.
         "executor_id": owner.key[1] if owner.custom else "",
         "slave_id": s.agent_id,
         "state": pb.TaskState.Name(given.state),
@@ -146,7 +145,7 @@ def task(s: AgentState, given: Task, as_json: AsJson) -> Shape:
 
 
 def queued(s: AgentState, given: Task, as_json: AsJson) -> Shape:
-    """A task that waits for its executor."""
+    """Build the JSON object for a task that is waiting for its executor."""
     info = given.info
     shape: Shape = {
         "id": given.key[1],
@@ -165,14 +164,14 @@ def queued(s: AgentState, given: Task, as_json: AsJson) -> Shape:
 
 
 def container(given: Container, source: str, as_json: AsJson) -> Shape:
-    """For /containers."""
+    """Build one entry of `/containers`."""
     shape: Shape = {"container_id": given.container_id.value} | usage(given, source, as_json)
     shape["status"] = as_json(given.container_status)
     return shape
 
 
 def usage(given: Container, source: str, as_json: AsJson) -> Shape:
-    """For /monitor/statistics."""
+    """Build one entry of `/monitor/statistics`."""
     shape: Shape = {
         "executor_id": given.executor_id.value,
         "executor_name": given.executor_name,

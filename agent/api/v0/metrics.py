@@ -1,7 +1,6 @@
-"""/metrics/snapshot: the agent's numbers under the names that people's alerts have for them.
+"""`/metrics/snapshot`: agent metrics under their Apache Mesos 1.11 names.
 
-The names of Apache Mesos 1.11 for what there is here.  Our own numbers are at /metrics, for
-Prometheus.
+This keeps existing alerts working. Native Prometheus metrics are at `/metrics`.
 """
 
 from __future__ import annotations
@@ -19,10 +18,10 @@ from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 
 _KINDS: Final = ("cpus", "mem", "disk", "gpus")
-# How many tasks are in such a state now; of the others: how many came to it so far.
+# Active states are gauges; terminal states are counters.
 _NOW: Final = ("STAGING", "STARTING", "RUNNING", "KILLING")
 _SO_FAR: Final = ("FINISHED", "FAILED", "KILLED", "LOST", "GONE")
-# Names of Mesos, and our own numbers (/metrics) that count the same.
+# Mesos metric name -> equivalent native metric.
 _SAME: Final = {
     "containerizer/fetcher/cache_size_used_bytes": "fetcher_cache_bytes",
     "containerizer/fetcher/task_fetches_succeeded": 'fetches_total{outcome="fetched"}',
@@ -35,7 +34,7 @@ _SAME: Final = {
 
 @dataclass(slots=True)
 class Recovery:
-    """How the start from the checkpoint went."""
+    """Duration and error count of checkpoint recovery."""
 
     seconds: float = 0.0
     errors: int = 0
@@ -49,8 +48,11 @@ def snapshot(
     recovery: Recovery,
     cache_bytes: int,
 ) -> dict[str, float]:
-    """By name.  `ours`: those of /metrics, without their prefix; `cache_bytes`: what the
-    fetcher's cache may hold."""
+    """Return metric values keyed by their Mesos names.
+
+    `ours` holds the native metrics without their prefix. `cache_bytes` is the capacity of the
+    fetcher cache.
+    """
     tally = s.tally
     found: dict[str, float] = {
         "registered": s.registered,
@@ -85,14 +87,14 @@ def _amounts(s: AgentState) -> dict[str, float]:
         found[f"{kind}_total"] = of / MILLI
         found[f"{kind}_used"] = used[kind] / MILLI
         found[f"{kind}_percent"] = used[kind] / of if of else 0.0
-        # Nothing is offered that may be taken back in the sense of Mesos.
+        # The agent has no revocable resources in the Mesos sense.
         for what in ("total", "used", "percent"):
             found[f"{kind}_revocable_{what}"] = 0.0
     return found
 
 
 def _executors(s: AgentState) -> dict[str, float]:
-    """A command counts as an executor, since it does for Mesos."""
+    """Count executors by state. As in Mesos, each command task counts as an executor."""
     there = s.executors.values()
     ending = sum(each.ending for each in there)
     registering = sum(each.custom and not each.subscribed and not each.ending for each in there)

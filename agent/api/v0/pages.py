@@ -1,7 +1,7 @@
-"""The pages of an agent's older endpoints, made in slices between which the agent goes on.
+"""Rendering of v0 responses in time slices, so that the event loop stays responsive.
 
-What there is gets written down in one short step; then each entry is made from its own
-record, which may have changed meanwhile.
+The list of records is captured in one step. Each entry is rendered later from its live record,
+which may have changed by then.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class About:
-    """What /state says of the agent's process.  Moments in seconds since the epoch."""
+    """Process details shown in `/state`. Timestamps are in seconds since the Unix epoch."""
 
     version: str
     started_wall_s: float
     flags: dict[str, str] = field(default_factory=dict)
-    # The file that it logs to, if that is one.
+    # None unless the agent logs to a regular file.
     log_file: str | None = None
 
 
 class Pages:
-    """Each method gives the body of one page."""
+    """Renders the response bodies of the v0 endpoints."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class Pages:
         as_json: AsJson,
         slice_s: float = SLICE_S,
     ) -> None:
-        """`containers`: with what they use."""
+        """Create the renderer. `containers` returns all containers with their resource usage."""
         self._s = state
         self._about = about
         self._containers = containers
@@ -73,7 +73,7 @@ class Pages:
         return joined(head, lists).encode()
 
     async def containers(self, container_id: str | None = None) -> bytes:
-        """All containers, or the one of that id."""
+        """Render `/containers`, optionally filtered by container id."""
         found = await self._containers()
         chosen = [each for each in found if container_id in (None, each.container_id.value)]
         return await self._of(
@@ -81,14 +81,14 @@ class Pages:
         )
 
     async def statistics(self) -> bytes:
-        """What containers use, of those of which it is known."""
+        """Render `/monitor/statistics`, skipping containers without usage data."""
         found = await self._containers()
         known = [each for each in found if each.HasField("resource_statistics")]
         return await self._of(
             lambda each: json_models.usage(each, self._source(each), self._as_json), known
         )
 
-    # ---- Parts --------------------------------------------------------------------
+    # --- Helpers ---------------------------------------------------------------------------------
 
     async def _framework(self, book: _Book, pace: Pace) -> str:
         lists = {
@@ -130,7 +130,7 @@ class Pages:
 
 
 class _Page:
-    """The tasks of one executor, as they are now."""
+    """Snapshot of one executor's task lists."""
 
     def __init__(self, executor: Executor) -> None:
         self.executor = executor
@@ -142,7 +142,7 @@ class _Page:
 
 
 class _Book:
-    """The executors of one framework, as they are now."""
+    """Snapshot of one framework's executor lists."""
 
     def __init__(self, s: AgentState, framework: Framework) -> None:
         self.framework = framework

@@ -1,1 +1,1 @@
-"""Containers that dockerd runs: from a task's description to SDK calls, and back."""
+"""The Docker containerizer, which runs tasks through the Docker Engine API."""

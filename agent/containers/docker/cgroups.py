@@ -1,4 +1,4 @@
-"""The agent's own cgroup, which dockerd makes with its first container and leaves behind."""
+"""Cleanup of the agent's parent cgroup, which dockerd creates but never removes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _MOUNTS = Path("/proc/self/mountinfo")
 
 
 def hierarchies(mounts: str) -> list[Path]:
-    """Where cgroups are mounted, of either version, by the text of a mountinfo file."""
+    """Return the cgroup v1 and v2 mount points listed in mountinfo text."""
     found = []
     for line in mounts.splitlines():
         before, _, after = line.partition(" - ")
@@ -19,12 +19,12 @@ def hierarchies(mounts: str) -> list[Path]:
 
 
 def remove_parent(parent: str | None) -> None:
-    """Remove the empty group `parent`, and the one above it if it is empty too."""
+    """Remove the cgroup `parent` and the cgroup above it, if they are empty."""
     if parent is None or parent.endswith(".slice"):
-        return  # of systemd's, which removes it by itself
+        return  # systemd removes its own slices
     own = Path(parent.lstrip("/"))
     for hierarchy in hierarchies(_MOUNTS.read_text()):
-        # Not there, in use, or not ours to remove.
+        # The cgroup may be missing, busy or not writable.
         with contextlib.suppress(OSError):
             (hierarchy / own).rmdir()
             (hierarchy / own.parent).rmdir()

@@ -1,4 +1,4 @@
-"""Ending all docker containers of an agent that is not running."""
+"""Removal of a stopped agent's Docker containers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from agent.containers.docker.settings import DockerSettings, cgroup_parent
 
 
 def known_agents(work_dir: str) -> set[str]:
-    """The ids that agents have had in this work directory, by their sandboxes."""
+    """Return all agent ids that have a sandbox tree in the work directory."""
     try:
         return set(os.listdir(Path(work_dir, "agents")))  # noqa: PTH208
     except OSError:
@@ -22,8 +22,7 @@ def known_agents(work_dir: str) -> set[str]:
 
 
 async def clean_up(settings: DockerSettings, work_dir: str, agent_id: str) -> int:
-    """Returns when none is left, with how many there were.  Raises Unavailable if dockerd
-    does not answer."""
+    """Remove the containers and return their count. Raise Unavailable if dockerd is down."""
     engine = Engine(settings)
     removing = Removing(engine)
     ended = 0

@@ -1,4 +1,4 @@
-"""What is asked of a container while it runs: to end, and to keep to other limits."""
+"""Signals and resource updates for running Docker containers."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")
 
-# A kill that shows no effect is repeated after this, then twice as long, and so on.
+# Initial delay before repeating an ineffective kill. Doubles on each attempt.
 KILL_AGAIN_S: Final = 1.0
 
 
 class Changing:
-    """`spawn` starts a coroutine that the launcher ends with itself."""
+    """Kills containers and updates their limits. `spawn` starts a launcher-owned asyncio task."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class Changing:
         self._spawn = spawn
 
     async def insist(self, container: Container) -> None:
-        """Have it end: TERM is sent once, KILL until it is gone."""
+        """Signal the container until it exits. SIGTERM is delivered once; SIGKILL is repeated."""
         pause_s = KILL_AGAIN_S
         while not container.gone:
             number = container.signal or Signal.KILL
@@ -44,12 +44,16 @@ class Changing:
                 await self._engine.kill(container.docker_id, int(number))
                 container.stuck = False
             except Declined as declined:
-                # Most likely it has ended; whatever it is: look.
+                # The container has probably exited. Inspect it in any case.
                 container.stuck = not (declined.unknown or declined.conflict)
-                log.info("kill declined", container=container.container_id, error=declined)
+                log.info("dockerd rejected kill", container=container.container_id, error=declined)
             except Silent as silent:
                 container.stuck = True
-                log.warning("kill not answered", container=container.container_id, error=silent)
+                log.warning(
+                    "dockerd did not respond to kill",
+                    container=container.container_id,
+                    error=silent,
+                )
             container.look.set()
             patient = number is Signal.TERM and not container.stuck
             with contextlib.suppress(TimeoutError):
@@ -58,7 +62,7 @@ class Changing:
             pause_s = min(pause_s * 2, AGAIN_MAX_S)
 
     def apply(self, container: Container) -> None:
-        """Bring the limits to what the resources are now."""
+        """Update the container's limits in the background to match its current resources."""
         wanted = limits_of(container.resources, self.settings)
         running = container.phase is Phase.RUNNING
         if running and not container.applying and wanted != container.applied:
@@ -71,7 +75,7 @@ class Changing:
                 container.applied = wanted
                 await self._engine.update(container.docker_id, wanted.arguments())
         except EngineError as error:
-            # As with isolators: the next update is tried as if there had been none.
+            # The limits are now unknown, so the next update must not be skipped.
             container.applied = None
             log.warning("update of limits failed", container=container.container_id, error=error)
         finally:

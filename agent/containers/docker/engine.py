@@ -1,8 +1,8 @@
-"""dockerd as we use it: short calls through the SDK in threads, streams on the loop.
+"""Async client for the Docker Engine API.
 
-Three things can come of a call: an answer, `Declined` (dockerd says no, and why), or
-`Silent`: nothing is known, what was asked for may have happened or may happen yet.
-Streams (events, logs, pulls) cost no thread, however many there are.
+Short calls use the Docker SDK in a thread pool. Streams (events, logs and pulls) use aiohttp and
+need no threads. A failed call raises `Declined` if dockerd returned an error, or `Silent` if it did
+not respond, in which case the request may still take effect.
 """
 
 from __future__ import annotations
@@ -39,22 +39,22 @@ from mesos_py.errors import Unavailable, shortened
 T = TypeVar("T")
 
 THREADS: Final = 8
-# Of the pieces of output: the stream, and how long the piece is.
+# Size of the header (stream type and length) of each output frame.
 FRAME_HEADER: Final = 8
-# Longer lines of JSON are not dockerd's.
+# Sanity limit on the length of a JSON line.
 _MAX_LINE: Final = 1 << 20
 
 
 class EngineError(Exception):
-    """A call had no success."""
+    """Base class for failed Docker Engine calls."""
 
 
 class Silent(EngineError):
-    """dockerd did not answer: it is not there, stands still, or is too slow."""
+    """dockerd is down or did not respond in time."""
 
 
 class Declined(EngineError):
-    """dockerd answered that it will not; `status` is that of HTTP."""
+    """dockerd returned an error. `status` is the HTTP status code."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(shortened(text.strip()))
@@ -62,7 +62,7 @@ class Declined(EngineError):
 
     @property
     def unknown(self) -> bool:
-        """What was asked for does not exist."""
+        """Whether the requested object does not exist (HTTP 404)."""
         return self.status == 404
 
     @property
@@ -71,25 +71,25 @@ class Declined(EngineError):
 
 
 class Engine:
-    """One dockerd, over its Unix socket.  Used from one event loop."""
+    """A client for dockerd's Unix socket. Must be used from one event loop."""
 
     def __init__(self, settings: DockerSettings) -> None:
         self._settings = settings
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="docker")
         self._mine = threading.local()
-        # All threads' clients, for the end.
+        # Every thread's client, so that `close` can reach them.
         self._clients: list[docker.APIClient] = []
         self._session: aiohttp.ClientSession | None = None
         self.dockerd = Dockerd()
 
     async def connect(self) -> None:
-        """Find out whom we talk to.  Raises Unavailable naming the socket and the cause."""
+        """Query dockerd and negotiate the API version. Raise Unavailable if it is unreachable."""
         try:
             version, info = await self._in_thread(self._describe)
         except EngineError as error:
             where = str(self._settings.socket)
             raise Unavailable(
-                f"docker-socket: {where!r}: dockerd does not answer: {error}",
+                f"docker-socket: {where!r}: dockerd is not responding: {error}",
                 field="docker-socket",
                 value=where,
             ) from None
@@ -115,7 +115,7 @@ class Engine:
     # ---- Containers ----------------------------------------------------------------
 
     async def create(self, request: CreateRequest) -> str:
-        """The container's docker id."""
+        """Create a container and return its Docker id."""
 
         def create(client: docker.APIClient) -> Any:
             return client.create_container(
@@ -135,7 +135,7 @@ class Engine:
         await self._call(lambda client: client.resize(docker_id, rows, columns))
 
     async def inspect(self, name: str) -> Standing | None:
-        """By docker id or name; None: there is none."""
+        """Inspect a container by Docker id or name. Return None if it does not exist."""
         try:
             return standing_of(await self._call(lambda client: client.inspect_container(name)))
         except Declined as declined:
@@ -147,7 +147,7 @@ class Engine:
         await self._call(lambda client: client.kill(docker_id, number))
 
     async def remove(self, docker_id: str) -> None:
-        """With its processes, if any are left, and the volumes that have no name."""
+        """Force-remove a container and its anonymous volumes."""
         await self._call(lambda client: client.remove_container(docker_id, v=True, force=True))
 
     async def update(self, docker_id: str, arguments: Mapping[str, Any]) -> None:
@@ -168,7 +168,7 @@ class Engine:
         return str(made["Id"])
 
     async def inspect_exec(self, exec_id: str) -> tuple[int | None, int]:
-        """Its exit code, None while it runs; and its pid, 0 if it has none."""
+        """Return an exec's exit code (None while running) and pid (0 if it has none)."""
         found = await self._call(lambda client: client.exec_inspect(exec_id))
         code = found.get("ExitCode")
         return None if found.get("Running") or code is None else int(code), int(
@@ -176,7 +176,7 @@ class Engine:
         )
 
     async def labelled(self, **wanted: str) -> list[tuple[str, str]]:
-        """Docker id and container id of all that carry exactly these labels of ours."""
+        """Return (Docker id, container id) for containers with the given `mesos_py.*` labels."""
         labels = {f"{LABELS}{name}": value for name, value in wanted.items()}
         filters = {"label": [f"{name}={value}" for name, value in labels.items()]}
         rows = await self._call(lambda client: client.containers(all=True, filters=filters))
@@ -184,7 +184,7 @@ class Engine:
         return [
             (docker_id, str(theirs.get(LABEL_CONTAINER, "")))
             for docker_id, theirs in found
-            # dockerd compares exactly, too: this is so important that we look ourselves.
+            # Do not rely on dockerd's filter alone: callers remove what is returned.
             if labels.items() <= theirs.items()
         ]
 
@@ -200,9 +200,9 @@ class Engine:
     # ---- Streams -------------------------------------------------------------------
 
     async def events(self, since_s: int) -> AsyncGenerator[tuple[str, str], None]:
-        """What befalls our containers: docker id and "die", "oom" and so on.
+        """Yield (Docker id, action) for the "die" and "oom" events of mesos-py containers.
 
-        The first value, with empty texts, says that from now on nothing is missed.
+        The first item is ("", "") and signals that the subscription is active.
         """
         wanted = {"type": ["container"], "label": [LABEL_CONTAINER], "event": ["die", "oom"]}
         query = {"since": str(since_s), "filters": json.dumps(wanted)}
@@ -215,7 +215,7 @@ class Engine:
     async def logs(
         self, docker_id: str, *, since: str = "0", follow: bool = False, tail: int | None = None
     ) -> AsyncGenerator[bytes, None]:
-        """The output, in docker's frames, each entry with its time; `tail`: the last ones."""
+        """Stream a container's timestamped log frames, or only the last `tail` entries."""
         query = {"stdout": "1", "stderr": "1", "timestamps": "1", "since": since}
         query["follow"] = "1" if follow else "0"
         query["tail"] = "all" if tail is None else str(tail)
@@ -224,7 +224,7 @@ class Engine:
                 yield chunk
 
     async def start_exec(self, exec_id: str) -> AsyncGenerator[bytes, None]:
-        """Run it to its end; its output, of both streams as it comes."""
+        """Start an exec and yield its combined stdout and stderr until it exits."""
         body = {"Detach": False, "Tty": False}
         rest = b""
         async with self._stream("POST", f"/exec/{exec_id}/start", {}, body=body) as response:
@@ -238,7 +238,7 @@ class Engine:
                     rest = rest[end:]
 
     async def pull(self, image: str) -> AsyncGenerator[Mapping[str, Any], None]:
-        """Progress, in docker's words.  Raises Declined if the pull fails."""
+        """Pull an image, yielding Docker's progress messages. Raise `Declined` on failure."""
         repository, tag = parse_repository_tag(image)
         headers = await self._call(lambda client: _credentials(self._settings, repository))
         query = {"fromImage": repository, "tag": tag or "latest"}
@@ -292,7 +292,7 @@ class Engine:
         return new_client(str(self._settings.socket), version, self._settings.timeout_s)
 
     def _client(self) -> docker.APIClient:
-        """This thread's own: the SDK's are not made for several at a time."""
+        """Return the calling thread's client. SDK clients are not thread-safe."""
         client: docker.APIClient | None = getattr(self._mine, "client", None)
         if client is None:
             client = self._new_client(self.dockerd.api_version)
@@ -303,7 +303,7 @@ class Engine:
 
 @contextlib.contextmanager
 def _translated() -> Iterator[None]:
-    """The SDK's errors, and those of what it is built on, as ours."""
+    """Convert SDK, requests and socket errors to EngineError."""
     try:
         yield
     except docker_errors.APIError as error:
@@ -313,14 +313,14 @@ def _translated() -> Iterator[None]:
     except (requests.exceptions.RequestException, OSError) as error:
         raise Silent(_innermost(error)) from None
     except docker_errors.DockerException as error:
-        # The SDK's own checks of arguments, and a first connection that fails.
+        # Raised by the SDK's argument validation, or when the first connection fails.
         if isinstance(error, docker_errors.InvalidArgument):
             raise Declined(400, str(error)) from None
         raise Silent(_innermost(error)) from None
 
 
 def _innermost(error: BaseException) -> str:
-    """What went wrong at the bottom: "No such file or directory"."""
+    """Return the message of the exception's root cause."""
     seen: BaseException = error
     while (inner := seen.__cause__ or seen.__context__) is not None:
         seen = inner
@@ -359,7 +359,7 @@ def _driver_config(mount: MountPoint) -> docker_types.DriverConfig | None:
 
 
 def _credentials(settings: DockerSettings, repository: str) -> dict[str, str]:
-    """What the operator's config.json has for the image's registry, as a header."""
+    """Build the auth header for the image's registry from the configured credentials."""
     if isinstance(settings.config, dict):
         if not settings.config:
             return {}  # the SDK would fall back to ~/.docker
@@ -376,7 +376,7 @@ def _credentials(settings: DockerSettings, repository: str) -> dict[str, str]:
 
 
 async def _lines(response: aiohttp.ClientResponse) -> AsyncGenerator[dict[str, Any], None]:
-    """JSON objects, one a line."""
+    """Decode a response of newline-delimited JSON objects."""
     rest = b""
     async for chunk in response.content.iter_any():
         *lines, rest = (rest + chunk).split(b"\n")
@@ -384,7 +384,7 @@ async def _lines(response: aiohttp.ClientResponse) -> AsyncGenerator[dict[str, A
             if line.strip():
                 yield _object(line)
         if len(rest) > _MAX_LINE:
-            raise Silent("dockerd sent a line without an end")
+            raise Silent("dockerd sent a line that is too long")
     if rest.strip():
         yield _object(rest)
 
@@ -393,7 +393,7 @@ def _object(line: bytes) -> dict[str, Any]:
     try:
         found = json.loads(line)
     except ValueError:
-        raise Silent("dockerd sent what is no JSON") from None
+        raise Silent("dockerd sent invalid JSON") from None
     return found if isinstance(found, dict) else {}
 
 

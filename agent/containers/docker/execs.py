@@ -1,4 +1,4 @@
-"""Commands beside a container's own processes: `docker exec`, for checks."""
+"""Execution of check commands in running containers (`docker exec`)."""
 
 from __future__ import annotations
 
@@ -12,29 +12,31 @@ from typing import Final, NamedTuple
 
 from agent.containers.docker.engine import Engine, EngineError, Silent
 
-# What is kept of the output: its end.
+# Only the tail of the output is kept.
 _MAX_OUTPUT: Final = 4096
-# An answer that comes before the process has quite ended is asked for again.
+# Output can end before dockerd records the exit code, so poll for it.
 _TRIES: Final = 20
 _AGAIN_S: Final = 0.05
 
 
 class Ran(NamedTuple):
-    """`code` None: it is not known how it ended."""
+    """Exit code (None if unknown) and trailing output of an exec."""
 
     code: int | None
     output: str
 
 
 class Execs:
-    """Runs commands in containers.  Each costs a connection and no thread while it runs."""
+    """Runs commands in containers, using one connection and no thread per command."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
     async def run(self, docker_id: str, argv: list[str], environment: Mapping[str, str]) -> Ran:
-        """As the container's user, in its environment with `environment` over it, in its
-        working directory.  Cancelled, it kills the command.  Raises EngineError."""
+        """Run a command as the container's user, with `environment` added to its own.
+
+        Cancellation kills the command. Raises EngineError.
+        """
         exec_id = await self._engine.create_exec(docker_id, argv, environment)
         output = b""
         try:
@@ -42,7 +44,7 @@ class Execs:
                 async for chunk in chunks:
                     output = (output + chunk)[-_MAX_OUTPUT:]
         except (asyncio.CancelledError, Silent):
-            # Whatever it does: it is not to outlive its question.
+            # The command must not outlive its probe.
             await asyncio.shield(asyncio.ensure_future(self._kill(docker_id, exec_id)))
             raise
         code: int | None = None
@@ -54,7 +56,7 @@ class Execs:
         return Ran(code, output.decode("utf-8", "replace"))
 
     async def _kill(self, docker_id: str, exec_id: str) -> None:
-        """Until it has ended: dockerd learns of its pid a moment after it has begun."""
+        """Kill an exec, retrying because dockerd reports its pid only after a short delay."""
         for _ in range(_TRIES):
             with contextlib.suppress(EngineError):
                 code, pid = await self._engine.inspect_exec(exec_id)
@@ -66,7 +68,7 @@ class Execs:
 
 
 def _kill(pid: int, docker_id: str) -> None:
-    """dockerd knows no way to end it; so by its pid on the machine, if it is the container's."""
+    """Kill a host pid if it belongs to the container. Docker has no API to kill an exec."""
     with contextlib.suppress(OSError):
         pidfd = os.pidfd_open(pid)
         try:

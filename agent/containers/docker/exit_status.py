@@ -1,4 +1,4 @@
-"""How a container stands, and how it ended, from what `docker inspect` says."""
+"""Container state and exit status, parsed from `docker inspect`."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from agent.core.state.records import Exit
 
 @dataclass(frozen=True)
 class Standing:
-    """One look at a container.  Only `running` and `paused` have processes."""
+    """The result of inspecting a container. Only running and paused ones have processes."""
 
     docker_id: str
     status: str
     pid: int
     exit_code: int
-    # dockerd was told by the kernel that a process of it was killed for its memory.
+    # Whether the OOM killer killed any of its processes.
     oom_killed: bool
     error: str
     labels: Mapping[str, str]
-    # In networks of its own.
+    # IP addresses on Docker networks.
     addresses: tuple[str, ...]
     tty: bool = False
 
@@ -31,21 +31,22 @@ class Standing:
 
     @property
     def is_new(self) -> bool:
-        """Made, and never started."""
+        """Whether the container was created but never started."""
         return self.status == "created"
 
     @property
     def out_of_memory(self) -> bool:
-        """It ended for its memory: that it did badly, and that dockerd says so.
+        """Whether the container failed after an OOM kill.
 
-        A task that got over the loss of a process has not failed, and an exit code of
-        137 alone may mean anything.
+        A task may survive the loss of one process, and exit code 137 alone is ambiguous.
         """
         return self.oom_killed and self.exit_code != 0
 
     def exit(self, sent: int | None) -> Exit:
-        """dockerd turns a signal into 128 and its number, as a shell does: it is one for
-        certain only if we have sent it."""
+        """Convert Docker's exit code to a wait status.
+
+        Code 128 + N is ambiguous, so it counts as signal N only if the agent `sent` that signal.
+        """
         if sent is not None and self.exit_code == 128 + sent:
             return Exit(sent)
         return Exit((self.exit_code & 0xFF) << 8)

@@ -1,4 +1,4 @@
-"""What `mesos-py agent` can be told about docker containers."""
+"""Flags for the Docker containerizer."""
 
 from __future__ import annotations
 
@@ -30,50 +30,54 @@ _DOCKER_CONFIG: Final = flags.Kind(
 
 @dataclass(frozen=True)
 class DockerFlags:
-    """A part of AgentFlags."""
+    """Containerizer flags, inherited by `AgentFlags`."""
 
     containerizers: tuple[str, ...] = flag(
         ("posix",),
         kind=flags.text_list,
-        help="Who runs containers: posix (the agent itself), and docker for docker images",
+        help="Containerizers to enable: posix (required) and docker (for Docker images)",
     )
     docker_socket: Path = flag(
         Path("/var/run/docker.sock"),
         kind=flags.path,
-        help="Unix socket of the dockerd that runs docker containers",
+        help="Path of the Docker daemon's Unix socket",
     )
     docker_timeout_s: float = flag(
         60.0,
         kind=flags.duration_s,
         check=at_least(0.1),
-        help="A call that dockerd has not answered by then counts as failed, and is repeated",
+        help="Timeout for a call to dockerd, after which the call is retried",
     )
     docker_pull_policy: str = flag(
         "missing",
         kind=flags.choice(*PULL_POLICIES),
-        help="When to pull images of which the task does not say that they must be pulled",
+        help="When to pull an image, unless the task sets force_pull_image",
     )
     docker_pull_timeout_s: float = flag(
         600.0,
         kind=flags.duration_s,
         check=at_least(0.1),
-        help="A docker image that is not here by then fails its task",
+        help="Timeout for pulling an image, after which the task fails",
     )
     docker_config: Path | dict[str, Any] | None = flag(
         None,
         kind=_DOCKER_CONFIG,
         secret=True,
-        help="Registry credentials: docker's config.json, its directory or its content "
-        "(default: as the docker command)",
+        help=(
+            "Registry credentials: Docker's config.json, its directory or its content "
+            "(default: same as the docker command)"
+        ),
     )
     docker_privileged: bool = flag(
         False,
         kind=flags.boolean,
-        help="Allow privileged docker containers, and options that lead out of one",
+        help="Allow privileged Docker containers and other options that give access to the host",
     )
     docker_cgroup_root: str = flag(
         "",
         kind=flags.text,
-        help="Name of the cgroup below which the agent keeps its docker containers "
-        "(default: dockerd's own choice; mesos_py_docker with --isolation cgroups)",
+        help=(
+            "Parent cgroup of the agent's Docker containers (default: mesos_py_docker with "
+            "--isolation cgroups, otherwise chosen by dockerd)"
+        ),
     )

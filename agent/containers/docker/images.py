@@ -1,4 +1,4 @@
-"""Images: there already, or pulled within a time of their own."""
+"""Pulling of Docker images, subject to the pull policy and timeout."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MB: Final = 2**20
 
 
 class Progress:
-    """What dockerd says of a pull, summed up."""
+    """Summary of dockerd's progress messages for one pull."""
 
     def __init__(self) -> None:
         self._layers: dict[str, str] = {}
@@ -46,7 +46,7 @@ class Progress:
 async def ensure_image(
     engine: Engine, settings: DockerSettings, image: str, *, force: bool
 ) -> None:
-    """Have the image here.  Raises Refused or Unavailable naming it and the cause."""
+    """Pull the image if the policy requires it. Raises Refused or Unavailable."""
     policy = "always" if force else settings.pull_policy
     progress = Progress()
     try:
@@ -57,7 +57,8 @@ async def ensure_image(
                         return
                     if policy == "never":
                         raise Refused(
-                            f"image {image!r} is not on this agent, which pulls none", image=image
+                            f"image {image!r} is not on this agent, and pulling is disabled",
+                            image=image,
                         )
                     await _pull(engine, image, progress)
                     return
@@ -68,7 +69,7 @@ async def ensure_image(
         raise Unavailable(f"cannot pull image {image!r}: {declined}", image=image) from None
     except TimeoutError:
         raise Unavailable(
-            f"cannot pull image {image!r}: not done within {settings.pull_timeout_s:g} s "
+            f"cannot pull image {image!r}: timed out after {settings.pull_timeout_s:g} s "
             f"({progress})",
             image=image,
         ) from None

@@ -1,12 +1,12 @@
-"""The containers of one agent that dockerd runs.
+"""Lifecycle of the agent's Docker containers.
 
-    launch -> sandbox made -> image there, or pulled -> created -> started
-           -> its output copied as it comes -> "die" -> inspected -> output read to its end
-           -> ended -> (the agent has written that down) -> removed
+One coroutine per container runs these steps:
 
-Each container has a coroutine of its own that leads through these steps.  Nothing is
-reported because it was asked for: a container has ended when dockerd, asked again,
-says so.  While dockerd is silent nothing ends; it is asked until it answers.
+    create sandbox -> pull image -> create -> start -> copy output -> "die" event
+    -> inspect -> drain output -> report exit -> (exit checkpointed) -> remove
+
+An exit is reported only after `docker inspect` confirms it. While dockerd is unreachable, calls are
+retried and containers are assumed to be running.
 """
 
 from __future__ import annotations
@@ -49,19 +49,19 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.docker")
 
-# At the agent's end: for removing what still runs.
+# Timeout for removing the remaining containers on shutdown.
 CLOSE_S: Final = 20.0
 FILE_THREADS: Final = 2
-# dockerd that is away is looked for this often at the least.
+# Maximum delay between attempts to reconnect to the event stream.
 LISTEN_AGAIN_S: Final = 1.0
-# A container that has lost a process for memory and has not ended by then goes on.
+# A container that is still running this long after an OOM kill has survived it.
 GOES_ON_S: Final = 1.0
-GONE: Final = "its docker container was removed by somebody else"
-NOT_MADE: Final = "the agent ended before its docker container was started"
+GONE: Final = "its Docker container was removed externally"
+NOT_MADE: Final = "the agent exited before the Docker container was started"
 
 
 class DockerLauncher:
-    """Implements what the agent's shell wants of a launcher.  Used from one event loop."""
+    """Launches and supervises Docker containers. Must be used from one event loop."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class DockerLauncher:
         fetcher: Fetching,
         metrics: Metrics,
     ) -> None:
-        """`endpoint` is that of the agent's service for executors."""
+        """Create the launcher. `endpoint` is the address of the agent's executor service."""
         self.settings = settings
         self._work_dir = work_dir
         self._events = events
@@ -85,10 +85,10 @@ class DockerLauncher:
         self._by_docker_id: dict[str, Container] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._agent_ids: set[str] = set()
-        # Ended, and how: dockerd keeps it until the agent has written it down.  The
-        # docker id, "" if nothing is left.
+        # Container id -> Docker id ("" if already removed) of exited containers. They stay in
+        # dockerd until their exit status is checkpointed.
         self._kept: dict[str, str] = {}
-        # dockerd has answered once, and is listened to.
+        # Set once the event stream has connected for the first time.
         self._there = asyncio.Event()
         self._files = ThreadPoolExecutor(FILE_THREADS, thread_name_prefix="docker-files")
         self._notes = Path(work_dir, "docker", "output")
@@ -99,13 +99,15 @@ class DockerLauncher:
             "docker_containers", "Docker containers of this agent", lambda: len(self._containers)
         )
         metrics.watch(
-            "docker_orphans", "Docker containers that are not known to be gone", self._orphans
+            "docker_orphans",
+            "Docker containers that dockerd failed to start, kill or remove",
+            self._orphans,
         )
         self._oom_kills = metrics.counter(
-            "docker_oom_kills_total", "Processes in docker containers killed for their memory"
+            "docker_oom_kills_total", "OOM kills in Docker containers"
         )
         self._lost_bytes = metrics.counter(
-            "docker_output_lost_bytes_total", "Output of docker containers that no file took"
+            "docker_output_lost_bytes_total", "Docker output bytes that could not be written"
         )
 
     def _orphans(self) -> int:
@@ -119,8 +121,11 @@ class DockerLauncher:
         return container_id in self._containers or container_id in self._kept
 
     async def start(self, *, required: bool = True) -> None:
-        """Raises OSError; and Unavailable if dockerd does not answer, unless that is not
-        `required`: then all waits until it does."""
+        """Create the state directories and connect to dockerd. Raises OSError.
+
+        If dockerd is unreachable, raise Unavailable when `required` is set. Otherwise keep trying
+        in the background, and delay container operations until it responds.
+        """
         self._make_directories()
         try:
             await self._engine.connect()
@@ -144,13 +149,13 @@ class DockerLauncher:
         for path, mode in (
             (self._notes.parent, 0o711),
             (self._notes, 0o700),
-            # Executors of other users must get at the socket, and at nothing else there.
+            # Executors of other users need to reach the socket, but not to list the directory.
             (self._starting.socket_dir, 0o711),
         ):
             path.mkdir(exist_ok=True)
             path.chmod(mode)
 
-    # ---- Orders -------------------------------------------------------------------
+    # --- Commands --------------------------------------------------------------------------------
 
     def launch(self, spec: ContainerSpec) -> None:
         self._agent_ids.add(spec.agent_id)
@@ -174,23 +179,23 @@ class DockerLauncher:
             self._changing.apply(container)
 
     def forget(self, container_id: str) -> None:
-        """How it ended is written down."""
+        """Remove an exited container, now that its exit status is checkpointed."""
         docker_id = self._kept.pop(container_id, "")
         if docker_id:
             self._spawn(self._removing.remove(docker_id))
 
     def flush(self) -> None:
-        """Nothing is held back here."""
+        """Do nothing: Docker requests are not batched."""
 
     async def usage(self, container_id: str) -> dict[str, float]:
-        """What a container has used; nothing of one that is not known or not measured."""
+        """Return a container's resource usage, or an empty dict if it is unavailable."""
         container = self._containers.get(container_id)
         if container is None or container.phase is not Phase.RUNNING:
             return {}
         try:
             stats = await self._engine.stats(container.docker_id)
         except EngineError as error:
-            log.info("no statistics", container=container_id, error=error)
+            log.info("failed to read container statistics", container=container_id, error=error)
             return {}
         return {
             **usage_of(stats, limits_of(container.resources, self.settings)),
@@ -200,9 +205,9 @@ class DockerLauncher:
     async def run_in(
         self, container_id: str, argv: list[str], environment: Mapping[str, str]
     ) -> Ran | None:
-        """Run a command beside the container's own; cancelled, it is killed.
+        """Run a command in a container, or return None if the container is not running.
 
-        None if the container does not run; Ran.code is None where dockerd does not say.
+        Cancellation kills the command. The result's `code` is None if dockerd failed.
         """
         container = self._containers.get(container_id)
         if container is None or container.phase is not Phase.RUNNING:
@@ -213,14 +218,12 @@ class DockerLauncher:
             return Ran(None, str(error))
 
     def recover(self, agent_id: str, saved: Sequence[SavedContainer]) -> asyncio.Task[None]:
-        """Take up the containers of an earlier run of this agent; end all others of it.
+        """Resume supervision of checkpointed containers and remove orphans.
 
-        Each of `saved` is told of exactly once more: when it ends, or now if it has
-        ended.  What carries the id of this agent, or one that it had before in the same
-        work directory, and is not among them is removed.  Nothing else is touched.
-
-        To be called when the service for executors listens, so that these come back.
-        Done when the others are found; that takes as long as dockerd is silent.
+        The exit of each container in `saved` is reported exactly once. Orphans are other containers
+        labelled with an agent id that this work directory has used. Call this once the executor
+        service is listening, so that executors can reconnect. The returned task completes when all
+        orphans have been found.
         """
         for each in saved:
             container = Container(each.container_id, agent_id, without_volumes(each.resources))
@@ -238,7 +241,7 @@ class DockerLauncher:
                     self._spawn(self._removing.remove(docker_id))
 
     async def close(self) -> None:
-        """End everything that still runs.  Nothing is told any more."""
+        """Remove all containers without reporting their exits, and disconnect."""
         await self._stop()
         left = {*self._removing.asked, *filter(None, self._kept.values())}
         with contextlib.suppress(TimeoutError):
@@ -255,7 +258,7 @@ class DockerLauncher:
         await self._disconnect()
 
     async def leave(self) -> None:
-        """Let everything go on, for the next run of this agent to find."""
+        """Disconnect, leaving containers running for the next agent run to recover."""
         await self._stop()
         await self._disconnect()
 
@@ -272,7 +275,7 @@ class DockerLauncher:
         await self._engine.close()
         self._files.shutdown()
 
-    # ---- Lives ----------------------------------------------------------------------
+    # --- Container lifecycle ---------------------------------------------------------------------
 
     async def _launch(self, container: Container, spec: ContainerSpec) -> None:
         asked = False
@@ -291,7 +294,7 @@ class DockerLauncher:
         await self._run(container, spec.sandbox, known=False)
 
     async def _take_up(self, container: Container, saved: SavedContainer) -> None:
-        """Of an earlier run of the agent: whatever has become of it."""
+        """Find a checkpointed container, then supervise it or report that it is gone."""
         await self._there.wait()
         labels = {"agent_id": container.agent_id, "container_id": container.container_id}
         found = await answered(functools.partial(self._engine.labelled, **labels))
@@ -305,7 +308,7 @@ class DockerLauncher:
             self._failed(container, NOT_MADE)
             return
         self._identify(container, docker_id)
-        # Should it be a custom executor's.
+        # A custom executor needs the new socket to reconnect.
         with contextlib.suppress(OSError):
             await asyncio.to_thread(self._starting.link_socket)
         await self._run(container, saved.sandbox, known=saved.pid is not None, again=True)
@@ -313,7 +316,7 @@ class DockerLauncher:
     async def _run(
         self, container: Container, parts: tuple[str, ...], *, known: bool, again: bool = False
     ) -> None:
-        """From its start, which may be long ago, to its end."""
+        """Supervise a started or recovered container until it exits."""
         docker_id = container.docker_id
         files = OutputFiles(self._work_dir, parts, str(self._notes / container.container_id))
         found = await answered(lambda: self._engine.inspect(docker_id))
@@ -342,7 +345,7 @@ class DockerLauncher:
         container_id = container.container_id
         exit = found.exit(container.signal) if found is not None else Exit(None, GONE)
         if found is not None and found.oom_killed and not container.oom_kills:
-            # The event has not come, or not yet.
+            # The "oom" event was missed or has not arrived yet.
             self._oom_kills.inc()
         if found is not None and found.out_of_memory:
             self._events.container_limited(container_id, self._out_of_memory(container, fatal=True))
@@ -354,7 +357,7 @@ class DockerLauncher:
     def _out_of_memory(self, container: Container, *, fatal: bool) -> Limitation:
         limits = container.applied or limits_of(container.resources, self.settings)
         mem_mb = limits.mem_bytes // 2**20
-        what = "it" if fatal else "a process of it, which goes on,"
+        what = "it" if fatal else "a process of the container, which is still running,"
         return Limitation(
             pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY,
             f"Memory limit exceeded: the kernel killed {what} at its limit of {mem_mb} MB",
@@ -369,7 +372,7 @@ class DockerLauncher:
         self._events.containers_told()
 
     async def _give_up(self, container: Container, error: Exception) -> None:
-        """A fault of ours must not leave a task that never ends."""
+        """Remove and fail a container after an internal error, so that its task terminates."""
         log.error("supervision failed", container=container.container_id, error=error)
         await self._removed(container)
         if container.container_id in self._containers:
@@ -388,44 +391,44 @@ class DockerLauncher:
         else:
             await self._removing.remove_unknown(container.agent_id, container.container_id)
 
-    # ---- What dockerd says ------------------------------------------------------------
+    # --- Docker events ---------------------------------------------------------------------------
 
     async def _listen(self) -> None:
-        """Hear of ends; after each break, look at all."""
+        """Follow Docker events, inspecting all containers again after each reconnect."""
         since_s = int(time.time())
         async for _ in Pauses(LISTEN_AGAIN_S):
             try:
                 events = self._engine.events(since_s)
                 async with contextlib.aclosing(events):
                     async for docker_id, what in events:
-                        # Of the same machine's clock, and somewhat early.
+                        # dockerd shares our clock. Overlap by a second to miss nothing.
                         since_s = int(time.time()) - 1
                         if not what:
                             self._there.set()
-                            log.info("dockerd heard", version=self._engine.dockerd.version)
+                            log.info("connected to dockerd", version=self._engine.dockerd.version)
                             self._look_at_all()
                         elif (container := self._by_docker_id.get(docker_id)) is not None:
                             self._heard(container, what)
-                log.warning("dockerd has ended its events")
+                log.warning("dockerd closed the event stream")
             except EngineError as error:
-                log.warning("dockerd not heard", error=error)
+                log.warning("docker event stream failed", error=error)
             except Exception as error:
-                # Who does not listen any more hears of no end.
-                log.exception("events not understood", error=error)
+                # Keep listening, or no further exits would be noticed.
+                log.exception("failed to handle docker event", error=error)
 
     def _heard(self, container: Container, what: str) -> None:
         if what == "oom":
-            # Of any of its processes: what becomes of the container is another matter.
+            # The victim can be any process, so the container may survive.
             container.oom_kills += 1
             self._oom_kills.inc()
-            log.info("process killed for memory", container=container.container_id)
+            log.info("process was oom-killed", container=container.container_id)
             if container.oom_kills == 1:
                 self._spawn(self._tell_if_it_goes_on(container))
         else:
             container.look.set()
 
     async def _tell_if_it_goes_on(self, container: Container) -> None:
-        """It has lost a process to its memory limit; most often it ends with it."""
+        """Report a non-fatal memory limitation if the container survives an OOM kill."""
         await asyncio.sleep(GOES_ON_S)
         if container.container_id in self._containers:
             limitation = self._out_of_memory(container, fatal=False)
@@ -436,7 +439,7 @@ class DockerLauncher:
         for container in self._containers.values():
             container.look.set()
 
-    # ---- Books ----------------------------------------------------------------------
+    # --- Bookkeeping -----------------------------------------------------------------------------
 
     def _live(self, container: Container, life: Coroutine[Any, Any, None]) -> None:
         self._containers[container.container_id] = container

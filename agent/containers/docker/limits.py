@@ -1,4 +1,4 @@
-"""Resources as what dockerd enforces: at the start of a container, and while it runs."""
+"""Conversion of task resources to Docker CPU and memory limits."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from agent.containers.docker.settings import DockerSettings
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 
-# As Mesos does it for all its containers.
+# Same values as in Mesos.
 SHARES_PER_CPU: Final = 1024
 SHARES_MIN: Final = 2
 CPU_PERIOD_US: Final = 100_000
@@ -18,17 +18,14 @@ _MB: Final = 1024 * 1024
 
 
 class Limits(NamedTuple):
-    """`cpu_quota_us` 0: no quota."""
+    """CPU and memory limits of a container. A `cpu_quota_us` of 0 means no quota."""
 
     cpu_shares: int
     cpu_quota_us: int
     mem_bytes: int
 
     def arguments(self) -> dict[str, Any]:
-        """Of HostConfig and of `update_container` alike.
-
-        Memory and swap together are no more than memory alone: no swap.
-        """
+        """Return SDK arguments for HostConfig or `update_container`, with swap disabled."""
         arguments: dict[str, Any] = {
             "cpu_shares": self.cpu_shares,
             "mem_limit": self.mem_bytes,

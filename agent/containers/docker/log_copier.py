@@ -1,4 +1,4 @@
-"""One container's output, copied as it comes."""
+"""Continuous copying of a Docker container's output to its sandbox."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")
 
-# Between two attempts to follow; and how often the position is noted at the most.
+# Delay before reconnecting, and minimum interval between saves of the log position.
 AGAIN_S: Final = 1.0
 NOTE_EVERY_S: Final = 1.0
-# At the end: for the stream to run dry, and for the last reading.
+# Timeouts after exit: for the followed stream to close, and for the final read.
 DRY_S: Final = 5.0
 LAST_S: Final = 60.0
 TAIL: Final = 500
@@ -27,7 +27,7 @@ _LAST_TRIES: Final = 5
 
 
 class Copying:
-    """Follows from `start` to `finish`.  What a full disk refuses is lost, and said."""
+    """Copies one container's output. Data that cannot be written is dropped and counted."""
 
     def __init__(
         self,
@@ -47,20 +47,17 @@ class Copying:
         self._noted_s = 0.0
         self._following: asyncio.Task[None] | None = None
         self._ended = asyncio.Event()
-        # The piece that is being written.
+        # The write in progress.
         self._writing: asyncio.Future[None] | None = None
         self.lost_bytes = 0
 
     async def start(self, *, again: bool) -> None:
-        """`again`: an earlier agent has copied some of it already."""
+        """Start copying. If `again` is set, continue from the previous agent run's position."""
         await self._run(self._take_up if again else self._begin)
         self._following = asyncio.create_task(self._follow())
 
     async def finish(self, *, removed: bool = False) -> None:
-        """The container has ended: returns when all that it said is in its files.
-
-        `removed`: dockerd has nothing of it any more.
-        """
+        """Copy an exited container's remaining output, unless dockerd has `removed` it."""
         self._ended.set()
         if self._following is not None:
             await asyncio.wait([self._following], timeout=0 if removed else DRY_S)
@@ -70,7 +67,7 @@ class Copying:
         await self._run(self._files.forget)
 
     async def _read_the_rest(self) -> None:
-        """Who follows may miss the very last of it."""
+        """Read the log once more, because a followed stream can miss the last entries."""
         for _ in range(_LAST_TRIES):
             try:
                 async with asyncio.timeout(LAST_S):
@@ -78,11 +75,11 @@ class Copying:
                         await self._copy(follow=False)
                 break
             except (EngineError, ValueError, TimeoutError) as error:
-                log.warning("last output not read", container=self._docker_id, error=error)
+                log.warning("failed to read final output", container=self._docker_id, error=error)
                 await asyncio.sleep(AGAIN_S)
 
     async def cancel(self) -> None:
-        """Stop, and leave a note of how far it came."""
+        """Stop following and wait for the write in progress."""
         if self._following is not None:
             self._following.cancel()
             await asyncio.wait([self._following])
@@ -101,7 +98,7 @@ class Copying:
                     await self._ended.wait()
 
     async def _copy(self, *, follow: bool) -> None:
-        """Once through the stream, from where we are to its end."""
+        """Copy the log from the current position until the stream closes."""
         frames = self._parser()
         self._positions.resume()
         since = self._positions.since()
@@ -113,7 +110,7 @@ class Copying:
         await self._take_in(frames.flush)
 
     async def _copy_tail(self) -> bool:
-        """Only the last entries, which are cheap to have; whether we know all before them."""
+        """Copy only the last TAIL entries. Return False if that could leave a gap."""
         frames = self._parser()
         async with contextlib.aclosing(self._engine.logs(self._docker_id, tail=TAIL)) as chunks:
             entries = [entry async for chunk in chunks for entry in frames.feed(chunk)]
@@ -125,13 +122,13 @@ class Copying:
         return True
 
     async def _take_in(self, entries: Callable[[], list[Entry]]) -> None:
-        """In a thread: a task that writes much must not keep the agent from all else."""
+        """Parse and write entries in a thread, so heavy output does not block the event loop."""
         self._writing = self._run(lambda: self._write(self._positions.take(entries())))
-        # What has begun is finished, or the position would not be true.
+        # An interrupted write would leave the position wrong.
         await asyncio.shield(self._writing)
 
     def _write(self, pieces: list[bytes]) -> None:
-        """In a thread, one at a time."""
+        """Append output and periodically save the position. Blocks; calls never overlap."""
         if not any(pieces):
             return
         try:
@@ -145,7 +142,7 @@ class Copying:
             log.warning("output lost", container=self._docker_id, bytes=lost, error=error)
 
     def _begin(self) -> None:
-        """What is in the files already is of the fetcher's, not of the container's."""
+        """Save the initial position. Existing log content was written by the fetcher."""
         with contextlib.suppress(OSError):
             self._files.note(self._positions.to_text(self._files.append([b"", b""])))
 

@@ -1,9 +1,7 @@
-"""A container's output from dockerd into the files of its sandbox, nothing lost or twice.
+"""Parsing and position tracking for copying Docker logs without gaps or duplicates.
 
-dockerd keeps the output, each entry with its time.  We follow it, and after a break
-(dockerd or the agent was away) begin again where we were: entries before the last
-time that we have seen are skipped, and of those since then as many bytes as are
-written already.  After the container's end it is read once more to its end.
+dockerd timestamps each log entry. After dockerd or the agent restarts, copying resumes from the
+last timestamp seen, skipping older entries and any bytes that were already written.
 """
 
 from __future__ import annotations
@@ -20,20 +18,20 @@ from typing import Final, NamedTuple
 from agent.containers.os_level import sandbox
 
 STREAMS: Final = (sandbox.STDOUT, sandbox.STDERR)
-# dockerd writes times in UTC, with all digits, so that they compare as texts.
+# Timestamps are fixed-width UTC, so they sort as strings.
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.(\d{9})Z")
 _HEADER: Final = 8
 _STAMP: Final = len("2000-01-01T00:00:00.000000000Z ")
 # dockerd splits lines at 16 KB.
 _MAX_FRAME: Final = 1 << 24
-# More than what dockerd has read ahead, in the shortest of entries.
+# Number of timestamps to remember. Exceeds dockerd's read-ahead even for tiny entries.
 RECENT: Final = 512
-# Output of the two streams may be kept in another order than that of its times.
+# stdout and stderr entries can be stored out of timestamp order.
 _SKEW_S: Final = 1
 
 
 class Entry(NamedTuple):
-    """`stream` is 0 for stdout, 1 for stderr; `time` compares as text."""
+    """One log entry. `stream` is 0 for stdout or 1 for stderr."""
 
     stream: int
     time: str
@@ -41,7 +39,7 @@ class Entry(NamedTuple):
 
 
 class Frames:
-    """Docker's frames out of a stream of bytes.  Raises ValueError for anything else."""
+    """Incremental parser for Docker's multiplexed log frames. Raises ValueError on bad input."""
 
     def __init__(self) -> None:
         self._rest = b""
@@ -54,13 +52,13 @@ class Frames:
             kind = data[at]
             length = int.from_bytes(data[at + 4 : at + 8], "big")
             if kind > 2 or data[at + 1 : at + 4] != b"\0\0\0" or length > _MAX_FRAME:
-                raise ValueError("no frame of docker's")
+                raise ValueError("invalid Docker log frame")
             end = at + _HEADER + length
             if end > len(data):
                 break
             time, space, text = data[at + _HEADER : end].partition(b" ")
             if not space:
-                raise ValueError("an entry without its time")
+                raise ValueError("log entry without a timestamp")
             entries.append(Entry(1 if kind == 2 else 0, time.decode("ascii", "replace"), text))
             at = end
         self._rest = data[at:]
@@ -107,29 +105,28 @@ def _terminal_entry(data: bytes) -> Entry:
 
 @dataclass
 class Position:
-    """How far one stream is written."""
+    """Copy progress of one output stream."""
 
-    # Time of the newest entry, and how many bytes of entries with that time are written.
+    # Newest timestamp, and the number of bytes written for it.
     time: str = ""
     since: int = 0
-    # After a break, what will come again and is there already: bytes of entries with
-    # that time, and bytes after them.
+    # Bytes to skip when resuming: from entries with that timestamp, and from later ones.
     again: int = 0
     grown: int = 0
     resuming: bool = False
-    # Times of the last entries.  When it rotates its files, dockerd (20.10) sends some of
-    # them again; that a time is an earlier one alone may be a clock that was set back.
+    # Recent timestamps. dockerd 20.10 resends entries when it rotates its log, and these
+    # distinguish a replay from a clock that was set back.
     recent: OrderedDict[str, None] = field(default_factory=OrderedDict)
     replaying: bool = False
 
     def resume(self) -> None:
-        """Reading begins anew, somewhere before where we are."""
+        """Prepare for a new stream that starts before the current position."""
         self.again += self.since
         self.since = 0
         self.resuming = True
 
     def take(self, time: str, data: bytes) -> bytes:
-        """What of an entry is still to be written."""
+        """Advance past an entry and return the part of it that has not been written yet."""
         if time < self.time:
             if not self.resuming and time in self.recent and not self.replaying:
                 self.replaying = True
@@ -155,12 +152,12 @@ class Position:
 
 @dataclass
 class Positions:
-    """Of both streams of one container."""
+    """Copy progress of a container's stdout and stderr."""
 
     streams: tuple[Position, Position] = field(default_factory=lambda: (Position(), Position()))
 
     def since(self) -> str:
-        """From when on dockerd is asked: seconds and nanoseconds, somewhat early."""
+        """Return the `since` argument for the next logs request, with a safety margin."""
         newest = max(each.time for each in self.streams)
         found = _TIME.match(newest)
         if found is None:
@@ -169,7 +166,7 @@ class Positions:
         return f"{max(0, seconds - _SKEW_S)}.{found[2]}"
 
     def take(self, entries: list[Entry]) -> list[bytes]:
-        """What is to be appended to each stream's file."""
+        """Return the new bytes in `entries` for stdout and for stderr."""
         pieces: tuple[list[bytes], list[bytes]] = ([], [])
         for entry in entries:
             kept = self.streams[entry.stream].take(entry.time, entry.data)
@@ -177,7 +174,7 @@ class Positions:
         return [b"".join(each) for each in pieces]
 
     def know(self, entry: Entry) -> bool:
-        """Whether it, and so all that dockerd has kept before it, is written for certain."""
+        """Return whether the entry and all earlier ones have certainly been written."""
         return entry.time < self.streams[entry.stream].time
 
     def resume(self) -> None:
@@ -185,7 +182,7 @@ class Positions:
             each.resume()
 
     def to_text(self, sizes: list[int]) -> str:
-        """To be kept over a restart; `sizes` are those of the files now."""
+        """Serialize the positions, given the current `sizes` of the log files."""
         rows = [
             [each.time, each.since + each.again, size - each.grown]
             for each, size in zip(self.streams, sizes, strict=True)
@@ -194,9 +191,9 @@ class Positions:
 
     @classmethod
     def resumed(cls, text: str, sizes: list[int]) -> Positions:
-        """From what `to_text` made, where the files have grown to `sizes` since.
+        """Restore positions saved by `to_text`, given the current `sizes` of the log files.
 
-        Without a note that can be read, all that is in the files came from the beginning.
+        If `text` is missing or not JSON, assume that the files hold the start of the log.
         """
         found = cls()
         rows: list[tuple[str, int, int]] = [("", 0, 0)] * len(sizes)
@@ -205,22 +202,22 @@ class Positions:
         for position, row, size in zip(found.streams, rows, sizes, strict=True):
             time, since, before = row
             position.time, position.since = str(time), int(since)
-            # Smaller than before: it was rotated, and how much came since is not known.
+            # A smaller file was rotated, so its growth is unknown.
             position.grown = max(0, size - int(before))
         return found
 
 
 class OutputFiles:
-    """The two files of a sandbox.  Opened anew for each piece: they may be rotated."""
+    """A sandbox's stdout and stderr files, reopened for each write to allow for rotation."""
 
     def __init__(self, work_dir: str, parts: tuple[str, ...], note: str) -> None:
-        """`note` is the path of the file that keeps the positions."""
+        """Create the writer. `note` is the path of the file that stores the positions."""
         self._work_dir = work_dir
         self._parts = parts
         self._note = note
 
     def append(self, pieces: list[bytes]) -> list[int]:
-        """Returns the files' sizes.  Raises OSError."""
+        """Append to stdout and stderr, and return their new sizes. Raises OSError."""
         sizes = []
         with sandbox.opened(self._work_dir) as root:
             with sandbox.closing(sandbox.open_directory(root, self._parts)) as here:

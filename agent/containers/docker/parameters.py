@@ -1,7 +1,7 @@
-"""The `parameters` of Mesos' DockerInfo: options of `docker run`, by name.
+"""Translation of `DockerInfo.parameters` (`docker run` options) to SDK arguments.
 
-What there is no use for, what is ours to decide and what would lead out of the
-container is refused by name; so is what is not known.
+Options that are unknown or managed by the agent are rejected. Options that give access to the host
+require `--docker-privileged`.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ FIELD: Final = "container.docker.parameters"
 
 
 class _Known(NamedTuple):
-    """Where a value goes: an argument of the SDK, of `config` or of HostConfig."""
+    """How a supported option maps to a container config or HostConfig argument."""
 
     name: str
     parse: Callable[[str], Any]
-    # Several of it make a list, or a mapping.
+    # Whether repeated options accumulate in a list or dict.
     many: bool = False
     in_config: bool = False
-    # Values that only an agent that allows privileged containers takes; None: all.
+    # Values that require --docker-privileged. None means all values.
     leads_out: tuple[str, ...] | None = ()
 
 
@@ -37,7 +37,7 @@ def _text(value: str) -> str:
 
 
 def _boolean(value: str) -> bool:
-    # As `docker run` takes them; the option alone means yes.
+    # As in `docker run`, an option without a value is true.
     if value in ("", "true", "1", "True", "TRUE", "t"):
         return True
     if value in ("false", "0", "False", "FALSE", "f"):
@@ -49,11 +49,11 @@ def _integer(value: str) -> int:
     try:
         return int(value)
     except ValueError:
-        raise ValueError("must be a whole number") from None
+        raise ValueError("must be an integer") from None
 
 
 def _size(value: str) -> int:
-    """As docker writes it: 64m; or as we do: 64MB."""
+    """Parse a size in Docker notation (64m) or mesos-py notation (64MB)."""
     return parse_size(f"{value}b" if value[-1:].lower() in ("k", "m", "g") else value)
 
 
@@ -70,14 +70,14 @@ def _pair(separator: str) -> Callable[[str], tuple[str, str]]:
 def _tmpfs(value: str) -> tuple[str, str]:
     path, _, options = value.partition(":")
     if not path.startswith("/"):
-        raise ValueError("must be an absolute path, and :OPTIONS")
+        raise ValueError("must be an absolute path, optionally followed by :OPTIONS")
     return path, options
 
 
 def _label(value: str) -> tuple[str, str]:
     name, _, rest = value.partition("=")
     if not name or name.startswith(LABELS):
-        raise ValueError(f"must be a label, and none that begins with {LABELS}")
+        raise ValueError(f"must have a name that does not begin with {LABELS}")
     return name, rest
 
 
@@ -136,10 +136,10 @@ _SHORT: Final = {
 }
 
 _RESOURCES: Final = "comes from the task's resources"
-_NETWORK: Final = "is said by container.docker.network and network_infos"
+_NETWORK: Final = "is set by container.docker.network and network_infos"
 _OURS: Final = {
-    "name": "is given by the agent",
-    "cgroup-parent": "is given by the agent",
+    "name": "is set by the agent",
+    "cgroup-parent": "is set by the agent",
     "cidfile": "is not needed: the container's name is in MESOS_CONTAINER_NAME",
     "cpu-shares": _RESOURCES,
     "cpu-period": _RESOURCES,
@@ -151,27 +151,27 @@ _OURS: Final = {
     "net": _NETWORK,
     "network": _NETWORK,
     "network-alias": _NETWORK,
-    "publish": "is said by container.docker.port_mappings",
+    "publish": "is set by container.docker.port_mappings",
     "publish-all": "would take ports that were not offered",
-    "privileged": "is said by container.docker.privileged",
-    "restart": "is for the framework to decide: a task ends when its process does",
-    "rm": "is what the agent does anyway",
-    "detach": "is what the agent does anyway",
+    "privileged": "is set by container.docker.privileged",
+    "restart": "is not supported: the framework decides whether to restart a task",
+    "rm": "is always enabled",
+    "detach": "is always enabled",
     "log-driver": "is fixed: output goes to the sandbox",
     "log-opt": "is fixed: output goes to the sandbox",
     "tty": "is set by container.tty_info",
-    "interactive": "has no use: there is no input",
-    "attach": "has no use: output goes to the sandbox",
-    "stop-signal": "has no use: a task is asked to end by SIGTERM",
-    "stop-timeout": "is said by the task's kill_policy",
+    "interactive": "is not supported: tasks have no stdin",
+    "attach": "is not supported: output goes to the sandbox",
+    "stop-signal": "is not supported: tasks are stopped with SIGTERM",
+    "stop-timeout": "is set by the task's kill_policy",
     "link": "names a container that the agent does not know",
     "volumes-from": "names a container that the agent does not know",
-    "volume-driver": "is said by the volume itself",
+    "volume-driver": "is set per volume",
 }
 
 
 def apply(request: CreateRequest, parameters: Iterable[pb.Parameter], *, privileged: bool) -> None:
-    """Add the parameters.  Raises InvalidValue naming the first that cannot be had."""
+    """Add the parameters to `request`. Raise InvalidValue for the first unsupported one."""
     for parameter in parameters:
         key = parameter.key.lstrip("-")
         key = _SHORT.get(key, key)
@@ -206,7 +206,7 @@ def _apply(request: CreateRequest, key: str, value: str, privileged: bool) -> No
         arguments = request.config if known.in_config else request.host
         _put(arguments, known, known.parse(value))
     else:
-        raise ValueError("is no parameter that this agent knows")
+        raise ValueError("is not a known parameter")
 
 
 def _put(arguments: dict[str, Any], known: _Known, value: Any) -> None:
@@ -219,7 +219,7 @@ def _put(arguments: dict[str, Any], known: _Known, value: Any) -> None:
 
 
 def volume(text: str) -> MountPoint:
-    """SOURCE:TARGET[:MODE], as `docker run -v` takes it.  Raises ValueError."""
+    """Parse SOURCE:TARGET[:MODE], as in `docker run -v`. Raises ValueError."""
     source, _, rest = text.partition(":")
     target, _, mode = rest.partition(":")
     if not source or not target.startswith("/"):
@@ -232,7 +232,7 @@ def volume(text: str) -> MountPoint:
 
 
 def ulimit(text: str) -> Ulimit:
-    """NAME=SOFT[:HARD].  Raises ValueError."""
+    """Parse NAME=SOFT[:HARD], as in `docker run --ulimit`. Raises ValueError."""
     name, _, amounts = text.partition("=")
     soft, _, hard = amounts.partition(":")
     try:

@@ -1,4 +1,4 @@
-"""What the launcher remembers of each container."""
+"""Per-container state of the Docker launcher."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from mesos_py.resources import Resources
 
 
 class NotStarted(Exception):
-    """The launch has failed; the text is for the task's status."""
+    """A launch failed. The message goes into the task's status update."""
 
 
 class Phase(enum.Enum):
@@ -25,22 +25,22 @@ class Phase(enum.Enum):
 class Container:
     container_id: str
     agent_id: str
-    # What its tasks have in all, now.
+    # Current total for the executor and its tasks.
     resources: Resources
     phase: Phase = Phase.PREPARING
-    # Known once it was made.
+    # Empty until the container is created.
     docker_id: str = ""
-    # Nothing of it runs any more.
+    # Whether all its processes have exited.
     gone: bool = False
-    # The last signal that was asked for; and that one was, or the container is gone.
+    # The last requested signal, and an event that is set on each request and on exit.
     signal: Signal | None = None
     asked: asyncio.Event = field(default_factory=asyncio.Event)
-    # Something has happened: look at it again.
+    # Set when the container should be inspected again.
     look: asyncio.Event = field(default_factory=asyncio.Event)
-    # The limits that it has, None if that is not certain; whether they are being changed.
+    # The limits in effect (None if unknown), and whether an update is in progress.
     applied: Limits | None = None
     applying: bool = False
-    # dockerd has not done, or not answered, what it was asked.
+    # Whether dockerd failed or ignored the last request.
     stuck: bool = False
     oom_kills: int = 0
     copying: Copying | None = None

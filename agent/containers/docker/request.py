@@ -1,4 +1,4 @@
-"""What dockerd is asked to make, as plain values: the SDK's own are made at the edge."""
+"""SDK-independent description of a Docker container to create."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from mesos_py.errors import InvalidValue
 
 
 class MountPoint(NamedTuple):
-    """`source` is a path of the host, or of a volume of docker's the name."""
+    """A container mount. `source` is an absolute host path or a Docker volume name."""
 
     source: str
     target: str
     read_only: bool = False
-    # Of a named volume that dockerd has to create; "" is its default driver.
+    # Driver for a named volume that dockerd has to create; "" selects the default.
     driver: str = ""
     driver_options: tuple[tuple[str, str], ...] = ()
 
@@ -31,7 +31,7 @@ class Ulimit(NamedTuple):
 
 @dataclass
 class CreateRequest:
-    """Arguments of the SDK's `create_container`: `config`, and of its HostConfig: `host`."""
+    """Arguments for the SDK's `create_container` (`config`) and its HostConfig (`host`)."""
 
     name: str
     image: str
@@ -43,7 +43,7 @@ class CreateRequest:
     window: tuple[int, int] | None = None
 
     def mount(self, where: str, point: MountPoint) -> None:
-        """Raises InvalidValue for a place that is taken."""
+        """Add a mount. Raise InvalidValue for field `where` if the target is already mounted."""
         if any(each.target == point.target for each in self.mounts):
-            raise InvalidValue(where, point.target, "is mounted already")
+            raise InvalidValue(where, point.target, "is already mounted")
         self.mounts.append(point)

@@ -1,4 +1,4 @@
-"""Asking dockerd until there is an answer, however long it takes."""
+"""Unlimited retries of dockerd calls, with exponential backoff."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from mesos_py.telemetry import logs
 T = TypeVar("T")
 log = logs.get("agent.docker")
 
-# Pauses between attempts: they double.
+# Initial and maximum retry delay.
 AGAIN_S: Final = 0.1
 AGAIN_MAX_S: Final = 10.0
-# So many times a removal may be under way already before that is worth a word.
+# Number of "removal already in progress" responses to tolerate before warning.
 PATIENCE: Final = 5
 
 
 class Pauses:
-    """Attempts without end: at once, and then after longer and longer pauses."""
+    """Endless async iterator that yields immediately and then after doubling delays."""
 
     def __init__(
         self, most_s: float = AGAIN_MAX_S, failed: Callable[[], None] = lambda: None
     ) -> None:
-        """`failed` is called when an attempt had no success, before each pause."""
+        """Create the iterator. `failed` is called before each delay."""
         self._pause_s = 0.0
         self._most_s = most_s
         self._failed = failed
@@ -42,21 +42,21 @@ class Pauses:
 
 
 async def answered(ask: Callable[[], Awaitable[T]]) -> T:
-    """What dockerd answers in the end."""
+    """Retry a dockerd call until it succeeds, and return its result."""
     async for _ in Pauses():
         try:
             return await ask()
         except EngineError as error:
-            log.warning("dockerd does not answer", error=error)
+            log.warning("dockerd call failed; retrying", error=error)
     raise AssertionError
 
 
 class Removing:
-    """Removes containers for good.
+    """Removes containers, retrying until dockerd confirms it.
 
-    `asked` are those that are not known to be gone yet, from the call of `remove` on, not
-    from the first step of what it returns: a task may be cancelled before it has made one.
-    `orphans` are those of them that have outlived an attempt.
+    `asked` holds the unconfirmed removals. `remove` adds to it synchronously, because the returned
+    coroutine may be cancelled before it starts. `orphans` is the subset for which an attempt has
+    failed.
     """
 
     def __init__(self, engine: Engine) -> None:
@@ -65,8 +65,10 @@ class Removing:
         self.orphans: set[str] = set()
 
     async def remove_unknown(self, agent_id: str, container_id: str) -> None:
-        """One of ours that may have been made, or not: by its label.  A name may be of
-        somebody else's."""
+        """Remove a container that may or may not have been created.
+
+        It is found by label, because its name could belong to an unrelated container.
+        """
         find = functools.partial(
             self._engine.labelled, agent_id=agent_id, container_id=container_id
         )
@@ -74,7 +76,7 @@ class Removing:
             await self.remove(docker_id)
 
     def remove(self, docker_id: str) -> Coroutine[None, None, None]:
-        """To be awaited; that returns when the container is known to be gone."""
+        """Record the removal and return a coroutine that completes when it is confirmed."""
         self.asked.add(docker_id)
         return self._remove(docker_id)
 
@@ -89,10 +91,10 @@ class Removing:
                     break
                 patience -= declined.conflict
                 if declined.conflict and patience >= 0:
-                    continue  # it is being removed already
-                log.warning("removal declined", docker_id=docker_id, error=declined)
+                    continue  # removal already in progress
+                log.warning("dockerd rejected removal", docker_id=docker_id, error=declined)
             except Silent as silent:
-                log.warning("removal not answered", docker_id=docker_id, error=silent)
+                log.warning("dockerd did not respond to removal", docker_id=docker_id, error=silent)
             self.orphans.add(docker_id)
         self.orphans.discard(docker_id)
         self.asked.discard(docker_id)

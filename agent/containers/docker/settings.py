@@ -1,4 +1,4 @@
-"""What an operator may choose about docker containers, and what is known of dockerd."""
+"""Docker containerizer settings, container labels and daemon properties."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-# By these labels a container is known again, after whatever restart.
+# These labels identify containers across restarts. Changing them needs a new checkpoint format.
 LABELS: Final = "mesos_py."
 LABEL_AGENT: Final = "mesos_py.agent_id"
 LABEL_FRAMEWORK: Final = "mesos_py.framework_id"
@@ -15,7 +15,7 @@ LABEL_EXECUTOR: Final = "mesos_py.executor_id"
 LABEL_CONTAINER: Final = "mesos_py.container_id"
 LABEL_SANDBOX: Final = "mesos_py.sandbox"
 
-# Where cgroups are used for other tasks: the group of all agents' docker containers.
+# Default parent cgroup of Docker containers when cgroups isolation is enabled.
 CGROUP_ROOT: Final = "mesos_py_docker"
 PULL_POLICIES: Final = ("missing", "always", "never")
 # The Engine API that the test suite runs against (Docker 20.10).
@@ -24,7 +24,7 @@ API_VERSION: Final = "1.41"
 
 @dataclass(frozen=True)
 class DockerSettings:
-    """Flags of the agent; their help says what each means."""
+    """Settings derived from the agent's flags. See `DockerFlags` for descriptions."""
 
     socket: Path = Path("/var/run/docker.sock")
     timeout_s: float = 60.0
@@ -32,12 +32,11 @@ class DockerSettings:
     pull_policy: str = "missing"
     privileged: bool = False
     cpu_quota: bool = False
-    # 0: as many as the machine allows.
+    # 0 means unlimited.
     pids_limit: int = 0
-    # Docker keeps its own copy of the output for `docker logs`, and so for an agent that
-    # was away: three files of this size.
+    # Size of each of Docker's three log files, which buffer output while the agent is down.
     log_size: str = "100m"
-    # Name of the cgroup below which the agent's own is; "" leaves it to dockerd.
+    # Parent of the per-agent cgroup; "" leaves the choice to dockerd.
     cgroup_root: str = ""
     # Registry credentials: a config.json's directory or content; None takes docker's own.
     config: Path | dict[str, Any] | None = field(default=None, repr=False)
@@ -45,10 +44,10 @@ class DockerSettings:
 
 
 def docker_settings(flags: Mapping[str, Any]) -> DockerSettings:
-    """From the agent's flags, by their names."""
+    """Build the settings from the agent's flags, keyed by field name."""
     root = flags["docker_cgroup_root"]
     if not root and "cgroups" in flags["isolation"]:
-        # Not the one of other tasks: the isolator takes all that is in it for its own.
+        # Use a separate root: the cgroups isolator manages everything under its own.
         root = CGROUP_ROOT
     return DockerSettings(
         socket=flags["docker_socket"],
@@ -66,14 +65,13 @@ def docker_settings(flags: Mapping[str, Any]) -> DockerSettings:
 
 @dataclass(frozen=True)
 class Dockerd:
-    """The daemon, as it describes itself."""
+    """Properties that the Docker daemon reports about itself."""
 
     version: str = ""
     # The negotiated version.
     api_version: str = API_VERSION
     cgroup_driver: str = "cgroupfs"
-    # Whether it can put an init process in front: it passes signals on to the task's whole
-    # group, as the agent does for other tasks, and reaps what is left behind.
+    # Whether docker-init is available to signal the task's process group and reap orphans.
     has_init: bool = True
 
 
@@ -89,14 +87,14 @@ def _version_key(version: str) -> list[int]:
 
 
 def container_name(container_id: str) -> str:
-    """As Mesos calls it."""
+    """Return the Docker name of a container, following the Mesos convention."""
     return f"mesos-{container_id}"
 
 
 def cgroup_parent(root: str, agent_id: str, driver: str) -> str | None:
-    """The group of all containers of one agent; None leaves it to dockerd.
+    """Return the parent cgroup of an agent's containers, or None to let dockerd choose.
 
-    systemd wants a slice, and takes dashes in its name for levels: they are escaped.
+    The systemd driver needs a slice name. Dashes denote nesting there, so they are escaped.
     """
     if not root:
         return None

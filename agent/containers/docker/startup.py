@@ -1,4 +1,4 @@
-"""From a container's description to one that runs, or to why there is none."""
+"""The launch steps of a Docker container: prepare, create and start."""
 
 from __future__ import annotations
 
@@ -28,20 +28,20 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.docker")
 
-# A start that was not answered may be under way still: so long it is waited for.
+# How long to wait for a start request that timed out but may still be in progress.
 START_UNSURE_S: Final = 60.0
 
 
 class Fetching(Protocol):
-    """Who fetches the URIs of a command into its sandbox (agent.fetcher)."""
+    """The part of `agent.fetcher.fetcher.Fetcher` that a Docker launch uses."""
 
     async def run(self, spec: ContainerSpec, find_user: Callable[[str], User]) -> None:
-        """Raises why it failed."""
+        """Fetch the command's URIs into its sandbox, raising on failure."""
         ...
 
 
 class Starting:
-    """What all launches have in common."""
+    """Prepares, creates and starts Docker containers."""
 
     def __init__(
         self,
@@ -61,10 +61,13 @@ class Starting:
         self.socket_dir = Path(work_dir, "docker", "socket")
 
     async def prepare(self, container: Container, spec: ContainerSpec) -> CreateRequest:
-        """Up to what can be created.  Raises NotStarted, MesosPyError, OSError, EngineError."""
+        """Fetch URIs, create the sandbox, pull the image and return the create request.
+
+        Raises NotStarted, MesosPyError, OSError or EngineError.
+        """
         if spec.command.uris:
             await unless_asked(container, self._fetcher.run(spec, self._users.find))
-        # What was fetched may be in the way of what volumes name: looked at afterwards.
+        # Create volume directories after fetching, to detect fetched files in their place.
         user = await asyncio.to_thread(self._make_sandbox, spec)
         groups = tuple(user.switch[2]) if user.switch is not None else ()
         place = translate.Place(self._work_dir, user.uid, user.gid, groups, str(self.socket_dir))
@@ -73,21 +76,26 @@ class Starting:
         await unless_asked(
             container, ensure_image(self._engine, self._settings, request.image, force=force)
         )
-        # They may have changed while the image was on its way.
+        # Resources may have changed during the pull.
         container.applied = limits_of(container.resources, self._settings)
         request.host.update(container.applied.arguments())
         return request
 
     async def create(self, container: Container, request: CreateRequest) -> str:
-        """Its docker id.  If dockerd was silent, or has it already: whether that is ours.
+        """Create the container and return its Docker id.
 
-        Raises NotStarted, EngineError; the container may then exist under its name.
+        Timeouts are retried, and a container created by an earlier attempt is reused. Raises
+        NotStarted or EngineError, in which case the container may still exist.
         """
         async for _ in _attempts(container):
             try:
                 docker_id = await self._engine.create(request)
             except Silent as silent:
-                log.warning("creation not answered", container=container.container_id, error=silent)
+                log.warning(
+                    "dockerd did not respond to create",
+                    container=container.container_id,
+                    error=silent,
+                )
                 _stop_if_asked(container)
                 continue
             except Declined as declined:
@@ -103,15 +111,17 @@ class Starting:
         raise AssertionError
 
     async def start(self, container: Container) -> None:
-        """Raises NotStarted, EngineError."""
+        """Start the container at most once. Raises NotStarted or EngineError."""
         _stop_if_asked(container)
         docker_id = container.docker_id
         try:
             await self._engine.start(docker_id)
             return
         except Silent as silent:
-            log.warning("start not answered", container=container.container_id, error=silent)
-        # It is not started a second time: it may have run, and ended.
+            log.warning(
+                "dockerd did not respond to start", container=container.container_id, error=silent
+            )
+        # Poll instead of retrying: the container may already have run and exited.
         until_s = time.monotonic() + START_UNSURE_S
         async for _ in _attempts(container):
             found = await answered(lambda: self._engine.inspect(docker_id))
@@ -119,7 +129,7 @@ class Starting:
                 break
             _stop_if_asked(container)
             if time.monotonic() > until_s:
-                raise NotStarted("dockerd does not answer whether it starts the container")
+                raise NotStarted("timed out waiting for dockerd to start the container")
         container.stuck = False
 
     async def size_terminal(self, container: Container, request: CreateRequest) -> None:
@@ -133,9 +143,11 @@ class Starting:
             log.warning("terminal not resized", container=container.container_id, error=error)
 
     def link_socket(self) -> None:
-        """In a thread: the agent's socket in a directory of its own, which containers can
-        be given.  A socket that is mounted itself would be the old one after the agent's
-        restart.  Raises OSError."""
+        """Hard-link the executor socket into a directory that containers can mount.
+
+        Mounting the socket itself would pin the old one across an agent restart. Blocks; raises
+        OSError.
+        """
         original = Path(self._endpoint.removeprefix("unix:"))
         link = self.socket_dir / original.name
         if link.exists() and link.samefile(original):
@@ -146,7 +158,7 @@ class Starting:
         temporary.replace(link)
 
     def _make_sandbox(self, spec: ContainerSpec) -> User:
-        """In a thread: the sandbox, what volumes name in it, and who owns it."""
+        """Create the sandbox and its volume directories, and return their owner. Blocks."""
         user = self._users.find(spec.user)
         directories = translate.sandbox_directories(spec.container or pb.ContainerInfo())
         with sandbox.opened(self._work_dir) as root:
@@ -163,7 +175,7 @@ class Starting:
 
 
 async def unless_asked(container: Container, work: Coroutine[Any, Any, object]) -> None:
-    """Do the work, or stop it when the container is to end: raises NotStarted."""
+    """Await `work`. If the container is killed first, cancel it and raise NotStarted."""
     doing = asyncio.ensure_future(work)
     asked = asyncio.ensure_future(container.asked.wait())
     try:
@@ -181,7 +193,7 @@ def _stop_if_asked(container: Container) -> None:
 
 
 def _attempts(container: Container) -> Pauses:
-    """From the second on the container counts as stuck."""
+    """Return a retry iterator that marks the container as stuck after a failed attempt."""
 
     def failed() -> None:
         container.stuck = True

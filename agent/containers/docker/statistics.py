@@ -1,4 +1,4 @@
-"""What dockerd measures, under the names that isolators use."""
+"""Conversion of Docker statistics to the usage keys that isolators report."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Final
 from agent.containers.docker.limits import CPU_PERIOD_US, Limits
 
 _NS: Final = 1e9
-# dockerd says this, or more, where there is no limit (cgroup v1 rounds to pages).
+# Values at or above this mean "unlimited" (cgroup v1 rounds the maximum to pages).
 _NO_LIMIT: Final = 1 << 60
 _NET: Final = (
     ("rx_bytes", "net_rx_bytes"),
@@ -21,7 +21,7 @@ _NET: Final = (
 
 
 def usage_of(stats: Mapping[str, Any], limits: Limits) -> dict[str, float]:
-    """Of one answer to `stats`, of cgroup v1 or v2.  What is not in it is left out."""
+    """Convert a cgroup v1 or v2 `stats` response, omitting values that it lacks."""
     usage: dict[str, float] = {}
     _cpu(_part(stats, "cpu_stats"), usage)
     if limits.cpu_quota_us:
@@ -69,7 +69,7 @@ def _memory(memory: Mapping[str, Any], usage: dict[str, float]) -> None:
 
 
 def _io(usage: dict[str, float], rows: Any, read: str, write: str) -> None:
-    """Rows of all devices, each with its operation; none: the machine counts nothing."""
+    """Sum the per-device read and write counters into `usage`, if there are any."""
     for row in rows if isinstance(rows, list) else ():
         name = {"read": read, "write": write}.get(str(row.get("op", "")).lower())
         if name is not None:

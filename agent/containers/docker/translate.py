@@ -1,7 +1,6 @@
-"""A container's description as a request to dockerd.  Pure: nothing is looked up here.
+"""Pure translation of a ContainerSpec to a Docker create request.
 
-Whatever cannot be had is refused with its field, its value and why; nothing that was
-asked for is left out.
+Unsupported settings are rejected with their field and value, never silently ignored.
 """
 
 from __future__ import annotations
@@ -29,12 +28,12 @@ from mesos_py.v1 import types_pb2 as pb
 
 Docker = pb.ContainerInfo.DockerInfo
 
-# Where Mesos puts the sandbox; and, ours, what of the agent a custom executor can reach.
+# Mount points of the sandbox (as in Mesos) and of the executor socket's directory.
 SANDBOX: Final = "/mnt/mesos/sandbox"
 AGENT: Final = "/mnt/mesos/agent"
 
 _PROTOCOLS: Final = ("tcp", "udp", "sctp")
-# What docker knows of RLimitInfo: it has no RLMT_AS.
+# Rlimit types that Docker cannot set.
 _NO_ULIMIT: Final = (pb.RLimitInfo.RLimit.UNKNOWN, pb.RLimitInfo.RLimit.RLMT_AS)
 _LOG_FILES: Final = "3"
 # Drivers have their own rules. A leading slash would make it a bind mount.
@@ -43,21 +42,21 @@ _VOLUME_NAME: Final = re.compile(r"[^/\0][^\0]*")
 
 @dataclass(frozen=True)
 class Place:
-    """What the launch has made or looked up on this machine."""
+    """Host paths and user ids resolved for a launch."""
 
     work_dir: str
-    # Of the sandbox, and of the task if it names one.
+    # The sandbox owner. Also the task's user, if the command sets one.
     uid: int
     gid: int
     groups: tuple[int, ...]
-    # Host directory in which the agent's socket for executors is.
+    # Host directory that contains the executor socket.
     socket_dir: str
 
 
 def create_request(
     spec: ContainerSpec, place: Place, settings: DockerSettings, dockerd: Dockerd
 ) -> CreateRequest:
-    """Raises InvalidValue naming what cannot be had."""
+    """Build the create request for `spec`. Raise InvalidValue for unsupported settings."""
     info = spec.container or pb.ContainerInfo()
     docker = info.docker
     if not docker.image:
@@ -98,7 +97,9 @@ def create_request(
     if docker.privileged:
         if not settings.privileged:
             raise InvalidValue(
-                "container.docker.privileged", True, "this agent runs no privileged containers"
+                "container.docker.privileged",
+                True,
+                "this agent does not allow privileged containers",
             )
         request.host["privileged"] = True
     parameters.apply(request, docker.parameters, privileged=settings.privileged)
@@ -107,8 +108,10 @@ def create_request(
 
 
 def sandbox_directories(info: pb.ContainerInfo) -> list[tuple[str, ...]]:
-    """Directories beneath the sandbox that volumes name: to be made before they are
-    mounted.  Raises InvalidValue for one that leads out of it."""
+    """Return the sandbox subdirectories to create as sources of relative volumes.
+
+    Raises InvalidValue if one escapes the sandbox.
+    """
     found = []
     for number, each in enumerate(info.volumes):
         if each.host_path and not each.host_path.startswith("/"):
@@ -137,12 +140,11 @@ def _environment(spec: ContainerSpec, name: str) -> dict[str, str]:
 
 
 def _command(command: pb.CommandInfo, *, has_init: bool) -> dict[str, Any]:
-    """As Mesos: a shell's text replaces the image's entry point, words are its arguments."""
+    """Translate the command as Mesos does: only a shell command replaces the entrypoint."""
     if command.shell or not command.HasField("shell"):
-        # The init passes TERM on to all of its group, and ends, and the container with it, when the
-        # shell does: that must not be before what the shell waits for.  A shell that traps TERM
-        # waits, and ends with that one's status.  Without an init the shell is alone in getting
-        # it, and had better become the program.
+        # docker-init signals the whole group and stops the container when the shell exits. The trap
+        # makes the shell wait for its child and exit with that status. Without an init, only the
+        # shell gets SIGTERM, so omit the trap and let it exec the program.
         waiting = "trap exit TERM; " if has_init else ""
         return {"entrypoint": ["/bin/sh"], "command": ["-c", waiting + command.value]}
     words = [command.value] if command.value else []
@@ -175,7 +177,7 @@ def _volume(where: str, volume: pb.Volume, sandbox: str, settings: DockerSetting
         return _named_volume(f"{where}.source.docker_volume", volume, _place(target), settings)
     source = volume.host_path
     if not source or "\0" in source:
-        raise InvalidValue(f"{where}.host_path", source, "must be a path of the host")
+        raise InvalidValue(f"{where}.host_path", source, "must be a host path")
     if not source.startswith("/"):
         source = "/".join((sandbox, *_beneath(f"{where}.host_path", source)))
     return MountPoint(source, _place(target), volume.mode == pb.Volume.RO)
@@ -203,7 +205,7 @@ def _persistent(use: VolumeUse, work_dir: str) -> MountPoint:
 
 
 def _place(target: str) -> str:
-    """In one spelling: two slashes at the beginning are a place of its own to Python only."""
+    """Normalize a mount target, including a leading "//", which pathlib preserves."""
     return str(PurePosixPath("/", target.lstrip("/")))
 
 
@@ -228,11 +230,13 @@ def _network(request: CreateRequest, info: pb.ContainerInfo, resources: Resource
             raise InvalidValue(f"{field}.port_mappings", len(each.port_mappings), what)
     if network == Docker.USER:
         if len(named) != 1:
-            raise InvalidValue(field, ",".join(named), "must name one network of docker's for USER")
+            raise InvalidValue(
+                field, ",".join(named), "must name exactly one Docker network for USER"
+            )
         request.host["network_mode"] = named[0]
     elif named:
         word = name_of(Docker.Network, network)
-        raise InvalidValue(f"{field}.name", named[0], f"is for the network USER, not {word}")
+        raise InvalidValue(f"{field}.name", named[0], f"requires network USER, not {word}")
     else:
         modes = {Docker.HOST: "host", Docker.BRIDGE: "bridge", Docker.NONE: "none"}
         if network not in modes:
@@ -253,11 +257,11 @@ def _ports(
     network: Docker.Network.ValueType,
     resources: Resources,
 ) -> None:
-    """Exactly what was offered, and each port once."""
+    """Add port mappings. Each host port must be allocated to the task and mapped only once."""
     field = "container.docker.port_mappings"
     if network not in (Docker.BRIDGE, Docker.USER):
         word = name_of(Docker.Network, network)
-        raise InvalidValue(field, word, "are for the networks BRIDGE and USER")
+        raise InvalidValue(field, word, "require network BRIDGE or USER")
     offered = resources.ranges.get("ports", ())
     taken: set[tuple[int, str]] = set()
     bindings: dict[str, list[int]] = {}
@@ -267,9 +271,11 @@ def _ports(
         if protocol not in _PROTOCOLS:
             raise InvalidValue(f"{where}.protocol", each.protocol, "must be tcp, udp or sctp")
         if not 1 <= each.container_port <= 65535:
-            raise InvalidValue(f"{where}.container_port", each.container_port, "is no port")
+            raise InvalidValue(
+                f"{where}.container_port", each.container_port, "is not a valid port"
+            )
         if not any(begin <= each.host_port <= end for begin, end in offered):
-            reason = "is not among the ports that the task was given"
+            reason = "is not among the ports allocated to the task"
             raise InvalidValue(f"{where}.host_port", each.host_port, reason)
         if (each.host_port, protocol) in taken:
             raise InvalidValue(f"{where}.host_port", each.host_port, "is mapped twice")
@@ -279,7 +285,7 @@ def _ports(
     request.config["ports"] = [(int(p), t) for p, _, t in (k.partition("/") for k in bindings)]
 
 
-# ---- Limits of processes ---------------------------------------------------------------
+# --- Rlimits -------------------------------------------------------------------------------------
 
 
 def _ulimits(info: pb.RLimitInfo) -> list[Ulimit]:
@@ -288,7 +294,7 @@ def _ulimits(info: pb.RLimitInfo) -> list[Ulimit]:
         where = f"container.rlimit_info.rlimits[{number}]"
         name = name_of(pb.RLimitInfo.RLimit.Type, each.type)
         if each.type in _NO_ULIMIT or not name.startswith("RLMT_"):
-            raise InvalidValue(f"{where}.type", name, "is no limit that docker can set")
+            raise InvalidValue(f"{where}.type", name, "is not supported by Docker")
         if each.HasField("soft") != each.HasField("hard"):
             raise InvalidValue(where, name, "must have both soft and hard, or neither")
         if each.soft > each.hard:

@@ -1,7 +1,7 @@
-"""One connection to dockerd for the SDK, kept as long as it is good.
+"""A Docker SDK transport that reuses one connection per client.
 
-The SDK's own transport keeps connections by the whole URL, so that none is used twice,
-and leaves the socket of one that fails to the garbage collector.
+The stock transport pools connections by full URL, so it rarely reuses them, and it leaves the
+socket of a failed connect to the garbage collector.
 """
 
 from __future__ import annotations
@@ -57,8 +57,8 @@ class _Adapter(unixconn.UnixHTTPAdapter):
 
 
 def new_client(path: str, version: str, timeout_s: float) -> docker.APIClient:
-    """Of the SDK, over the Unix socket `path`; for one thread."""
-    # Typed as whole seconds, and taken in parts of them too.
+    """Create a single-threaded SDK client for the Unix socket at `path`."""
+    # The SDK annotates the timeout as int, but accepts a float.
     timeout: Any = timeout_s
     client = docker.APIClient(f"unix://{path}", version=version, timeout=timeout)
     client.mount("http+docker://", _Adapter(f"http+unix://{path}", timeout=timeout))
@@ -66,7 +66,7 @@ def new_client(path: str, version: str, timeout_s: float) -> docker.APIClient:
 
 
 def cut_off(client: docker.APIClient) -> None:
-    """End what it waits for, from another thread; no thread hangs on a dockerd that does."""
+    """Shut down a client's sockets, to unblock a thread that is waiting on a hung dockerd."""
     adapter = client.get_adapter(_BASE)
     assert isinstance(adapter, _Adapter)
     for connection in list(adapter.connections):

@@ -1,0 +1,1 @@
+"""Nested containers and their interactive sessions."""

@@ -1,7 +1,7 @@
-"""Containers within those of tasks and executors, launched by operators' calls.
+"""Nested containers, launched through the operator API inside task and executor containers.
 
-They share all that the container has that they are in, and end with it.  Nothing of them is
-written down: they end with the agent's process, too.
+A nested container shares its parent's resources and isolation, and is killed when the parent exits.
+It is not checkpointed, so it is also killed when the agent exits.
 """
 
 from __future__ import annotations
@@ -31,11 +31,10 @@ from mesos_py.v1.agent_operator_pb2 import Response
 
 log = logs.get("agent.nested")
 
-# In one container of a task or an executor: so many that run, and so many whose end is known.
+# Limits per top-level container on running and on remembered exited nested containers.
 MAX_RUNNING: Final = 100
 MAX_ENDED: Final = 100
-# A start takes milliseconds, and seconds on a machine that is very busy; who a user is may be
-# asked of servers, of which the first that is down costs up to half a minute.
+# Generous, because a user lookup can take 30 seconds if a directory server is down.
 START_LIMIT_S: Final = 60.0
 _FIELD: Final = "container_id"
 _KILL: Final = int(signal.SIGKILL)
@@ -46,19 +45,19 @@ _SIGNALS: Final = frozenset({0, *map(int, signal.valid_signals())})
 class _Container:
     names: Names
     outer: Outer
-    # What it gives to those within it, once it is known.
+    # The user, environment and sandbox that its children inherit. Set during launch.
     gives: Outer | None = None
     pid: int = 0
-    # How its own processes ended; those within it may not have yet.
+    # Exit status of its own processes. Its children may still be running.
     exit: Exit | None = None
-    # The signal that it is sent when it has started, or keeps it from that.
+    # A signal requested during launch. It aborts the launch, or is sent right after it.
     pending: int = 0
     over: asyncio.Future[Exit] = field(default_factory=asyncio.Future)
     session: Session | None = None
-    # Its start took too long: whoever asked was told that there is none.
+    # Whether the launch timed out and was reported as failed.
     given_up: bool = False
-    # Its directory was made for it: what an earlier one of its id has left is not given up
-    # with it, were that one forgotten (or the agent started anew) since.
+    # Whether this launch created the directory. An abandoned launch must not delete the files of an
+    # earlier container with the same id.
     owns_directory: bool = False
 
     @property
@@ -72,7 +71,7 @@ class _Container:
 
 
 class Host(Protocol):
-    """The launcher, as far as it is needed here."""
+    """The part of the launcher that nested containers use."""
 
     users: Users
     isolating: Isolating
@@ -82,7 +81,7 @@ class Host(Protocol):
 
 
 class Nested:
-    """Those of one agent.  Used from its event loop."""
+    """Manages the agent's nested containers. Must be used from the event loop."""
 
     def __init__(
         self,
@@ -93,42 +92,47 @@ class Nested:
         allowed: Allowed = Allowed.OWN_USER,
         start_limit_s: float = START_LIMIT_S,
     ) -> None:
-        """`end`: has the container of a task or an executor ended."""
+        """Create the manager. `end` is called to kill a top-level container."""
         self._s = state
         self._launcher = launcher
         self._end = end
         self._is_docker = is_docker
         self._allowed = allowed
         self._start_limit_s = start_limit_s
-        # By the outermost container, in the order in which they were launched or ended.
+        # Keyed by top-level container id, in order of launch or exit.
         self._of: dict[str, dict[Names, _Container]] = {}
-        # Who wants to know the end of a task's or an executor's own container.
+        # Futures for callers that wait on a top-level container.
         self._awaited: dict[str, asyncio.Future[Exit]] = {}
         self._starting: set[asyncio.Task[None]] = set()
-        # Those whose directories are being removed.
+        # Containers whose directories are being removed.
         self._removing: set[Names] = set()
 
-    # ---- Orders --------------------------------------------------------------------
+    # --- Commands --------------------------------------------------------------------------------
 
     async def launch(
         self, container_id: pb.ContainerID, wanted: Wanted, session: Session | None = None
     ) -> bool:
-        """Start one; False: it runs already.  One with a `session` has no directory, and the
-        environment of the one that it is in, as one who looks into that wants it.
+        """Launch a nested container. Return False if it is already running.
 
-        Raises InvalidValue for whatever keeps it from being started, Refused if nothing may
-        be, Conflict while another of its id is being removed or given up, and Unavailable
-        when it has not started in time: should it do so later, it is ended at once.
+        With a `session`, it uses its parent's sandbox and environment, which suits debugging.
+
+        Raises:
+            InvalidValue: The request is invalid, or the process cannot be started.
+            Refused: Nested containers are disabled.
+            Conflict: An earlier container with this id is still being cleaned up.
+            Unavailable: The launch timed out. If the process starts later, it is killed.
         """
         if self._allowed is Allowed.OFF:
-            raise Refused("this agent launches no containers within others (--nested-containers)")
+            raise Refused("nested containers are disabled on this agent (--nested-containers)")
         names = nested.names_of(_FIELD, container_id)
         if len(names) == 1:
-            raise InvalidValue(f"{_FIELD}.parent", "", "must be there: nothing runs by itself")
+            raise InvalidValue(
+                f"{_FIELD}.parent", "", "is required: standalone containers are not supported"
+            )
         known = self._find(names)
         if known is not None and known.alive:
             if known.given_up:
-                raise _busy(names, "the last one of this id is still being given up")
+                raise _busy(names, "a timed-out launch with this id is still being cleaned up")
             return False
         self._require_not_removed(names)
         executor, outer = self._outer(names)
@@ -137,7 +141,7 @@ class Nested:
         of = self._of.setdefault(names[0], {})
         of.pop(names, None)
         of[names] = container
-        # Whoever asked may go away meanwhile; what has begun is brought to its end.
+        # Use a separate task, so that the launch completes even if the caller is cancelled.
         starting = asyncio.create_task(self._start(container, executor, wanted))
         self._starting.add(starting)
         starting.add_done_callback(self._started)
@@ -150,14 +154,16 @@ class Nested:
         return True
 
     async def open_session(self, container_id: pb.ContainerID, wanted: Wanted) -> Session | None:
-        """Start one whose input and output are ours; None: it runs already.  `end_session`
-        in any case in which there is one.  Raises as `launch`, and Unavailable."""
-        # Before there is anything that would have to be closed.
+        """Launch a container with attached stdio. Return None if it is already running.
+
+        The caller must pass a returned session to `end_session`. Raises as `launch` does.
+        """
+        # Validate before opening any descriptors.
         names = nested.names_of(_FIELD, container_id)
         try:
             session = Session(wanted.terminal)
         except OSError as error:
-            raise Unavailable(f"no session can be opened: {error.strerror}") from None
+            raise Unavailable(f"cannot open a session: {error.strerror}") from None
         try:
             launched = await self.launch(container_id, wanted, session)
         except BaseException:
@@ -169,7 +175,7 @@ class Nested:
         return session
 
     def end_session(self, container_id: pb.ContainerID, session: Session) -> None:
-        """Nobody takes its output any more: it is ended."""
+        """Kill the session's container and release the session once its client has left."""
         self._end_session(nested.names_of(_FIELD, container_id), session)
 
     def _end_session(self, names: Names, session: Session) -> None:
@@ -183,21 +189,21 @@ class Nested:
             session.handed_over()
 
     def session(self, container_id: pb.ContainerID) -> Session:
-        """That of one that runs.  Raises NotFound, InvalidValue if it has none."""
+        """Return a running container's session. Raises NotFound, or InvalidValue if it has none."""
         names = nested.names_of(_FIELD, container_id)
         if len(names) > 1:
             container = self._known(names)
             if container.alive and container.session is not None:
                 return container.session
             if not container.alive:
-                raise _unknown(names, "has ended already")
+                raise _unknown(names, "has already exited")
         elif names[0] not in self._s.containers:
             raise _unknown(names)
-        text = "is no session: what it writes goes into files, and it reads nothing"
+        text = "is not a session: its output goes to files and it has no stdin"
         raise InvalidValue(_FIELD, nested.text_of(names), text)
 
     async def wait(self, container_id: pb.ContainerID) -> Exit:
-        """How it ended, when it has.  Raises NotFound."""
+        """Wait for a container to exit and return its status. Raises NotFound."""
         names = nested.names_of(_FIELD, container_id)
         if len(names) > 1:
             return await asyncio.shield(self._known(names).over)
@@ -207,24 +213,24 @@ class Nested:
         return await asyncio.shield(self._awaited.setdefault(names[0], loop.create_future()))
 
     def kill(self, container_id: pb.ContainerID, number: int = _KILL) -> None:
-        """Send a signal to all its processes.  Raises NotFound, InvalidValue."""
+        """Signal all of a container's processes. Raises NotFound or InvalidValue."""
         names = nested.names_of(_FIELD, container_id)
         if number not in _SIGNALS:
-            raise InvalidValue("signal", number, "is no signal")
+            raise InvalidValue("signal", number, "is not a valid signal")
         if len(names) == 1:
             self._kill_executors(names, number)
             return
         container = self._known(names)
         if not container.alive:
-            raise _unknown(names, "has ended already")
+            raise _unknown(names, "has already exited")
         self._signal(container, number)
         self._launcher.flush()
 
     async def remove(self, container_id: pb.ContainerID) -> None:
-        """Forget one that has ended, with its directory; nothing if there is none.
+        """Delete an exited nested container's record and directory, if they exist.
 
-        Raises NotFound, InvalidValue for one of a task or an executor, and Conflict if it
-        has not ended, or is being removed already.
+        Raises NotFound for an unknown root container, InvalidValue for a top-level container, and
+        Conflict if the container is running or already being removed.
         """
         names = nested.names_of(_FIELD, container_id)
         executor = self._s.containers.get(names[0])
@@ -232,12 +238,12 @@ class Nested:
             raise _unknown(names)
         self._require_not_removed(names)
         if len(names) == 1:
-            text = "is that of a task or an executor: the agent removes it by itself"
+            text = "belongs to a task or an executor; the agent removes it automatically"
             raise InvalidValue(_FIELD, nested.text_of(names), text)
         of = self._of.get(names[0], {})
         doomed = [each for each in of.values() if each.names[: len(names)] == names]
         if any(each.alive for each in doomed):
-            raise _busy(names, "has not ended yet")
+            raise _busy(names, "is still running")
         for each in doomed:
             del of[each.names]
         parts = executor.sandbox
@@ -245,10 +251,10 @@ class Nested:
             parts = nested.sandbox_within(parts, name)
         await asyncio.shield(self._begin_to_remove(names, parts))
 
-    # ---- What there is -------------------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     def shown(self) -> list[Response.GetContainers.Container]:
-        """Those that run, as Mesos shows them: only the status has the whole id."""
+        """List running nested containers. As in Mesos, only the status carries the full id."""
         return [
             Response.GetContainers.Container(
                 container_id=pb.ContainerID(value=each.names[-1]),
@@ -261,20 +267,19 @@ class Nested:
             if each.alive and each.pid
         ]
 
-    # ---- What is heard -------------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def outermost_over(self, container_id: str, exit: Exit) -> None:
-        """Nothing of a task's or an executor's container runs any more, nor of what was
-        within it."""
+        """Handle the exit of a top-level container, ending all containers nested in it."""
         awaited = self._awaited.pop(container_id, None)
         if awaited is not None and not awaited.done():
             awaited.set_result(exit)
         for each in self._of.pop(container_id, {}).values():
             if each.alive:
                 self._signal(each, _KILL)
-                each.end(each.exit or Exit(None, "it ended with its container"))
+                each.end(each.exit or Exit(None, "its parent container exited"))
 
-    # ---- Inside --------------------------------------------------------------------
+    # --- Helpers ---------------------------------------------------------------------------------
 
     def _find(self, names: Names) -> _Container | None:
         return self._of.get(names[0], {}).get(names)
@@ -286,7 +291,7 @@ class Nested:
         return found
 
     def _outer(self, names: Names) -> tuple[Executor, Outer]:
-        """What it would be in.  Raises InvalidValue."""
+        """Return the root executor and the parent's context. Raise InvalidValue if unusable."""
         executor = self._s.containers.get(names[0])
         if len(names) > 2 and executor is not None:
             above = self._find(names[:-1])
@@ -295,16 +300,16 @@ class Nested:
             if not above.pid:
                 raise _no_parent(names, "has not started yet")
             if above.exit is not None:
-                # What is within it was told to end when it did.
-                raise _no_parent(names, "is ending")
+                # Its children were already killed, so a new one would be missed.
+                raise _no_parent(names, "is terminating")
             if above.session is not None:
-                # Its directory is another's, where those within that have theirs.
-                raise _no_parent(names, "is a session: nothing can be launched within it")
+                # A session borrows its parent's sandbox, so child directories could collide.
+                raise _no_parent(names, "is a session, which cannot have nested containers")
             return executor, above.gives
         if executor is None:
             raise _no_parent(names, "does not exist")
         if self._is_docker(names[0]):
-            raise _no_parent(names, "is dockerd's: nothing can be launched within it")
+            raise _no_parent(names, "is a Docker container, which cannot have nested containers")
         if executor.pid is None:
             raise _no_parent(names, "has not started yet")
         return executor, nested.outer(self._s, executor)
@@ -316,7 +321,7 @@ class Nested:
     def _require_room(self, outermost: str) -> None:
         running = sum(each.alive for each in self._of.get(outermost, {}).values())
         if running >= MAX_RUNNING:
-            text = f"{running} containers run within it, and no more are taken"
+            text = f"has reached the limit of {running} running nested containers"
             raise InvalidValue(f"{_FIELD}.parent", outermost, text)
 
     async def _start(self, container: _Container, executor: Executor, wanted: Wanted) -> None:
@@ -343,7 +348,7 @@ class Nested:
         self._send_pending(container)
 
     def _send_pending(self, container: _Container) -> None:
-        """What came while it was being started."""
+        """Deliver a signal that was requested during the launch."""
         if container.pending:
             self._signal(container, container.pending)
             self._launcher.flush()
@@ -382,17 +387,17 @@ class Nested:
         return request
 
     def _user(self, wanted: str, outer: str) -> User:
-        """In a thread.  Raises Refused, and InvalidValue for one that may not be chosen."""
+        """Resolve the user to run as. Blocks; raises Refused, or InvalidValue if not allowed."""
         user = self._launcher.users.find(wanted or outer)
         if self._allowed is not Allowed.ANY_USER and user != self._launcher.users.find(outer):
-            text = "must be that of the container that it is in (--nested-containers)"
+            text = "must be the parent container's user (--nested-containers)"
             raise InvalidValue("command.user", wanted, text)
         return user
 
     def _started(self, starting: asyncio.Task[None]) -> None:
         self._starting.discard(starting)
         if not starting.cancelled():
-            starting.exception()  # told to whoever asked, if that one is still there
+            starting.exception()  # mark as retrieved, in case the caller has left
 
     def _kill_executors(self, names: Names, number: int) -> None:
         if names[0] not in self._s.containers:
@@ -400,7 +405,7 @@ class Nested:
         if number not in (Signal.TERM, Signal.KILL):
             text = "must be 15 or 9 for the container of a task or an executor"
             raise InvalidValue("signal", number, text)
-        # By whoever sees to it that KILL follows TERM.
+        # Go through the core, which escalates from SIGTERM to SIGKILL.
         self._end(names[0], Signal(number))
 
     def _signal(self, container: _Container, number: int) -> None:
@@ -410,7 +415,7 @@ class Nested:
             container.pending = number
 
     def _ended(self, container: _Container, exit: Exit) -> None:
-        """Nothing of its own runs any more."""
+        """Handle the exit of a container's own processes by killing its children."""
         if not container.alive:
             return
         container.exit = exit
@@ -422,7 +427,7 @@ class Nested:
             self._left(container, exit)
 
     def _left(self, container: _Container, exit: Exit, *, forget: bool = False) -> None:
-        """Nothing of it and of those within it runs any more."""
+        """Record that a container and its children have exited, and finish a waiting parent."""
         if container.alive:
             container.end(exit)
         names = container.names
@@ -447,14 +452,14 @@ class Nested:
                 yield each
 
     def _give_up(self, container: _Container) -> None:
-        """It keeps its id and its place for as long as something may come of it."""
+        """Abandon a timed-out launch. Its id and slot stay in use until the attempt resolves."""
         container.given_up = True
-        log.warning("start took too long", container=nested.text_of(container.names))
+        log.warning("nested container launch timed out", container=nested.text_of(container.names))
         self._signal(container, _KILL)
         self._launcher.flush()
 
     def _begin_to_remove(self, names: Names, parts: tuple[str, ...]) -> asyncio.Task[None]:
-        """As with a start: nobody can take the id before its directory is gone."""
+        """Remove a container's directory in the background, reserving its id until then."""
         self._removing.add(names)
         removing = asyncio.create_task(self._remove(names, parts))
         self._starting.add(removing)
@@ -465,13 +470,13 @@ class Nested:
         try:
             await asyncio.to_thread(discard, self._s.settings.work_dir, parts)
         except OSError as error:
-            log.warning("directory is left", container=nested.text_of(names), error=error)
+            log.warning("failed to remove directory", container=nested.text_of(names), error=error)
         finally:
             self._removing.discard(names)
 
 
 def _is_missing(path: str) -> bool:
-    """Nothing is there, as far as can be seen for certain."""
+    """Return True only if the path definitely does not exist."""
     try:
         os.lstat(path)
     except OSError as error:

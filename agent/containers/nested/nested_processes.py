@@ -1,4 +1,4 @@
-"""Processes of containers that are within others: asked of the warden, and heard of."""
+"""Starting and tracking of nested container processes through the warden."""
 
 from __future__ import annotations
 
@@ -11,44 +11,44 @@ from agent.containers.os_level.spawn import StartRequest
 from agent.core.state.records import Exit
 from mesos_py.errors import Refused
 
-# The files that a process gets as its input, output and error output.
+# Paths to open as the process's stdin, stdout and stderr.
 Stdio = tuple[str, str, str]
 Ended = Callable[[Exit], None]
 
 _TOO_OLD: Final = (
-    "the tasks of this agent are kept by a process that an earlier version of it has started, and"
-    " that cannot do it; start the agent again when none of them runs"
+    "the warden was started by an earlier version without nested containers; drain and restart "
+    "the agent"
 )
-_LOST: Final = "the process that had started it has ended"
+_LOST: Final = "the warden exited"
 
 
 @dataclass(slots=True)
 class _Running:
     ended: Ended
-    # Done with its pid.
+    # Resolves to the pid.
     started: asyncio.Future[int]
     pid: int = 0
 
 
 class Within:
-    """Those of one launcher, by their marks.  Used from its event loop.
+    """Tracks nested container processes by their warden ids. Must be used from the event loop.
 
-    The warden ends them with the container that they are in, and with the agent.
+    The warden kills them when their root container or the agent exits.
     """
 
     def __init__(self, send: Callable[[list[Any]], None]) -> None:
         self._send = send
         self._running: dict[str, _Running] = {}
-        # Whether the warden knows of such: one of an earlier version of the agent does not.
+        # False if the warden predates nested containers.
         self.possible = True
 
     def start(
         self, request: StartRequest, container_id: str, stdio: Stdio | None, ended: Ended
     ) -> asyncio.Future[int]:
-        """Start one in a container; its pid, or Refused.  Flush the launcher afterwards.
+        """Queue a start and return a future for the pid. The caller must flush the launcher.
 
-        `stdio` None: its output goes into its sandbox, which is made for it.  `ended` is
-        called once when nothing of it runs any more, unless it was not started.
+        If `stdio` is None, output goes to a new sandbox. If the start fails, the future raises
+        Refused; otherwise `ended` is called once when all the processes have exited.
         """
         if not self.possible:
             raise Refused(_TOO_OLD)
@@ -58,12 +58,12 @@ class Within:
         return started
 
     def signal(self, mark: str, number: int) -> None:
-        """Flush the launcher afterwards."""
+        """Queue a signal for a nested container. The caller must flush the launcher."""
         if mark in self._running:
             self._send(["signal", mark, number])
 
     def heard(self, what: str, mark: str, detail: Any) -> None:
-        """What the warden says of one.  Of those of an earlier agent: nothing to us."""
+        """Handle a warden message. Messages about a previous run's containers are ignored."""
         running = self._running.get(mark)
         if running is None:
             return
@@ -83,9 +83,9 @@ class Within:
             running.ended(Exit(status))
 
     def lost(self, take_in: Callable[[str, int], None]) -> None:
-        """The warden is gone, and they must end.
+        """Kill all nested containers after the warden died.
 
-        `take_in`: kill and reap one, given its mark and its pid (0: unknown).
+        `take_in` kills and reaps one container, given its id and pid (0 if unknown).
         """
         running, self._running = self._running, {}
         for mark, each in running.items():

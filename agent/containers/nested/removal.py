@@ -8,7 +8,7 @@ from agent.sandboxes.tree_removal import Trash
 
 
 def discard(work_dir: str, parts: tuple[str, ...]) -> None:
-    """Remove the directory, if it is there.  Slow.  Raises OSError."""
+    """Delete a nested container's directory if it exists. Blocks; raises OSError."""
     with sandbox.opened(work_dir) as root:
         try:
             above = sandbox.open_directory(root, parts[:-1])

@@ -1,7 +1,6 @@
-"""What goes into the process of a session, and what comes out of it.
+"""Standard streams of a nested container session: three pipes or a pseudo-terminal.
 
-Three pipes, or a terminal.  Nothing is kept of what went through them, and a process whose
-output nobody takes waits, as it would before any terminal.
+Output is not stored. The process blocks if its client stops reading.
 """
 
 from __future__ import annotations
@@ -26,33 +25,35 @@ MAX_LISTENERS: Final = 16
 
 
 class Kind(enum.Enum):
-    """Which of its outputs."""
+    """An output stream of the session's process."""
 
     STDOUT = enum.auto()
     STDERR = enum.auto()
 
 
 class Listener(Protocol):
-    """Somebody who is told what comes out, beside the one reader."""
+    """An observer that receives a copy of the session's output."""
 
     def heard(self, kind: Kind, data: bytes) -> None: ...
 
     def ended(self) -> None:
-        """That was all."""
+        """Handle the end of the output."""
         ...
 
 
 class Session:
-    """Used from one event loop.  In the end `close` it, and see to `handed_over`."""
+    """The descriptors that connect the agent to a session's process.
+
+    Must be used from one event loop. Call both `handed_over` and `close` to release them.
+    """
 
     def __init__(self, terminal: Size | None = None) -> None:
-        """`terminal`: its size, if there is to be one; then all that comes out is STDOUT.
-        Raises OSError."""
+        """Open pipes, or a terminal of the given size with all output on STDOUT. Raises OSError."""
         self.terminal = terminal is not None
         self._listeners: list[Listener] = []
-        # Done with `close`.
+        # Resolved by `close`.
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        # The ends that the process gets, and ours.
+        # The process's ends of the pipes or terminal.
         self._theirs: list[int] = []
         self._taken = asyncio.Event()
         self._input = self._held = -1
@@ -67,7 +68,7 @@ class Session:
             self.handed_over()
             raise
         self._over = self._left = False
-        # When it is over: how much may yet be read of each.
+        # After exit, the number of bytes left to read from each stream.
         self._rest: dict[Kind, int] = {}
         self._news = asyncio.Event()
         self._writing = False
@@ -83,26 +84,28 @@ class Session:
         ours, theirs = os.openpty()
         self._outputs[Kind.STDOUT] = ours
         self._theirs.append(theirs)
-        # What the process has closed it can open again: only we say when that is all.
+        # Hold the terminal open, so that closing and reopening it does not look like EOF.
         self._held = os.dup(theirs)
         os.set_blocking(ours, False)
-        # A number of its own, since it is waited for in its own way.
+        # Input needs its own descriptor, because it is polled separately.
         self._input = os.dup(ours)
         if any(size):
             _resize(ours, size)
 
     def resize(self, size: Size) -> None:
-        """Raises InvalidValue if there is no terminal."""
+        """Set the terminal's window size. Raise InvalidValue if there is no terminal."""
         if not self.terminal:
             raise InvalidValue("process_io.control.type", "TTY_INFO", "the session has no terminal")
         if self._input >= 0:
             _resize(self._input, size)
 
     def stdio(self, uid: int, gid: int) -> Stdio:
-        """Where the process's ends can be opened until `handed_over`; they are this user's,
-        who may want to open them once more."""
+        """Return paths for the process's stdio, valid until `handed_over`.
+
+        The files are chowned to the user, so that the process can reopen them.
+        """
         if self.terminal:
-            # Else whoever is in its group may type, too.
+            # Otherwise members of the terminal's group could write to it.
             os.fchmod(self._theirs[0], 0o600)
         for fd in self._theirs:
             if os.fstat(fd).st_uid != uid:
@@ -114,13 +117,16 @@ class Session:
         return reading, out, err
 
     def handed_over(self) -> None:
-        """Whoever was to open the process's ends has done so, or never will: not before, since
-        their numbers may be others' files then.  Idempotent."""
+        """Close the agent's copies of the process's descriptors. Idempotent.
+
+        Call this only once the warden has opened them or never will, because the descriptor numbers
+        can then be reused.
+        """
         while self._theirs:
             os.close(self._theirs.pop())
 
     def over(self) -> None:
-        """Nothing of it runs any more: what is in the pipes is all."""
+        """Mark the process as exited. Only output that is already buffered will be read."""
         self._over = True
         self._rest = {kind: self._kept(fd) for kind, fd in self._outputs.items()}
         self._let_go()
@@ -130,19 +136,18 @@ class Session:
             self.close()
 
     def _kept(self, fd: int) -> int:
-        """How much is in it, or (of a terminal, which tells only a part) what it can hold."""
+        """Return the bytes buffered in a pipe, or an upper bound for a terminal."""
         if self.terminal:
             return PIECE_BYTES
         found: int = struct.unpack("i", fcntl.ioctl(fd, termios.FIONREAD, bytes(4)))[0]
         return found
 
     def leave(self) -> None:
-        """Nobody reads it any more: it is closed once it is over, since until then the process
-        is to wait, and not to find its output closed."""
+        """Close the session when the process exits, so that it never sees a broken pipe."""
         self._left = True
 
     def close(self) -> None:
-        """Our ends: the process reads the end, and can write nothing any more.  Idempotent."""
+        """Close the agent's ends of the streams and notify the listeners. Idempotent."""
         if not self.closed.done():
             self.closed.set_result(None)
         while self._listeners:
@@ -160,12 +165,14 @@ class Session:
     # ---- Output --------------------------------------------------------------------
 
     async def pieces(self) -> AsyncGenerator[tuple[Kind, bytes], None]:
-        """What comes out, as it comes, until it is over; for one reader.  Listeners hear of each
-        piece first."""
+        """Yield output chunks until the process exits, passing each to the listeners first.
+
+        Only one reader may iterate at a time.
+        """
         while True:
             found = False
             for kind, fd in list(self._outputs.items()):
-                # What somebody else still writes is none of the container's.
+                # Anything written after the exit comes from outside the container.
                 most = self._rest[kind] if self._over else PIECE_BYTES
                 data = _read(fd, most)
                 if data is None:
@@ -180,7 +187,7 @@ class Session:
                     listener.heard(kind, data)
                 yield kind, data
             if found:
-                # Whoever takes it may never have to wait: that is no reason for all others to.
+                # Yield to the event loop, because a fast reader may never block.
                 await asyncio.sleep(0)
                 continue
             if self._over:
@@ -189,9 +196,9 @@ class Session:
 
     @contextlib.contextmanager
     def told(self, listener: Listener) -> Iterator[None]:
-        """Have it told what comes out from now on.  Raises Conflict if too many are."""
+        """Subscribe a listener to future output. Raise Conflict if there are too many."""
         if len(self._listeners) >= MAX_LISTENERS:
-            raise Conflict(f"output: {MAX_LISTENERS} others read it already")
+            raise Conflict(f"output: limit of {MAX_LISTENERS} attached clients reached")
         if self.closed.done():
             listener.ended()
         else:
@@ -218,9 +225,9 @@ class Session:
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[None]:
-        """While somebody writes.  Raises Conflict if another one does."""
+        """Claim the session's input. Raise Conflict if another client holds it."""
         if self._writing:
-            raise Conflict("input: somebody else writes it already")
+            raise Conflict("input: another client is already attached")
         self._writing = True
         try:
             yield
@@ -228,7 +235,7 @@ class Session:
             self._writing = False
 
     async def write(self, data: bytes) -> bool:
-        """Write all of it, once the process takes it; False if it takes no more."""
+        """Write all of `data` to stdin, waiting for space. Return False if stdin is closed."""
         left = memoryview(data)
         while left:
             if self._input < 0 or self._over:
@@ -244,7 +251,7 @@ class Session:
         return self._input >= 0
 
     def end_input(self) -> None:
-        """The process reads the end; of a terminal only what is typed says so.  Idempotent."""
+        """Close the stdin pipe. Does nothing on a terminal, where the client must type EOF."""
         if not self.terminal:
             self._close_input()
 
@@ -266,7 +273,7 @@ class Session:
 
 
 def _read(fd: int, most: int) -> bytes | None:
-    """Empty at the end; None: nothing now."""
+    """Read without blocking. Return b"" at EOF, or None if no data is available."""
     if not most:
         return None
     try:
@@ -276,7 +283,7 @@ def _read(fd: int, most: int) -> bytes | None:
     except OSError as error:
         if error.errno != errno.EIO:
             raise
-        return b""  # a terminal that nobody has open any more
+        return b""  # the other side of the terminal is closed
 
 
 def _resize(fd: int, size: Size) -> None:

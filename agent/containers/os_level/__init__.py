@@ -1,0 +1,1 @@
+"""Operating system primitives for containers: processes, users, sandboxes and symlinks."""

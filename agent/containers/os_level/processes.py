@@ -1,15 +1,13 @@
-"""The processes of containers: who belongs to which, and when all of one are gone.
+"""Tracking of which processes belong to each container, and of when all have exited.
 
-Each container's first process leads a session and group of its own.  What it leaves
-behind when it ends comes to us, since we are their subreaper: the children that the
-kernel lists for us, other than first processes, are exactly the heads of what is
-left.  So a container is empty when none of them is its own, without looking through
-all processes of the machine.
+Each container's main process leads its own session and process group. This process is a subreaper,
+so orphaned descendants become its children. A container is therefore empty when none of those
+children belongs to it, and no scan of all processes is needed.
 
-Where one executor has several tasks each leads a group in the executor's session: by that
-the warden knows them, whatever their environment, when the executor is killed.
+Each task of the default executor leads a process group in the executor's session. This lets the
+warden find the tasks, regardless of their environment, when the executor is killed.
 
-The warden imports this module: it must stay small (no mesos_py, no grpc).
+The warden imports this module, so it may only depend on the standard library.
 """
 
 from __future__ import annotations
@@ -22,21 +20,21 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-# By this variable a process is known that has left its container's session or group.
+# Identifies processes that have left their container's session or process group.
 MARKER: Final = b"MESOS_CONTAINER_ID="
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _ENDED: Final = b"Z"
-# How likely the kernel is to choose this process when memory is short; -1000 is never.
+# OOM killer adjustment of this process; -1000 exempts it.
 OOM_SCORE: Final = "/proc/self/oom_score_adj"
-# When to look again at what could not be told, and when that is given up: for a process
-# between two programs, or about to end; and for one that seems to have no environment.
+# Retry interval for a process whose container cannot be identified yet, followed by the timeouts
+# for one that is in exec or exiting, and for one with an empty environment.
 UNSURE_RETRY_S: Final = 0.002
 _UNSURE_S: Final = 2.0
 _NO_ENVIRONMENT_S: Final = 0.1
 
 
 def become_subreaper() -> None:
-    """From now on orphans among our descendants become our children.  Raises OSError."""
+    """Make orphaned descendants reparent to this process. Raises OSError."""
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
         number = ctypes.get_errno()
@@ -44,8 +42,7 @@ def become_subreaper() -> None:
 
 
 def lose_protection(score_file: str) -> None:
-    """Be as likely to be killed for memory as anybody: what an agent is spared is not for
-    its tasks, which inherit ours.  Raises OSError."""
+    """Reset a negative oom_score_adj to 0, so that tasks do not inherit it. Raises OSError."""
     with open(score_file) as score:  # noqa: PTH123
         spared = int(score.read()) < 0
     if spared:
@@ -54,7 +51,7 @@ def lose_protection(score_file: str) -> None:
 
 
 class Gone(NamedTuple):
-    """A container whose processes are gone; `status` None: somebody else reaped it."""
+    """A container with no processes left. `status` is None if it was reaped elsewhere."""
 
     container_id: str
     status: int | None
@@ -70,14 +67,14 @@ class _Group:
         self.pid = pid
         self.has_ended = False
         self.status: int | None = None
-        # What came to us from it, and is not reaped.
+        # Adopted descendants that have not been reaped.
         self.orphans: set[int] = set()
-        # It was sent TERM: what is left has time until KILL comes.
+        # After SIGTERM, remaining processes may run until SIGKILL is requested.
         self.spared = False
 
 
 class Processes:
-    """All containers' processes.  `reap` after each SIGCHLD; single-threaded."""
+    """Process tracker for all containers. Call `reap` after each SIGCHLD. Not thread-safe."""
 
     def __init__(
         self,
@@ -86,22 +83,26 @@ class Processes:
         marker: bytes = MARKER,
         others: Callable[[int], bool] | None = None,
     ) -> None:
-        """`shared`: this process has other children too, which are left alone.
-        `marker`: the variable that names the container, "=" included.
-        `others`: with `shared`, whether a child may be one that somebody else waits for.
-        What else has ended is reaped, as what a container has left behind while it runs;
-        `reap` also when that may have become less.  None: all may be."""
+        """Create the tracker.
+
+        Args:
+            shared: Whether this process has unrelated children that must not be reaped.
+            marker: The environment variable that holds the container id, including "=".
+            others: With `shared`, returns whether other code may be waiting for a pid. All
+                remaining children are reaped, so call `reap` again when the answer changes. If
+                None, only tracked children are reaped.
+        """
         self._shared = shared
         self._others = others
         self._marker = marker
         self._groups: dict[str, _Group] = {}
-        # First processes and known orphans that are not reaped.
+        # Unreaped main processes and known orphans.
         self._owner: dict[int, _Group] = {}
-        # Groups whose first process has ended.
+        # Groups whose main process has exited.
         self._leaving: dict[str, _Group] = {}
-        # Children of which it cannot be told yet whose they are: when to give that up.
+        # Children whose container is not yet known -> deadline for identifying them.
         self._unsure: dict[int, float] = {}
-        # Children of which it will not be told any more.
+        # Children that could not be identified before their deadline.
         self._strangers: set[int] = set()
 
     def __len__(self) -> int:
@@ -112,46 +113,43 @@ class Processes:
 
     @property
     def unsure(self) -> bool:
-        """Whether `reap` is to be called again after UNSURE_RETRY_S, without a signal."""
+        """Whether `reap` must be called again after `UNSURE_RETRY_S`, even without SIGCHLD."""
         return bool(self._unsure)
 
     def running(self) -> list[tuple[str, int]]:
-        """The containers that are not empty, with the pids of their first processes."""
+        """Return (container id, main pid) for each container that still has processes."""
         return [(group.container_id, group.pid) for group in self._groups.values()]
 
     def add(self, container_id: str, pid: int) -> None:
-        """`pid` is a child of ours that leads its session, or its group in our session: a
-        container's first process."""
+        """Track a container. `pid` must be our child and lead its own session or process group."""
         group = _Group(container_id, pid)
         self._groups[container_id] = group
         self._owner[pid] = group
 
     def led(self, container_id: str) -> bool:
-        """Whether its first process has not ended: till the next `reap` nobody else can have
-        its number."""
+        """Return whether the container's main process is unreaped, so its pid is still valid."""
         group = self._groups.get(container_id)
         return group is not None and not group.has_ended
 
     def signal(self, container_id: str, number: int, *, spare: bool = True) -> None:
-        """Send a signal to all processes of a container; nothing if it is unknown.
+        """Signal all processes of a container. Unknown containers are ignored.
 
-        `spare`: if that is not KILL, what its first process leaves behind has time until
-        KILL comes.
+        With `spare`, processes that outlive the main process may run until SIGKILL is sent.
         """
         group = self._groups.get(container_id)
         if group is None:
             return
         group.spared = spare and number != signal.SIGKILL
         if not group.has_ended:
-            # Not reaped by us: no other group can have the number.
+            # The leader is unreaped, so the group id cannot have been reused.
             _kill_group(group.pid, number)
         else:
             self._signal_orphans(group, number)
 
     def reap(self) -> list[Gone]:
-        """Collect what has ended; return the containers that are empty now."""
+        """Reap exited children and return the containers that are now empty."""
         self._collect()
-        # What is found may have ended already, and then no signal will tell of it.
+        # An adopted child may already be a zombie, which sends no further SIGCHLD.
         while self._leaving and self._adopt():
             self._collect()
         if not self._leaving:
@@ -174,7 +172,7 @@ class Processes:
             if not group.has_ended:
                 _kill_group(group.pid, signal.SIGKILL)
         while True:
-            # Whatever comes to us while others die is next.
+            # Each exit can reparent more descendants to us.
             for pid in children():
                 _kill(pid, signal.SIGKILL)
             try:
@@ -223,13 +221,13 @@ class Processes:
             yield from _reaped(pid)
         else:
             return
-        # As long as that one is there it hides those behind it.
+        # waitid keeps returning that unrelated zombie, so check each child instead.
         for pid in children():
             if not self._others(pid):
                 yield from _reaped(pid)
 
     def _adopt(self) -> bool:
-        """Find out whose the children are that are no first processes; whether any is new."""
+        """Assign untracked children to their containers. Return whether any was assigned."""
         unknown = {pid for pid in children() if pid not in self._owner}
         self._strangers &= unknown
         before, self._unsure = self._unsure, {}
@@ -258,8 +256,7 @@ class Processes:
         return found
 
     def _signal_orphans(self, group: _Group, number: int) -> None:
-        # Orphans are our children and not reaped: their numbers, and with them
-        # that of a group in which one of them is, cannot belong to others.
+        # Orphans are our unreaped children, so their pids and group ids cannot have been reused.
         for pid in group.orphans:
             with contextlib.suppress(ProcessLookupError):
                 if os.getpgid(pid) == group.pid:
@@ -270,14 +267,14 @@ class Processes:
 
 
 def _ask(pid: int, pgid: int) -> None:
-    """Send TERM to a process that the one for the group has not reached."""
+    """Send SIGTERM to a process that left group `pgid` and so missed the group signal."""
     with contextlib.suppress(ProcessLookupError):
         if os.getpgid(pid) != pgid:
             _kill(pid, signal.SIGTERM)
 
 
 def _kill(pid: int, number: int) -> None:
-    # Not permitted: it has other rights than we do, and stays in our account.
+    # On EPERM the process has changed its user. It stays tracked until it exits.
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.kill(pid, number)
 
@@ -288,7 +285,7 @@ def _kill_group(pgid: int, number: int) -> None:
 
 
 def children() -> list[int]:
-    """Our children, those that have ended and are not reaped included."""
+    """Return the pids of this process's children, including zombies."""
     found: list[int] = []
     with os.scandir("/proc/self/task") as threads:
         for thread in threads:
@@ -301,7 +298,7 @@ def children() -> list[int]:
 
 
 def _first_ended() -> int | None:
-    """One of our children that has ended; it is not reaped."""
+    """Return the pid of an exited child without reaping it, or None."""
     try:
         found = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:
@@ -310,7 +307,7 @@ def _first_ended() -> int | None:
 
 
 def _reaped(pid: int) -> Iterator[tuple[int, int]]:
-    """The child and its status, if it has ended and nobody was faster."""
+    """Reap a child and yield (pid, status), unless it is running or already reaped."""
     with contextlib.suppress(ChildProcessError):
         found, status = os.waitpid(pid, os.WNOHANG)
         if found:
@@ -318,7 +315,7 @@ def _reaped(pid: int) -> Iterator[tuple[int, int]]:
 
 
 def leads_session(pid: int) -> bool:
-    """False if it is gone."""
+    """Return whether the process exists and is a session leader."""
     try:
         return os.getsid(pid) == pid
     except ProcessLookupError:
@@ -337,23 +334,21 @@ def _parent(pid: str) -> int | None:
 
 
 def marked_container(pid: int | str) -> str:
-    """The container in whose environment a process was started, "" if none."""
+    """Return the container id in a process's initial environment, or "" if there is none."""
     return container_of(pid) or ""
 
 
 def container_of(pid: int | str, marker: bytes = MARKER) -> str | None:
-    """`marked_container`; None: it cannot be told, or not at this moment.
+    """Return a process's container id, "" if it has none, or None if that is not known yet.
 
-    A process has no environment once it has begun to end, whether it is a zombie already
-    or is about to leave its children to us, and while it is in the middle of an exec,
-    when the old program is gone and the new one is not in its place yet.
+    /proc shows no environment while a process is exiting or in the middle of an exec.
     """
     try:
         environment = _read(f"/proc/{pid}/environ")
     except (ProcessLookupError, FileNotFoundError):
         return None
     except OSError:
-        return ""  # of another user: not for us to see
+        return ""  # another user's process
     if not environment:
         return None
     for variable in environment.split(b"\0"):
@@ -363,24 +358,24 @@ def container_of(pid: int | str, marker: bytes = MARKER) -> str | None:
 
 
 def _patience_s(pid: int | str) -> float:
-    """For how long to look again for the environment of a process that shows none."""
+    """Return how long to keep retrying a process whose environment appears empty."""
     fields = _stat(pid)
     if len(fields) <= 48 or fields[0] == _ENDED:
-        return 0  # what it had left has come to us when it ended: one more look finds it
-    # Where it begins and ends (proc_pid_stat(5)): given none, or not copied yet.
+        return 0  # its children are already reparented, so one more pass finds them
+    # env_start == env_end (proc_pid_stat(5)): the environment is empty or not yet copied.
     return _NO_ENVIRONMENT_S if fields[47] == fields[48] != b"0" else _UNSURE_S
 
 
 def start_ticks(pid: int | str) -> int:
-    """When a process began, in ticks since the machine did; 0: it is not there any more."""
+    """Return a process's start time in clock ticks since boot, or 0 if it has exited."""
     fields = _stat(pid)
     return int(fields[19]) if len(fields) > 19 and fields[0] not in (_ENDED, b"X") else 0
 
 
 def _stat(pid: int | str) -> list[bytes]:
-    """The fields of its stat from the third on; none if it is gone."""
+    """Return the fields of /proc/PID/stat after `comm`, or [] if the process is gone."""
     try:
-        # The name in parentheses may hold anything, parentheses too.
+        # `comm` can itself contain parentheses.
         return _read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
     except OSError:
         return []

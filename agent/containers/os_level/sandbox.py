@@ -1,9 +1,9 @@
-"""Sandboxes: the directories of tasks, beneath the agent's work directory.
+"""Safe creation and opening of task sandboxes under the agent's work directory.
 
-Tasks can write into their sandboxes, and the agent may be root: so every path is
-walked name by name from a directory that is open, and no link is ever followed.
+Tasks control their sandboxes and the agent may be root, so every path is opened one component at a
+time from a directory descriptor, without following symlinks.
 
-The warden imports this module: it must stay small (no mesos_py, no grpc).
+The warden imports this module, so it may only depend on the standard library.
 """
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ MODE: Final = 0o750
 STDOUT: Final = "stdout"
 STDERR: Final = "stderr"
 LATEST: Final = "latest"
-# Where the tasks of a group are in their executor's sandbox, and where the containers are
-# that were launched within another.
+# Sandbox subdirectories for task group members and for nested containers.
 TASKS: Final = "tasks"
 CONTAINERS: Final = "containers"
 
@@ -30,27 +29,27 @@ _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _APPEND: Final = (
     os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
 )
-# Non-blocking: opening a pipe that a task has put there must not hang.
+# Non-blocking, so that a FIFO created by a task cannot hang the open.
 _READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 
 
 def check_part(part: str) -> str:
-    """`part` if it names something in a directory, and only there.  Else ValueError."""
+    """Return `part` if it is a plain file name; otherwise raise ValueError."""
     if not part or part in (".", "..") or "/" in part or "\0" in part:
-        raise ValueError(f"{part!r} is no name beneath a directory")
+        raise ValueError(f"{part!r} is not a valid path component")
     return part
 
 
 @contextlib.contextmanager
 def opened(path: str) -> Iterator[int]:
-    """A directory of the operator's, by any path."""
+    """Open a trusted directory, following symlinks, and yield its descriptor."""
     with closing(os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)) as fd:
         yield fd
 
 
 @contextlib.contextmanager
 def closing(fd: int) -> Iterator[int]:
-    """`fd`, closed at the end."""
+    """Yield `fd` and close it on exit."""
     try:
         yield fd
     finally:
@@ -58,15 +57,14 @@ def closing(fd: int) -> Iterator[int]:
 
 
 def create(root: int, parts: Iterable[str], uid: int, gid: int) -> int:
-    """Make the sandbox `parts` beneath the open directory `root`; return it opened.
+    """Create the sandbox `parts` under the directory `root` and return its descriptor.
 
-    All but the last are the agent's; the last belongs to `uid` and `gid`.  Beside it the
-    link "latest" names it, unless it is in another sandbox, among such of any name.  What
-    is there already is used, if it is a directory.
+    The sandbox is owned by `uid` and `gid`, and its ancestors by the agent. Existing directories
+    are reused. A top-level sandbox also gets a sibling `latest` symlink.
     """
     names = [check_part(part) for part in parts]
     for _ in range(_CREATE_TRIES - 1):
-        # Directories that were empty may be removed just now, between two steps.
+        # The garbage collector may remove an empty parent between two steps.
         with contextlib.suppress(FileNotFoundError):
             return _created(root, names, uid, gid)
     return _created(root, names, uid, gid)
@@ -92,19 +90,19 @@ def _created(root: int, names: list[str], uid: int, gid: int) -> int:
 
 
 def open_output(sandbox: int, name: str, uid: int, gid: int) -> int:
-    """Open a file that a task's output is appended to, made if it is not there.
+    """Open or create a task's log file for appending, and chown it to the task's user.
 
-    One of somebody else that was linked in is refused with EACCES: it would be given away.
+    A hard link to another user's file fails with EACCES, because chown would give it away.
     """
     fd = os.open(check_part(name), _APPEND, 0o644, dir_fd=sandbox)
     try:
         found = os.fstat(fd)
         if not stat.S_ISREG(found.st_mode):
-            raise OSError(errno.EINVAL, "is no regular file", name)
+            raise OSError(errno.EINVAL, "is not a regular file", name)
         if found.st_nlink > 1 and (found.st_uid, found.st_gid) != (uid, gid):
-            raise OSError(errno.EACCES, "is a link to somebody else's file", name)
+            raise OSError(errno.EACCES, "is a hard link to another user's file", name)
         _give(fd, uid, gid)
-        # The task expects a file that blocks.
+        # Tasks expect blocking output.
         os.set_blocking(fd, True)
     except BaseException:
         os.close(fd)
@@ -113,7 +111,7 @@ def open_output(sandbox: int, name: str, uid: int, gid: int) -> int:
 
 
 def open_directory(root: int, parts: Iterable[str]) -> int:
-    """Open the directory `parts` beneath `root`, following no link.  Raises OSError."""
+    """Open the directory `parts` under `root` without following symlinks. Raises OSError."""
     fd = os.dup(root)
     for part in parts:
         try:
@@ -125,7 +123,7 @@ def open_directory(root: int, parts: Iterable[str]) -> int:
 
 
 def make_directory(root: int, parts: Iterable[str], uid: int, gid: int) -> int:
-    """As `open_directory`, and what is missing is made, for `uid` and `gid`."""
+    """Open the directory `parts` under `root`, creating and chowning each component."""
     fd = os.dup(root)
     for part in parts:
         try:
@@ -138,11 +136,10 @@ def make_directory(root: int, parts: Iterable[str], uid: int, gid: int) -> int:
 
 
 def open_file(sandbox: int, parts: list[str]) -> int:
-    """Open the regular file `parts` beneath the sandbox for reading.
+    """Open a regular file in the sandbox for reading.
 
-    Raises OSError, with ELOOP or ENOTDIR where a link stands, and ValueError for
-    parts that lead elsewhere.  Other kinds of files, and files of somebody else that
-    were linked in, are refused with EACCES.
+    Raises ValueError for an invalid component. Raises OSError with ELOOP or ENOTDIR for a symlink,
+    and with EACCES for a special file or a hard link to another user's file.
     """
     parent = open_directory(sandbox, parts[:-1])
     try:
@@ -152,9 +149,9 @@ def open_file(sandbox: int, parts: list[str]) -> int:
     try:
         found = os.fstat(fd)
         if not stat.S_ISREG(found.st_mode):
-            raise OSError(errno.EACCES, "is no regular file", parts[-1])
+            raise OSError(errno.EACCES, "is not a regular file", parts[-1])
         if found.st_nlink > 1 and found.st_uid != os.fstat(sandbox).st_uid:
-            raise OSError(errno.EACCES, "is a link to somebody else's file", parts[-1])
+            raise OSError(errno.EACCES, "is a hard link to another user's file", parts[-1])
     except BaseException:
         os.close(fd)
         raise
@@ -165,16 +162,16 @@ def _made(parent: int, name: str, mode: int) -> int:
     try:
         return os.open(name, _DIRECTORY, dir_fd=parent)
     except FileNotFoundError:
-        # Another one may make it at the same moment.
+        # A concurrent launch may create it first.
         with contextlib.suppress(FileExistsError):
             return new_directory(parent, name, mode)
         return os.open(name, _DIRECTORY, dir_fd=parent)
 
 
 def new_directory(parent: int, name: str, mode: int) -> int:
-    """Make a directory of this mode, whatever the umask of the agent; it is returned opened.
+    """Create a directory with exactly `mode`, ignoring the umask, and return its descriptor.
 
-    `parent` is the agent's own.  Raises OSError, FileExistsError among them.
+    `parent` must be controlled by the agent. Raises OSError, including FileExistsError.
     """
     os.mkdir(name, mode, dir_fd=parent)
     fd = os.open(name, _DIRECTORY, dir_fd=parent)

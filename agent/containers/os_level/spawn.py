@@ -1,10 +1,9 @@
-"""Starting the first process of a container, with an exact reason when that fails.
+"""Spawning of a container's main process, with a precise error message on failure.
 
-Mostly by posix_spawn, which shares our memory until the program is there: it costs
-half of what a fork does.  A fork is needed for what must be done in the new process
-before its program starts: another user, cgroups, namespaces, limits.
+posix_spawn is preferred because it costs half as much as fork. Fork is used when the child needs
+setup before exec: another user, cgroups, namespaces, rlimits or a terminal.
 
-The warden imports this module: it must stay small (no mesos_py, no grpc).
+The warden imports this module, so it may only depend on the standard library.
 """
 
 from __future__ import annotations
@@ -22,74 +21,71 @@ from typing import Any, Final, NoReturn, NotRequired, TypedDict
 from agent.containers.os_level import sandbox
 from agent.containers.warden.relay import fork_onto_pipes, fork_onto_terminal
 
-# All of them: what whoever started the agent ignores (a shell does so with INT and QUIT
-# of what it runs in the background), what we ignore ourselves, and what Python does.
+# Reset every signal, because the parent shell, Python and the warden each ignore some.
 _TO_DEFAULT: Final = tuple(sorted(signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
 
 
-# A process that joins a frozen cgroup does not get to its program: so long it is waited for.
+# How long to wait for exec, which never happens if the child joins a frozen cgroup.
 _JOIN_S: Final = 0.25
 
-# What becomes a process's input, output and error output.
+# Descriptors for stdin, stdout and stderr.
 Stdio = tuple[int, int, int]
 
 
 class StartRequest(TypedDict):
-    """What is to be started.  Made by the agent, trusted by the warden."""
+    """A process to start. The agent builds the request and the warden trusts it."""
 
     id: str
     # Looked up in the PATH of `env` unless it has a slash.
     exe: str
     argv: list[str]
     env: dict[str, str]
-    # Names beneath the work directory.
+    # Path components under the work directory.
     sandbox: list[str]
-    # Whose the sandbox is: uid and gid.
+    # uid and gid of the sandbox.
     owner: tuple[int, int]
-    # Whom to become: uid, gid, groups.  None: stay who we are.
+    # uid, gid and groups to switch to, or None to keep the current user.
     user: tuple[int, int, list[int]] | None
-    # Files that the new process writes "0" into: those of cgroups name who enters.
+    # cgroup files to which the child writes "0" in order to join.
     enter: list[str]
-    # Files of namespaces to enter.
+    # Namespace files to pass to setns.
     namespaces: list[str]
-    # resource, soft, hard: as setrlimit takes them.
+    # (resource, soft, hard) arguments for setrlimit.
     rlimits: list[tuple[int, int, int]]
-    # Its input is a terminal, which is to be that of its session.
+    # Whether to make stdin the controlling terminal.
     terminal: NotRequired[bool]
     # Rows and columns of a new terminal whose output goes to its stdout.
     tty: NotRequired[tuple[int, int]]
-    # Without a terminal: its output reaches the logs through pipes.
+    # Whether to relay output to the logs through pipes. Ignored with a terminal.
     piped: NotRequired[bool]
-    # Others may be started beside it later (probes.py).
+    # Whether the warden should save this request for command probes.
     probed: NotRequired[bool]
 
 
 class StartError(Exception):
-    """Nothing was started.  The text names what was tried, on what, and the reason."""
+    """A process could not be started. The message names the failed step and its cause."""
 
 
 class Spawner:
-    """Starts processes whose sandboxes are beneath `work_dir`.
+    """Starts processes in sandboxes under `work_dir`.
 
-    Changes the working directory of this process for moments: single-threaded only.
+    Not thread-safe, because it temporarily changes the working directory.
     """
 
     def __init__(self, work_dir: str, *, sessions: bool = True) -> None:
-        """`sessions`: each process leads a session of its own; else it leads a process
-        group in ours."""
+        """Create the spawner. Children get a new session if `sessions`, or else a process group."""
         self._sessions = sessions
         self._root = os.open(work_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        # What has no input reads this.
+        # The default stdin.
         self.null = os.open("/dev/null", os.O_RDONLY | os.O_CLOEXEC)
 
     def start(
         self, request: StartRequest, stdio: Stdio | None = None, *, joins: bool = False
     ) -> int:
-        """Make the sandbox and start the process; return its pid.  Raises StartError.
+        """Create the sandbox, start the process and return its pid. Raises StartError.
 
-        `stdio`: where its input comes from and its output goes, in a sandbox that is there
-        already.  `joins`: the process joins others, and may be stopped with them before its
-        program runs: it is not waited for then.
+        If `stdio` is given, the sandbox must already exist. Set `joins` when entering an existing
+        container, whose cgroup may be frozen, to limit the wait for exec.
         """
         directory = _opened_sandbox(self._root, request, made=stdio is None)
         fds = [directory]
@@ -107,7 +103,7 @@ class Spawner:
             try:
                 return self._start(request, stdio, _JOIN_S if joins else None)
             finally:
-                os.chdir("/")  # no sandbox is kept in use by us
+                os.chdir("/")  # do not keep the sandbox busy
         finally:
             for fd in fds:
                 os.close(fd)
@@ -125,7 +121,7 @@ class Spawner:
                     return _fork(request, path, stdio, patience_s, session=self._sessions)
                 return _posix_spawn(request, path, stdio, session=self._sessions)
             except OSError as error:
-                # As execvp: the next directory, unless something is wrong with this one.
+                # Like execvp, try the next PATH entry unless the error is fatal.
                 if failure is None or error.errno not in (errno.ENOENT, errno.ENOTDIR):
                     failure = error
                 if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.EACCES):
@@ -142,7 +138,7 @@ def _opened_sandbox(root: int, request: StartRequest, *, made: bool) -> int:
         return sandbox.create(root, request["sandbox"], *request["owner"])
     except (OSError, ValueError) as error:
         where = "/".join(request["sandbox"])
-        what = "make" if made else "open"
+        what = "create" if made else "open"
         raise StartError(f"cannot {what} the sandbox {where}: {_why(error)}") from None
 
 
@@ -165,7 +161,7 @@ def _reason(exe: str, env: dict[str, str], candidates: list[str], failure: OSErr
     text = f"cannot run {exe!r}: {_why(failure) if failure else 'PATH is empty'}"
     if failure is not None and failure.errno == errno.ENOENT:
         if any(os.access(path, os.F_OK) for path in candidates):
-            return f"{text} (it is there, but the interpreter that it names is not)"
+            return f"{text} (the file exists, but its interpreter does not)"
         if "/" not in exe:
             return f"{text} (in PATH {env.get('PATH', '')})"
     return text
@@ -190,11 +186,11 @@ def _posix_spawn(request: StartRequest, path: str, stdio: Stdio, *, session: boo
     )
 
 
-# ---- By fork --------------------------------------------------------------------------
+# --- Fork and exec -------------------------------------------------------------------------------
 
 
 class _StageError(OSError):
-    """A step before the program itself failed; the text names it."""
+    """A setup step between fork and exec failed."""
 
     def __init__(self, number: int, stage: str) -> None:
         super().__init__(number, os.strerror(number))
@@ -207,7 +203,7 @@ class _StageError(OSError):
 def _fork(
     request: StartRequest, path: str, stdio: Stdio, patience_s: float | None, *, session: bool
 ) -> int:
-    """As posix_spawn: the child tells through a pipe why it failed; exec closes it."""
+    """Fork and exec, returning the pid. The child reports errors on a close-on-exec pipe."""
     reading, writing = os.pipe2(os.O_CLOEXEC)
     try:
         pid = os.fork()
@@ -236,7 +232,7 @@ def _fork(
 def _child(
     request: StartRequest, path: str, stdio: Stdio, writing: int, *, session: bool
 ) -> NoReturn:
-    """In the new process: never returns, and runs nothing of the parent's clean-up."""
+    """Set up the forked child and exec. Exit on failure without running cleanup handlers."""
     stage = ""
     try:
         if session:
@@ -254,14 +250,14 @@ def _child(
             resource.setrlimit(number, (soft, hard))
         if request["user"] is not None:
             uid, gid, groups = request["user"]
-            stage = f"cannot become the user with uid {uid}, gid {gid}"
+            stage = f"cannot switch to uid {uid}, gid {gid}"
             os.setgroups(groups)
             os.setresgid(gid, gid, gid)
             os.setresuid(uid, uid, uid)
         stage = ""
         for target, source in enumerate(stdio):
             os.dup2(source, target)
-        stage = "cannot open pipes" if request.get("piped") else "cannot take the terminal"
+        stage = "cannot open pipes" if request.get("piped") else "cannot attach the terminal"
         _attach_streams(request)
         stage = ""
         for each in _TO_DEFAULT:

@@ -1,4 +1,4 @@
-"""Users by name: whom a task's process becomes."""
+"""Resolution of user names to the credentials that tasks run with."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from typing import Final, NamedTuple
 
 from mesos_py.errors import Refused
 
-# Accounts change seldom, and asking a directory service may take seconds.
+# Accounts rarely change, and a directory service lookup can take seconds.
 _KEPT_S: Final = 60.0
 
 
 class User(NamedTuple):
-    """Who runs a container; `switch` None: as the agent itself, nothing to change."""
+    """A container's user. `switch` is (uid, gid, groups), or None to run as the agent."""
 
     uid: int
     gid: int
@@ -22,7 +22,7 @@ class User(NamedTuple):
 
 
 class Users:
-    """Looks up users.  `known` never blocks; `find` may, and is for a thread."""
+    """Cached user lookups. `known` never blocks; `find` may, so call it in a thread."""
 
     def __init__(self, *, switch: bool = True) -> None:
         """Resolve every name to the agent's own user if `switch` is false."""
@@ -32,7 +32,7 @@ class Users:
         self._found: dict[str, tuple[float, User]] = {}
 
     def known(self, name: str) -> User | None:
-        """The user if no look-up is needed."""
+        """Return the user if no lookup is needed, otherwise None."""
         if not name or not self._switch:
             return self._me
         kept = self._found.get(name)
@@ -41,7 +41,7 @@ class Users:
         return kept[1]
 
     def find(self, name: str) -> User:
-        """Raises Refused for a user that is not there, or whom we may not become."""
+        """Look up a user. Raise Refused if it does not exist or the agent cannot switch to it."""
         known = self.known(name)
         if known is not None:
             return known
@@ -52,14 +52,13 @@ class Users:
         groups = os.getgrouplist(name, entry.pw_gid)
         user = User(entry.pw_uid, entry.pw_gid, (entry.pw_uid, entry.pw_gid, groups))
         if entry.pw_uid == self._me.uid:
-            # No switch, unless the account has groups that we do not have now.
+            # The uid is the same, so switch only to pick up different groups.
             same = entry.pw_gid == self._me.gid and set(groups) == self._groups
             if same or self._me.uid != 0:
                 user = self._me
         elif self._me.uid != 0:
             raise Refused(
-                f"cannot run as user {name!r}: this agent runs without root's rights, "
-                f"as uid {self._me.uid}",
+                f"cannot run as user {name!r}: this agent is not root (uid {self._me.uid})",
                 user=name,
             )
         self._found[name] = (time.monotonic() + _KEPT_S, user)

@@ -1,9 +1,8 @@
-"""Volumes that are shown in a sandbox by symbolic links.
+"""Symlinks that expose volumes inside a sandbox.
 
-Tasks write into their sandboxes, and who makes the links may be root: every path is walked
-name by name from a directory that is open, no link is followed, and nothing that was there
-before is changed.  A link itself is only a text: who follows it later is the task, with its
-own rights.
+Tasks control their sandboxes and the caller may be root. Paths are therefore opened one component
+at a time, symlinks are not followed, and existing files are not modified. The links grant no
+access, because the task follows them with its own permissions.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from agent.core.resources.sandbox_paths import MAX_DEPTH, Link, names_beneath, n
 from mesos_py.errors import InvalidValue
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-# Nobody but us gets into what is not given away yet.
+# New directories are private until they have been chowned.
 _NEW: Final = 0o700
 _MADE: Final = 0o755
 _ALL: Final = 0o777
@@ -28,7 +27,7 @@ _ALL: Final = 0o777
 
 @dataclass(frozen=True)
 class Place:
-    """A sandbox: opened, its path, and to whom belongs what is made in it."""
+    """An open sandbox directory, with its path and the owner for new entries."""
 
     fd: int
     path: str
@@ -37,10 +36,10 @@ class Place:
 
 
 def show(links: Iterable[Link], own: Place, parent: Place | None = None) -> None:
-    """Make the links in the sandbox `own`, and what they lead to where it is missing.
+    """Create volume symlinks in the sandbox `own`, and any missing source directories.
 
-    `parent`: the sandbox that links of volumes of the parent lead to.  Raises InvalidValue
-    for one that cannot be made; those before it are left.
+    `parent` is the source sandbox for PARENT volumes. Raises InvalidValue at the first failure,
+    leaving earlier links in place.
     """
     for link in links:
         place = parent if link.of_parent else own
@@ -60,11 +59,11 @@ def link_volume(
     *,
     field: str = "container_path",
 ) -> None:
-    """Put a symbolic link to `target` into the open directory `sandbox`, at `container_path`.
+    """Create a symlink to `target` at `container_path` under the directory `sandbox`.
 
-    Directories above it that are missing are made, and belong to `uid` and `gid`.  The
-    link may be there already.  Raises InvalidValue, with `field`, if anything else is
-    there, if the path leads elsewhere or over a link or file, or cannot be made.
+    Missing parents are created, owned by `uid` and `gid`. An identical link is accepted. Raises
+    InvalidValue for `field` if the path is occupied, escapes the sandbox, traverses a symlink or
+    file, or cannot be created.
     """
     names = names_of_link(field, container_path)
     with _told(field, container_path), closing(_made(sandbox, names[:-1], uid, gid)) as parent:
@@ -73,24 +72,23 @@ def link_volume(
         except FileExistsError:
             if not leads_to(parent, names[-1], target):
                 raise
-            # An earlier start has come as far as this.
+            # An earlier launch attempt created the link.
 
 
 def make_source(
     sandbox: int, path: str, uid: int, gid: int, *, field: str = "source.sandbox_path.path"
 ) -> None:
-    """See to it that something is at `path` beneath the open directory `sandbox`.
+    """Ensure that `path` exists under `sandbox`, creating directories owned by `uid` and `gid`.
 
-    What is missing is made: directories that belong to `uid` and `gid`.  The last name may be
-    anything, also a link (to a persistent volume): it is not looked into.  Raises as
-    `link_volume`.
+    An existing final component may be of any type, such as a symlink to a persistent volume. Raises
+    InvalidValue as `link_volume` does.
     """
     names = names_beneath(field, path)
     with _told(field, path), closing(_made(sandbox, names[:-1], uid, gid)) as parent:
         with contextlib.suppress(FileNotFoundError):
             os.stat(names[-1], dir_fd=parent, follow_symlinks=False)
             return
-        # Who has made something else meanwhile has made it there.
+        # A directory that was created concurrently is reused.
         os.close(_entered(parent, names[-1], uid, gid))
 
 
@@ -100,16 +98,16 @@ def _told(field: str, path: str) -> Iterator[None]:
         yield
     except OSError as error:
         if error.errno == errno.EEXIST:
-            text = "something else is there already"
+            text = "already exists"
         elif error.errno in (errno.ELOOP, errno.ENOTDIR):
-            text = "leads over a link or a file"
+            text = "traverses a link or a file"
         else:
-            text = f"cannot be made: {error.strerror}"
+            text = f"cannot be created: {error.strerror}"
         raise InvalidValue(field, path, text) from None
 
 
 def _made(root: int, names: tuple[str, ...], uid: int, gid: int) -> int:
-    """The directory, opened."""
+    """Create the directories `names` under `root` and return the last one's descriptor."""
     fd = os.dup(root)
     for name in names:
         try:
@@ -121,7 +119,7 @@ def _made(root: int, names: tuple[str, ...], uid: int, gid: int) -> int:
 
 
 def _entered(parent: int, name: str, uid: int, gid: int) -> int:
-    """A directory, opened; made and given away if it was not there."""
+    """Open a subdirectory, creating and chowning it if it is missing."""
     try:
         os.mkdir(name, _NEW, dir_fd=parent)
     except FileExistsError:
@@ -129,9 +127,8 @@ def _entered(parent: int, name: str, uid: int, gid: int) -> int:
     fd = os.open(name, _DIRECTORY, dir_fd=parent)
     try:
         found = os.fstat(fd)
-        # A task may have put another one in its place, which is not ours to give away: one
-        # like this, of ours and closed to all others, it cannot get hold of elsewhere.  It
-        # may have inherited a bit for its group's sake.
+        # A task may have swapped in another directory, which must not be chowned. It cannot obtain
+        # one that is ours with mode 0700. Ignore an inherited setgid bit.
         if (found.st_uid, found.st_mode & _ALL) == (os.geteuid(), _NEW):
             if (found.st_uid, found.st_gid) != (uid, gid):
                 os.fchown(fd, uid, gid)
@@ -143,8 +140,11 @@ def _entered(parent: int, name: str, uid: int, gid: int) -> int:
 
 
 def leads_to(parent: int, name: str, target: str) -> bool:
-    """Whether it is a link to `target`, by whatever way: the agent's directory may have been
-    named otherwise when it was made."""
+    """Return whether `name` is a symlink to `target`.
+
+    Real paths are compared too, because an earlier run may have used another path to the work
+    directory.
+    """
     try:
         found = os.readlink(name, dir_fd=parent)
     except OSError:

@@ -1,0 +1,1 @@
+"""Recovery of containers after the agent or its warden has exited."""

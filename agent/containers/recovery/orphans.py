@@ -1,8 +1,7 @@
-"""Containers that have lost their warden while the agent, or its successor, lives.
+"""Supervision of containers whose warden has died.
 
-Those of a warden that this process has started become its own children, for it is a
-subreaper: their true wait status is had here too.  Those of one that an earlier run of
-the agent had started become init's, and are `adrift`.
+If this process started the warden, the containers are reparented to it and their wait status is
+available. If a previous agent run did, they are reparented to init and watched by pidfd.
 """
 
 from __future__ import annotations
@@ -25,14 +24,14 @@ from agent.containers.recovery import pidfd_watcher
 from agent.containers.recovery.reconcile import UNSEEN
 from agent.core.state.records import Exit
 
-# An exec takes a millisecond or so.
+# How long to wait for an exec, which normally takes about a millisecond.
 _EXEC_S: Final = 0.1
 
 
 class Strays:
-    """Used from one event loop, the main thread's.
+    """Watches containers that have no warden. Must run on the main thread's event loop.
 
-    `ended` is called for each container that is empty, and `told` after that.
+    `ended` is called for each container that exits, and `told` after each batch.
     """
 
     def __init__(self, ended: Callable[[str, Exit], None], told: Callable[[], None]) -> None:
@@ -50,7 +49,7 @@ class Strays:
         return container_id in self._orphans or container_id in self._adrift
 
     def add_child(self, container_id: str, pid: int) -> None:
-        """`pid` was a child of a warden of ours; `reap` afterwards."""
+        """Track a container that was reparented to this process. Call `reap` afterwards."""
         asyncio.get_running_loop().add_signal_handler(signal.SIGCHLD, self.reap)
         self._orphans.add(container_id, pid)
 
@@ -58,10 +57,10 @@ class Strays:
         self._adrift.add(container_id, found)
 
     def end_child(self, container_id: str, pid: int) -> None:
-        """Kill what a warden of ours had started, and reap it.  `pid`: 0 if unknown."""
+        """Kill and reap a container that was reparented to this process. `pid` is 0 if unknown."""
         found = just_started(container_id)
         if found is None and pid in children() and leads_session(pid) and not container_of(pid):
-            # It has taken the mark out of its environment, and is ours all the same.
+            # The process removed the container id from its environment.
             found = pid
         if found or pid:
             self.add_child(container_id, found or pid)
@@ -69,7 +68,7 @@ class Strays:
             self.signal(container_id, signal.SIGKILL)
 
     def end_adrift(self, container_id: str, _pid: int) -> None:
-        """The same where the warden was not ours."""
+        """Find and kill a container that is not a child of this process."""
         if found := pidfd_watcher.find(container_id, None, 0):
             self.add_adrift(container_id, found)
             self.signal(container_id, signal.SIGKILL)
@@ -79,7 +78,7 @@ class Strays:
         self._adrift.signal(container_id, number)
 
     def kill_all(self) -> None:
-        """All that is here, also what was within containers."""
+        """Kill all tracked containers, including nested ones."""
         for container_id in [*(each for each, _ in self._orphans.running()), *self._adrift.ids()]:
             self.signal(container_id, signal.SIGKILL)
 
@@ -98,7 +97,7 @@ class Strays:
             await self._changed.wait()
 
     def leave(self) -> None:
-        """Look no more; they go on."""
+        """Stop watching and leave the containers running."""
         self._adrift.close()
 
     def _reap_again(self) -> None:
@@ -112,8 +111,10 @@ class Strays:
 
 
 def just_started(container_id: str) -> int | None:
-    """The first process of a container that the lost warden was about to start, if there
-    is one.  One that is in the middle of an exec is waited for: a moment."""
+    """Return the pid of a container that the warden was starting when it died, or None.
+
+    Blocks briefly if a candidate process is in the middle of an exec.
+    """
     until_s = time.monotonic() + _EXEC_S
     while True:
         leaders = {pid: container_of(pid) for pid in children() if leads_session(pid)}

@@ -1,8 +1,7 @@
-"""Containers that have lost their warden over a restart of the agent.
+"""Watching of containers that lost their warden and are not children of the agent.
 
-Their processes are nobody's children that could tell how they end.  They are known by
-the number and the start of the first one, by its session, and by MESOS_CONTAINER_ID in
-the environment that they began with; that they have ended is noticed through pidfds.
+Their exit status is unavailable, but pidfds show when they exit. Processes are identified by the
+main pid and start time, by session id, or by MESOS_CONTAINER_ID in their environment.
 """
 
 from __future__ import annotations
@@ -24,35 +23,34 @@ class _Group:
     container_id: str
     pid: int
     session: int | None
-    # Descriptors of those that are known to live, by pid.
+    # pid -> pidfd of each known live process.
     pidfds: dict[int, int] = field(default_factory=dict)
-    # What is left when the first process has ended gets time until KILL comes.
+    # Whether processes that outlive the main one may run until SIGKILL is requested.
     spared: bool = False
 
 
 class Found(NamedTuple):
-    """A container that has processes: its first one, or else any that it has left."""
+    """A live process of a container (the main one if possible) and the container's session."""
 
     pid: int
     session: int | None
 
 
 def find(container_id: str, pid: int | None, ticks: int) -> Found | None:
-    """`pid`, `ticks`: of the first process, as far as they are known."""
+    """Find a live process of a container, given its main pid and start time if known."""
     session: int | None = None
     if pid is not None and ticks:
         there = start_ticks(pid)
         if there == ticks:
             return Found(pid, pid)
-        # While others are in its session no process gets its number.
+        # A pid is not reused while its session has members.
         session = None if there else pid
     members = _members(container_id, session)
     return Found(members[0], session) if members else None
 
 
 def of_work_dir(work_dir: str) -> dict[str, Found]:
-    """All containers of the agent of this work directory, by what their processes began
-    with: for when nothing else tells which there are."""
+    """Find a work directory's containers by scanning process environments, as a last resort."""
     found: dict[str, Found] = {}
     mine = b"MESOS_DIRECTORY=" + os.fsencode(work_dir) + b"/agents/"
     for pid in _pids():
@@ -64,7 +62,7 @@ def of_work_dir(work_dir: str) -> dict[str, Found]:
 
 
 class Adrift:
-    """Used from one event loop.  `ended` is called when a container is empty."""
+    """Watches containers through pidfds on the event loop, calling `ended` when one is empty."""
 
     def __init__(self, ended: Callable[[str], None]) -> None:
         self._ended = ended
@@ -84,7 +82,7 @@ class Adrift:
         self._look(group)
 
     def signal(self, container_id: str, number: int) -> None:
-        """Send TERM or KILL to all its processes; nothing if it is not here."""
+        """Signal all of a container's processes. Unknown containers are ignored."""
         group = self._groups.get(container_id)
         if group is None:
             return
@@ -95,7 +93,7 @@ class Adrift:
                 signal.pidfd_send_signal(pidfd, number)
 
     def close(self) -> None:
-        """Look no more; they go on."""
+        """Stop watching and leave the containers running."""
         loop = asyncio.get_running_loop()
         for group in self._groups.values():
             for pidfd in group.pidfds.values():
@@ -111,7 +109,7 @@ class Adrift:
             with contextlib.suppress(ProcessLookupError):
                 pidfd = os.pidfd_open(pid)
                 if not _belongs(pid, group.container_id, group.session):
-                    os.close(pidfd)  # its number is another's by now
+                    os.close(pidfd)  # the pid was reused
                     continue
                 group.pidfds[pid] = pidfd
                 loop.add_reader(pidfd, self._gone, group, pid)
@@ -124,7 +122,7 @@ class Adrift:
             self._look(group)
 
     def _look(self, group: _Group) -> None:
-        """Which of its processes there are; its end, if there are none."""
+        """Rescan a container's processes, and report its exit if none is left."""
         self._find(group)
         if not group.pidfds:
             if self._groups.pop(group.container_id, None) is not None:
@@ -134,7 +132,7 @@ class Adrift:
 
 
 def _members(container_id: str, session: int | None) -> list[int]:
-    """Living processes of the container, by its session (None: unknown) and its mark."""
+    """Return the live pids that are in `session` or carry the container's id."""
     found: list[int] = []
     for pid in _pids():
         if _belongs(pid, container_id, session):

@@ -1,7 +1,7 @@
-"""What became of the containers of the agent's earlier run, as far as anybody knows.
+"""Determination of each container's state after an agent restart.
 
-First the warden is asked, which knows all; has it ended in peace, it has left a file.
-Was it lost as well, the processes themselves are looked for.
+The source is the running warden or, if it exited cleanly, its `warden.ends` file. If it crashed,
+the processes are looked up in /proc.
 """
 
 from __future__ import annotations
@@ -19,24 +19,22 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.containers")
 
-LOST_AT_START: Final = (
-    "the process that starts tasks ended just then: it is not known whether this one ran"
-)
-NEVER_STARTED: Final = "the agent was started anew before it was started"
-UNSEEN: Final = "the process that waited for it ended before"
+LOST_AT_START: Final = "the warden exited during the launch; it is not known whether the task ran"
+NEVER_STARTED: Final = "the agent restarted before the container was started"
+UNSEEN: Final = "the warden exited before the container did"
 
 
 @dataclass(frozen=True)
 class Knowledge:
-    """What a warden knows.  `alive`: pids by container; None: it does not live itself."""
+    """The warden's view of containers. `alive` maps ids to pids, or is None without a warden."""
 
     alive: dict[str, int] | None
-    # Its messages about containers that have ended or were not started.
+    # Its "ended" and "failed" messages, by container id.
     results: dict[str, list[Any]] = field(default_factory=dict)
 
 
 def asked(attached: Attached) -> tuple[Knowledge, list[list[Any]]]:
-    """Of a warden that was found; and what it has said since."""
+    """Split an attached warden's messages into its initial state and later events."""
     messages = attached.messages
     ready = next(n for n, message in enumerate(messages) if message[0] == "ready")
     before = messages[:ready]
@@ -47,24 +45,24 @@ def asked(attached: Attached) -> tuple[Knowledge, list[list[Any]]]:
 
 
 def read(work_dir: str) -> Knowledge:
-    """Of one that has ended."""
+    """Load the results that an exited warden saved. A corrupt file is logged and ignored."""
     try:
         return Knowledge(None, {message[1]: message for message in left_word(work_dir)})
     except (OSError, ValueError) as error:
-        log.error("what the last warden has left to tell cannot be read", error=error)
+        log.error("failed to read the previous warden's results", error=error)
         return Knowledge(None)
 
 
 @dataclass(frozen=True)
 class Alive:
     pid: int
-    # It has no warden any more.
+    # Set if the container has no warden.
     adrift: adrift.Found | None = None
 
 
 @dataclass(frozen=True)
 class Told:
-    """A message of the warden says it."""
+    """The warden reported that the container exited or failed to start."""
 
     message: list[Any]
 
@@ -87,7 +85,10 @@ def settle(
     known: Knowledge,
     has_begun: Callable[[tuple[str, ...]], bool],
 ) -> dict[str, Outcome]:
-    """`has_begun`: whether there are traces of a start in a sandbox.  Looks at processes."""
+    """Determine the outcome of each checkpointed container, scanning /proc if needed.
+
+    `has_begun` returns whether a start was attempted in a given sandbox.
+    """
     return {each.container_id: _outcome(each, known, has_begun) for each in saved}
 
 
@@ -107,7 +108,7 @@ def _outcome(
 
 
 def recovered(saved: Iterable[SavedContainer], outcomes: Mapping[str, Outcome]) -> list[Recovered]:
-    """What isolators are told: the containers that are alive."""
+    """Describe the live containers for `Isolator.recover`."""
     return [
         Recovered(
             container_id=each.container_id,

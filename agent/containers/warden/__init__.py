@@ -1,0 +1,1 @@
+"""The warden, a small supervisor process that lets tasks outlive the agent."""

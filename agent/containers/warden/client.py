@@ -1,7 +1,4 @@
-"""The agent's end of its warden: starts it, sends requests in batches, notices its end.
-
-A warden may be one that an earlier run of the agent has started (`Attached`).
-"""
+"""The agent's client for its warden, which it starts or inherits from a previous run."""
 
 from __future__ import annotations
 
@@ -24,25 +21,25 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.warden")
 
-# So many containers may be forgotten before the warden is told for that alone.
+# Number of queued "forget" messages that triggers a write by itself.
 _FORGET_AT_ONCE: Final = 100
-# A warden that is alive answers at once.
+# A healthy warden responds much sooner than this.
 _ANSWER_S: Final = 10.0
 
 
 class Listener(Protocol):
-    """Who hears what a warden says.  Called on the event loop."""
+    """Handler for warden messages. Its methods are called on the event loop."""
 
     def warden_said(self, messages: list[list[Any]]) -> None: ...
 
     def warden_lost(self) -> None:
-        """It has ended without being asked to.  All that it had said was heard before."""
+        """Handle an unexpected exit of the warden, after its last message was delivered."""
         ...
 
 
 @dataclass
 class Attached:
-    """A warden of an earlier run of this agent, and what it had to tell."""
+    """A connection to a previous run's warden, with the messages received so far."""
 
     link: socket.socket
     pid: int
@@ -51,14 +48,14 @@ class Attached:
 
     @property
     def version(self) -> int:
-        """Of the protocol that it speaks."""
+        """The warden's protocol version."""
         return next(int(said[1]) for said in self.messages if said[0] == "ready")
 
 
 def attach(work_dir: str) -> Attached | None:
-    """Find the warden that an earlier run of this agent has left; None: there is none.
+    """Connect to a previous run's warden, or return None if there is none. Blocks.
 
-    One that does not answer is ended: its tasks go on without it.  May block.
+    An unresponsive warden is killed, and its tasks keep running.
     """
     link = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     link.settimeout(_ANSWER_S)
@@ -71,12 +68,12 @@ def attach(work_dir: str) -> Attached | None:
     credentials = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     pid, uid, _ = struct.unpack("3i", credentials)
     if uid != os.getuid():
-        log.error("warden of another user", uid=uid)
+        log.error("warden belongs to another user", uid=uid)
         link.close()
         return None
     attached = Attached(link, pid, [], protocol.Unpacker())
     try:
-        pidfd = os.pidfd_open(pid)  # while it holds its end: so it is no other's number
+        pidfd = os.pidfd_open(pid)  # the pid is valid while the peer holds the socket
     except ProcessLookupError:
         link.close()
         return None
@@ -87,12 +84,12 @@ def attach(work_dir: str) -> Attached | None:
                 raise ConnectionResetError
             attached.messages.extend(attached.unpacker.feed(data))
     except ConnectionError:
-        # It was about to end: what it had to tell is in the file.
+        # The warden was exiting, and has saved its results to the file.
         link.close()
         os.close(pidfd)
         return None
     except (OSError, ValueError) as error:
-        log.error("warden does not answer", pid=pid, error=error)
+        log.error("warden is not responding", pid=pid, error=error)
         link.close()
         _end(pidfd)
         return None
@@ -103,7 +100,7 @@ def attach(work_dir: str) -> Attached | None:
 
 
 def left_word(work_dir: str) -> list[list[Any]]:
-    """What a warden that has ended since has left to tell.  Raises OSError, ValueError."""
+    """Return the messages in `warden.ends`. Raises OSError, ValueError or UnsupportedFormat."""
     with sandbox.opened(work_dir) as root:
         try:
             flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -123,7 +120,7 @@ def forget_word(work_dir: str) -> None:
 
 
 def _end(pidfd: int) -> None:
-    """Kill a process and wait until it is gone: a moment."""
+    """Kill a process, wait for it to exit and close its pidfd."""
     try:
         signal.pidfd_send_signal(pidfd, signal.SIGKILL)
         select.select([pidfd], [], [], _ANSWER_S)
@@ -134,7 +131,7 @@ def _end(pidfd: int) -> None:
 
 
 class WardenClient(asyncio.Protocol):
-    """One warden.  `send` queues, `flush` writes what is queued as one frame."""
+    """A connection to one warden. `send` queues messages and `flush` writes them as one frame."""
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
@@ -143,10 +140,10 @@ class WardenClient(asyncio.Protocol):
         self._forgotten: list[list[Any]] = []
         self._transport: asyncio.Transport | None = None
         self._process: subprocess.Popen[bytes] | None = None
-        # Of one that is no child of ours.
+        # Set if the warden is not our child.
         self._pidfd = -1
         self.pid = 0
-        # Whether we have let go of it; what it does then is no loss.
+        # Whether the disconnect is intentional.
         self._closing = False
         self._leaving = False
         self._gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -154,7 +151,7 @@ class WardenClient(asyncio.Protocol):
     async def start(
         self, work_dir: str, on_agent_loss: OnAgentLoss, recovery_timeout_s: float
     ) -> None:
-        """Start the process.  Requests may be sent at once; it works them off when it is up."""
+        """Start a warden process. Requests can be sent immediately."""
         ours, theirs = socket.socketpair()
         with theirs:
             self._process = _started(theirs, work_dir, on_agent_loss, recovery_timeout_s)
@@ -163,7 +160,7 @@ class WardenClient(asyncio.Protocol):
         log.info("warden started", pid=self.pid)
 
     async def take_over(self, attached: Attached) -> None:
-        """Go on with one that was found."""
+        """Continue with the warden connection returned by `attach`."""
         self._pidfd = os.pidfd_open(attached.pid)
         self.pid, self._unpacker = attached.pid, attached.unpacker
         await asyncio.get_running_loop().create_connection(lambda: self, sock=attached.link)
@@ -172,8 +169,10 @@ class WardenClient(asyncio.Protocol):
         self._queue.append(message)
 
     def forget(self, container_id: str) -> None:
-        """As `send`, but it is no reason to wake the warden: what is not said before the
-        agent ends is found out by the next one."""
+        """Queue a "forget" message to go out with the next batch.
+
+        It is not worth waking the warden: if the message is lost, the next agent run resends it.
+        """
         self._forgotten.append(["forget", container_id])
 
     def flush(self) -> None:
@@ -185,7 +184,7 @@ class WardenClient(asyncio.Protocol):
             self._forgotten.clear()
 
     async def close(self) -> None:
-        """Let it end everything that it still has, and itself; wait for that."""
+        """Tell the warden to kill all containers and exit, and wait until it has."""
         self._closing = True
         if self._transport is None:
             return
@@ -196,7 +195,7 @@ class WardenClient(asyncio.Protocol):
         await self._gone
 
     async def leave(self) -> None:
-        """Let it go on by itself: it waits for the next run of this agent."""
+        """Disconnect and leave the warden waiting for the next agent run."""
         self._closing = self._leaving = True
         if self._transport is None:
             return
@@ -206,7 +205,7 @@ class WardenClient(asyncio.Protocol):
         self._transport.close()
         await self._gone
         if self._process is not None:
-            self._process.returncode = 0  # it is not to be waited for
+            self._process.returncode = 0  # stop Popen from waiting for it
 
     # ---- asyncio.Protocol ---------------------------------------------------------
 
@@ -218,8 +217,8 @@ class WardenClient(asyncio.Protocol):
         try:
             messages = self._unpacker.feed(data)
         except ValueError as error:
-            # Not our warden's words: better none than one that says nonsense.
-            log.error("warden talks nonsense", pid=self.pid, error=error)
+            # The stream cannot be resynchronized, so replace the warden.
+            log.error("invalid message from warden", pid=self.pid, error=error)
             if self._transport is not None:
                 self._transport.abort()
             return
@@ -232,16 +231,16 @@ class WardenClient(asyncio.Protocol):
         if not self._gone.done():
             self._gone.set_result(None)
         if not self._closing:
-            log.error("warden ended", pid=self.pid, status=status)
+            log.error("warden exited", pid=self.pid, status=status)
             self._listener.warden_lost()
 
     def _ended(self) -> int | None:
-        """Its wait status.  It has ended or is about to: a moment, not a wait."""
+        """Ensure that the warden has exited, and return its status if known. Blocks briefly."""
         if self._process is None:
             _end(self._pidfd)
             return None
         if not self._closing:
-            # Whatever happened to its socket, it must not go on beside its successor.
+            # Two wardens must never run at the same time.
             self._process.kill()
         return self._process.wait()
 
@@ -252,7 +251,7 @@ def _started(
     root = str(Path(__file__).parents[3])
     arguments = [str(theirs.fileno()), work_dir, on_agent_loss.value, str(recovery_timeout_s)]
     return subprocess.Popen(
-        # -S and -E: none of the packages of this environment, so it starts fast.
+        # -S skips site-packages, which speeds up the start.
         [
             sys.executable,
             "-P",

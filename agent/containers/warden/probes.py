@@ -1,13 +1,12 @@
-"""Commands that are run in a container beside its processes, to see how it is.
+"""Warden support for command probes and nested containers.
 
-A probe is started like a container's first process, has a session and a marker of its
-own, and is thus never taken for a process of its container: that one's end does not wait
-for it.  What it writes comes back here, up to a limit, and so does its wait status.
+A probe starts like a container's main process, but has its own session and id, so it does not delay
+the container's exit. The warden reports its wait status and the tail of its output.
 
-A container within another is started in the same way, and is not looked at otherwise: its
-output goes elsewhere, and the end of the one that it is in is told when its own has come.
+A nested container starts in the same way. Its output is not captured, and its root container's exit
+is reported only after it has exited too.
 
-The warden imports this module: it must stay small (no mesos_py, no grpc).
+The warden imports this module, so it may only depend on the standard library.
 """
 
 from __future__ import annotations
@@ -19,13 +18,13 @@ from typing import Final, cast
 
 from agent.containers.os_level.spawn import Spawner, StartRequest
 
-# Of the output the end is kept; a probe that writes more than the limit is killed.
+# Size of the reported output tail, and the output limit at which a probe is killed.
 _KEPT_BYTES: Final = 1024
 LIMIT_BYTES: Final = 1024 * 1024
 
 
 class Probe:
-    """One that runs."""
+    """A running probe or nested container."""
 
     __slots__ = (
         *("container_id", "deadline_s", "id", "output", "pipe", "why_killed", "within", "written"),
@@ -40,7 +39,7 @@ class Probe:
         *,
         within: bool = False,
     ) -> None:
-        """`within`: it is a container within that one."""
+        """Create the record. `within` marks a nested container."""
         self.within = within
         self.id = id
         self.container_id = container_id
@@ -52,22 +51,22 @@ class Probe:
 
 
 class Probes:
-    """Those of all containers.  Whoever starts them also waits for them and kills them."""
+    """The warden's running probes. The caller is responsible for killing and reaping them."""
 
     def __init__(self, spawner: Spawner, selector: selectors.BaseSelector) -> None:
         self._spawner = spawner
         self._selector = selector
         self._probes: dict[str, Probe] = {}
-        # How the containers were started that have commands to check them by.
+        # Start requests of containers that have command checks.
         self._bases: dict[str, StartRequest] = {}
 
     def remember(self, request: StartRequest) -> None:
-        """It was started."""
+        """Save a started container's request if probes will need it."""
         if request.get("probed"):
             self._bases[request["id"]] = request
 
     def forget(self, container_id: str) -> list[str]:
-        """It is gone; the probes that must be killed therefore."""
+        """Drop an exited container and return the ids of its probes, which must be killed."""
         self._bases.pop(container_id, None)
         return [p.id for p in self._probes.values() if p.container_id == container_id]
 
@@ -78,20 +77,20 @@ class Probes:
         return probe_id in self._probes
 
     def start(self, request: StartRequest, container_id: str, limit_s: float) -> int:
-        """Start one; its pid.  `limit_s` 0: it may take for ever.
+        """Start a probe and return its pid. A `limit_s` of 0 disables the timeout.
 
-        Raises StartError, and others where that says nothing of the container.
+        StartError means that the probe failed. Any other exception is inconclusive.
         """
         if not request["sandbox"]:
-            # From an agent that was started anew.
+            # A restarted agent no longer has the container's start request.
             base = self._bases.get(container_id)
             if base is None:
-                raise LookupError("it is not known how the container was started")
+                raise LookupError("the container's start request is not known")
             own = {"id": request["id"], "exe": request["exe"], "argv": request["argv"]}
             request = cast(StartRequest, {**base, **own, "env": {**base["env"], **request["env"]}})
         reading, writing = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         try:
-            # What is to be written to is the program's, and blocks as it expects.
+            # Programs expect blocking output.
             os.set_blocking(writing, True)
             pid = self._spawner.start(request, (self._spawner.null, writing, writing), joins=True)
         except BaseException:
@@ -108,15 +107,16 @@ class Probes:
     def start_within(
         self, request: StartRequest, container_id: str, stdio: list[str] | None
     ) -> int:
-        """Start a container within another: its pid.  It may take for ever, and its output is
-        none of ours.  `stdio`: files for it, else as of any container.  Raises as `start`.
+        """Start a nested container, without a timeout, and return its pid.
+
+        `stdio` lists the paths of its standard streams. If None, output goes to its sandbox.
         """
         opened: list[int] = []
         terminal = request.get("terminal")
         ways = (os.O_RDWR,) * 3 if terminal else (os.O_RDONLY, os.O_WRONLY, os.O_WRONLY)
         try:
             for path, how in zip(stdio or (), ways, strict=False):
-                # Not to be waited for here, should nobody be at the other end.
+                # Do not block if the other end has been closed.
                 fd = os.open(path, how | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC)
                 opened.append(fd)
                 os.set_blocking(fd, True)
@@ -129,14 +129,14 @@ class Probes:
         return pid
 
     def within(self, container_id: str) -> bool:
-        """Whether there are containers in it that have not ended."""
+        """Return whether the container has running nested containers."""
         return any(p.within and p.container_id == container_id for p in self._probes.values())
 
     def container_of(self, probe_id: str) -> str:
         return self._probes[probe_id].container_id
 
     def read(self, probe: Probe) -> None:
-        """Take in some of its output."""
+        """Read available output, and schedule a kill if the probe exceeds LIMIT_BYTES."""
         if probe.pipe < 0:
             return
         try:
@@ -154,7 +154,7 @@ class Probes:
             probe.deadline_s = 0.0
 
     def overdue(self) -> list[str]:
-        """Those that must be killed now: each is told once."""
+        """Return the ids of probes to kill now. Each id is returned only once."""
         if not self._probes:
             return []
         now_s = time.monotonic()
@@ -162,23 +162,23 @@ class Probes:
         for probe in self._probes.values():
             if probe.deadline_s is not None and probe.deadline_s <= now_s:
                 probe.deadline_s = None
-                probe.why_killed = probe.why_killed or "it took too long"
+                probe.why_killed = probe.why_killed or "it timed out"
                 found.append(probe.id)
         return found
 
     def pause_s(self) -> float | None:
-        """How long until `late` has something to say, None if never."""
+        """Return the seconds until the next probe deadline, or None if there is none."""
         deadlines = [p.deadline_s for p in self._probes.values() if p.deadline_s is not None]
         return max(0.0, min(deadlines) - time.monotonic()) if deadlines else None
 
     def ended(self, probe_id: str) -> tuple[str, str]:
-        """Its processes are gone: the end of its output, and why it was killed, or ""."""
+        """Remove an exited probe. Return its output tail and kill reason ("" if not killed)."""
         probe = self._probes.pop(probe_id)
         while probe.pipe >= 0:
             before = probe.written
             self.read(probe)
             if probe.written == before:
-                # Nothing more in it, though somebody else may still have it open.
+                # The pipe is drained, though another process may still hold it open.
                 self._close(probe)
         return probe.output.decode("utf-8", "replace"), probe.why_killed
 

@@ -1,33 +1,31 @@
-"""How the agent and its warden talk: JSON lists, each with its length before it.
+"""The protocol between agent and warden: length-prefixed JSON arrays of messages.
 
-To the warden::
+Agent to warden:
 
-    ["start", {...}]              see StartRequest in spawn.py
-    ["signal", id, number]        for all processes of the container or probe
-    ["probe", {...}, [container, s]]  run it beside the container's own, for at most so long
-    ["within", {...}, [container, stdio]]  start it as a container within that one; stdio: null,
-                                  or the files of its input, output and error output
-    ["forget", id]                its end is written down: not to be told again
-    ["on_agent_loss", what, s]    instead of what it was started with (see main of warden.py)
-    ["end"]                       kill everything, and end; otherwise, when the agent's end
-                                  of the socket closes, see OnAgentLoss
+    ["start", request]                       start a container (see spawn.StartRequest)
+    ["signal", id, number]                   signal all processes of a container or probe
+    ["probe", request, [container, seconds]] run a probe with a timeout
+    ["within", request, [container, stdio]]  start a nested container; stdio is 3 paths or null
+    ["forget", id]                           drop a result that the agent has checkpointed
+    ["on_agent_loss", policy, seconds]       replace the command-line policy (see OnAgentLoss)
+    ["end"]                                  kill everything and exit when the socket closes
 
-From the warden, to an agent that has connected again::
-
-    ["have", id, pid]             for each container that runs
-    ...                           all ends and failures that are not forgotten, as below
-    ["ready", version]            that was all from before
-
-From the warden::
+Warden to agent:
 
     ["started", id, pid]
-    ["failed", id, text]          why nothing was started
-    ["ended", id, status]         the wait status; nothing of the container runs any more
-    ["probing", id, pid]          also of a container within another, as what follows
-    ["probed", id, [status, output, why]]  null and why it was not started; or why killed
-    ["unprobed", id, text]        why it was not even tried
+    ["failed", id, reason]                   the container could not be started
+    ["ended", id, status]                    all its processes exited; the wait status
+    ["probing", id, pid]                     a probe or nested container started
+    ["probed", id, [status, output, reason]] it exited, or failed to start (status null)
+    ["unprobed", id, reason]                 it was not attempted
 
-The warden imports this module: it must stay small (no mesos_py, no grpc).
+When an agent reconnects, the warden first sends:
+
+    ["have", id, pid]                        for each running container
+    ["failed", ...] or ["ended", ...]        for each result that was not forgotten
+    ["ready", version]                       end of the initial state
+
+The warden imports this module, so it may only depend on the standard library.
 """
 
 from __future__ import annotations
@@ -38,41 +36,41 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 _LENGTH: Final = struct.Struct(">I")
-# Far above any batch; a length beyond it means that the stream is not ours.
+# Far larger than any batch, so a longer frame means that the stream is corrupt.
 MAX_FRAME: Final = 256 * 1024 * 1024
-# Of this protocol: an agent may meet the warden that its earlier version has started.
+# Protocol version. After an upgrade, the agent may talk to an older warden.
 VERSION: Final = 3
-# Since when it has containers within others.
+# The first version with nested containers.
 WITHIN: Final = 2
 # The first version that gives tasks a terminal or pipes.
 RELAY: Final = 3
-# In the work directory: where an agent that is started again finds its warden, and what
-# a warden has left to tell that had nothing more to wait for.
+# Files in the work directory: the socket for a restarted agent, and the results that the warden
+# saves if it exits while no agent is connected.
 SOCKET_NAME: Final = "warden.sock"
 ENDS_NAME: Final = "warden.ends"
 
 
 def pack(messages: Iterable[list[Any]]) -> bytes:
-    """One frame with `messages` in order."""
+    """Encode `messages` as one frame."""
     body = json.dumps(list(messages), separators=(",", ":")).encode()
     return _LENGTH.pack(len(body)) + body
 
 
 class Unpacker:
-    """Puts frames together from whatever pieces arrive."""
+    """Incremental frame decoder."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> list[list[Any]]:
-        """The messages that are complete now.  Raises ValueError for what is no frame."""
+        """Buffer `data` and return all complete messages. Raise ValueError for a bad frame."""
         self._buffer += data
         messages: list[list[Any]] = []
         at = 0
         while len(self._buffer) - at >= _LENGTH.size:
             (length,) = _LENGTH.unpack_from(self._buffer, at)
             if length > MAX_FRAME:
-                raise ValueError(f"a frame of {length} bytes")
+                raise ValueError(f"frame of {length} bytes is too large")
             end = at + _LENGTH.size + length
             if len(self._buffer) < end:
                 break

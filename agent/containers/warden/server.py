@@ -1,12 +1,10 @@
-"""The warden: the small process that starts an agent's tasks and waits for them.
+"""The warden process, which starts and reaps an agent's tasks.
 
-One per agent, `python -m agent.containers.warden`.  It is the parent of all tasks, so
-it gets their true wait status, and their subreaper, so it gets what they leave behind.
-It outlives the agent as long as any of them runs, and tells the next one how they ended.
-It is single-threaded, holds a few megabytes, and knows nothing of masters and
-frameworks.  Why it exists: docs/internals/decisions/0002-warden.md.
+Each agent runs one, as `python -m agent.containers.warden`. As the parent and subreaper of all
+tasks, it gets their wait status and their orphans. It outlives the agent while any task runs, and
+reports exits to the next agent. See docs/internals/decisions/0002-warden.md.
 
-It must stay small: nothing but the standard library's light modules is imported.
+It is single-threaded and must stay small, so it may only depend on the standard library.
 """
 
 from __future__ import annotations
@@ -36,23 +34,23 @@ from agent.containers.os_level.spawn import Spawner, StartError, StartRequest
 from agent.containers.warden import protocol
 from agent.containers.warden.probes import Probes
 
-# While there is more to start, answers go out at least this often.
+# Maximum reply delay while more starts are queued.
 _ANSWER_EVERY_S: Final = 0.008
-# At the end what was killed is waited for this long: a process may hang in the kernel.
+# Timeout for killed processes on shutdown, since one may be stuck in the kernel.
 _END_S: Final = 30
-# When to try again to leave word, since the disk has no room.
+# Retry interval if the results file cannot be written.
 _LEAVE_AGAIN_S: Final = 1.0
 
 
 class OnAgentLoss(enum.Enum):
     """What to do when the agent's end of the socket closes."""
 
-    KILL = "kill"  # end all containers, and this process
-    WAIT = "wait"  # go on, for the agent to come back
+    KILL = "kill"  # kill all containers and exit
+    WAIT = "wait"  # keep containers running until an agent reconnects
 
 
 class Warden:
-    """Serves one agent over `link` until that is over, or until another one connects."""
+    """The warden's event loop, which serves one agent connection at a time."""
 
     def __init__(
         self,
@@ -66,19 +64,19 @@ class Warden:
         self._work_dir = work_dir
         self._on_agent_loss = on_agent_loss
         self._recovery_timeout_s = recovery_timeout_s
-        # When everything is ended, since no agent has come back.
+        # Deadline at which containers are killed if no agent has reconnected.
         self._give_up_s: float | None = None
-        # Not to end before, since what is to be told could not be left in its file.
+        # Earliest time to retry saving the results.
         self._leave_s = 0.0
         self._unpacker = protocol.Unpacker()
         self._spawner = Spawner(work_dir)
         self._processes = Processes()
-        # Waiting to be started, in order; by id, so that a signal can take one out.
+        # Queued starts. A signal cancels one by removing its id from `_waiting`.
         self._starts: deque[StartRequest] = deque()
         self._waiting: set[str] = set()
-        # How containers ended or failed to start, until the agent has written it down.
+        # Exit and failure messages that the agent has not checkpointed yet.
         self._results: dict[str, list[Any]] = {}
-        # Containers that have ended, which is told when those within them have, too.
+        # Exits to report once the container's nested containers have exited too.
         self._delayed: dict[str, int | None] = {}
         self._answers: list[list[Any]] = []
         self._unsent = b""
@@ -89,13 +87,13 @@ class Warden:
         self._over = False
 
     def run(self) -> None:
-        """Returns when nothing of its containers runs and there is no agent any more."""
+        """Serve until no containers are running and no agent is connected."""
         woken, waker = socket.socketpair()
         for each in (woken, waker):
             each.setblocking(False)
         signal.set_wakeup_fd(waker.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
-        # Each with what to call when it is ready.
+        # Each selector key's data is its callback.
         self._selector.register(woken, selectors.EVENT_READ, lambda _: self._woken(woken))
         self._take_link(self._first_link)
         if self._on_agent_loss is OnAgentLoss.WAIT:
@@ -130,7 +128,7 @@ class Warden:
             self._send()
 
     def _pause_s(self) -> float | None:
-        """How long to wait for something to do; None: until there is."""
+        """Return the select timeout in seconds, or None to wait indefinitely."""
         if self._starts:
             return 0
         if self._processes.unsure:
@@ -142,7 +140,7 @@ class Warden:
             pauses.append(max(0.0, self._give_up_s - time.monotonic()))
         return min((each for each in pauses if each is not None), default=None)
 
-    # ---- The agent ----------------------------------------------------------------
+    # --- Agent connection ------------------------------------------------------------------------
 
     def _take_link(self, link: socket.socket) -> None:
         link.setblocking(False)
@@ -150,12 +148,12 @@ class Warden:
         self._selector.register(link, selectors.EVENT_READ, self._hear)
 
     def _accept(self, _mask: int) -> None:
-        """Another agent is there: since it holds the work directory, the first is gone."""
+        """Accept a new agent. It holds the work directory lock, so the previous one is gone."""
         assert self._listener is not None
         try:
             link, _ = self._listener.accept()
         except OSError:
-            return  # it has left already
+            return  # the client already disconnected
         if self._link is not None:
             self._lose(self._link)
         self._give_up_s = None
@@ -179,26 +177,26 @@ class Warden:
         self._link = None
         self._unpacker = protocol.Unpacker()
         self._unsent = b""
-        # Said again to the next one, as far as it is not forgotten.
+        # The next agent gets the pending results again.
         self._answers.clear()
         self._kill_probes(self._probes.all())
         for container_id, status in self._delayed.items():
             self._results[container_id] = ["ended", container_id, status]
         self._delayed.clear()
         for container_id in self._waiting:
-            failed = ["failed", container_id, "the agent ended before it was started"]
+            failed = ["failed", container_id, "the agent exited before the container was started"]
             self._results[container_id] = failed
         self._waiting.clear()
         self._starts.clear()
         self._give_up_s = time.monotonic() + self._recovery_timeout_s
-        # What was the agent's terminal or log is not held open by us.
+        # Do not hold the agent's terminal or log file open.
         null = os.open("/dev/null", os.O_RDWR | os.O_CLOEXEC)
         os.dup2(null, 1)
         os.dup2(null, 2)
         os.close(null)
 
     def _give_up(self) -> None:
-        """No agent has come: what runs is ended, and the loop waits for that."""
+        """Kill all containers because no agent reconnected within the recovery timeout."""
         self._give_up_s = None
         for container_id, _ in self._processes.running():
             self._processes.signal(container_id, signal.SIGKILL)
@@ -209,15 +207,15 @@ class Warden:
             _unlink_socket(self._work_dir)
 
     def _leave_word(self) -> None:
-        """Nothing runs and nobody listens: what is to be told is left in a file."""
+        """Save pending results for the next agent, then stop the event loop."""
         if self._results:
             try:
                 self._write_results()
             except FileNotFoundError:
-                # The work directory was removed: no agent will ask for it any more.
+                # The work directory was removed, so no agent will need the results.
                 pass
             except OSError:
-                # No room: whoever comes is told by us then, and else we try again.
+                # The disk may be full. Stay available to a new agent and retry later.
                 self._leave_s = time.monotonic() + _LEAVE_AGAIN_S
                 return
         self._close()
@@ -267,11 +265,11 @@ class Warden:
 
     def _signal(self, container_id: str, number: int) -> None:
         if container_id in self._waiting:
-            # It is skipped when its turn comes.
+            # `_start` will skip the queued request.
             self._waiting.discard(container_id)
             self._result(["failed", container_id, "stopped before it was started"])
         else:
-            # What is within another container has nobody who would send KILL afterwards.
+            # Nothing escalates to SIGKILL for nested containers, so their orphans get no grace.
             spare = container_id not in self._probes
             self._processes.signal(container_id, number, spare=spare)
 
@@ -285,7 +283,7 @@ class Warden:
         except StartError as error:
             self._result(["failed", container_id, str(error)])
         except Exception as error:
-            # A request that we cannot handle must not cost all other tasks.
+            # One bad request must not bring down the warden.
             text = f"{type(error).__name__}: {error}"
             self._result(["failed", container_id, text])
         else:
@@ -296,8 +294,10 @@ class Warden:
     def _probe(self, request: StartRequest, container_id: str, limit_s: float) -> None:
         probe_id = request["id"]
         if probe_id in self._processes:
-            # One of an earlier run of the agent, which cannot be killed.
-            self._answers.append(["unprobed", probe_id, "the last one has not ended yet"])
+            # A probe from the previous agent run has not died yet.
+            self._answers.append(
+                ["unprobed", probe_id, "the previous process with this id is still running"]
+            )
             return
         self._start_beside(probe_id, lambda: self._probes.start(request, container_id, limit_s))
 
@@ -306,10 +306,12 @@ class Warden:
     ) -> None:
         within_id = request["id"]
         if not self._processes.led(container_id):
-            text = "its container has ended, or is none that this warden has started"
+            text = "the parent container has exited or was not started by this warden"
             self._answers.append(["unprobed", within_id, text])
         elif within_id in self._processes:
-            self._answers.append(["unprobed", within_id, "the last one has not ended yet"])
+            self._answers.append(
+                ["unprobed", within_id, "the previous process with this id is still running"]
+            )
         else:
             start = self._probes.start_within
             self._start_beside(within_id, lambda: start(request, container_id, stdio))
@@ -320,7 +322,7 @@ class Warden:
         except StartError as error:
             self._answers.append(["probed", probe_id, [None, "", str(error)]])
         except Exception as error:
-            # Our own fault, such as no more descriptors: for no task to die of.
+            # A warden problem such as EMFILE must not count as a failed check.
             text = f"{type(error).__name__}: {error}"
             self._answers.append(["unprobed", probe_id, text])
         else:
@@ -359,7 +361,7 @@ class Warden:
         except BlockingIOError:
             sent = 0
         except ConnectionError:
-            return  # the next read says that it is gone
+            return  # the next read detects the disconnect
         self._unsent = self._unsent[sent:]
         self._answered_s = time.monotonic()
         events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._unsent else 0)
@@ -367,13 +369,13 @@ class Warden:
 
 
 def _listening(work_dir: str) -> socket.socket:
-    """Where the next agent finds us; for the agent's user alone."""
+    """Create the listening socket for the next agent, accessible only to the agent's user."""
     _unlink_socket(work_dir)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     before = os.umask(0o177)
     try:
         with opened(work_dir) as root:
-            # By the descriptor: the path may be too long for a socket's address.
+            # Bind through the descriptor, because the full path may not fit in sun_path.
             listener.bind(f"/proc/self/fd/{root}/{protocol.SOCKET_NAME}")
     finally:
         os.umask(before)
@@ -388,11 +390,13 @@ def _unlink_socket(work_dir: str) -> None:
 
 
 def main() -> None:
-    """The process.  Arguments: the number of an open socket, the work directory, what
-    to do when the agent is lost (a value of OnAgentLoss), and for how many seconds to
-    wait for it."""
+    """Run the warden.
+
+    The command-line arguments are the socket descriptor, the work directory, an OnAgentLoss value
+    and the recovery timeout in seconds.
+    """
     link_fd, work_dir, on_agent_loss, recovery_timeout_s = sys.argv[1:]
-    # It ends when its agent does, and not when somebody signals the whole group.
+    # Survive signals sent to a whole group. Only the agent connection ends the warden.
     for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(each, signal.SIG_IGN)
     os.umask(0o022)
@@ -403,7 +407,7 @@ def main() -> None:
     link.set_inheritable(False)
     timeout_s = float(recovery_timeout_s)
     warden = Warden(link, work_dir, OnAgentLoss(on_agent_loss), timeout_s)
-    # Nothing here makes cycles, and a frozen heap costs less to fork.
+    # The warden creates no reference cycles, and a frozen heap is cheaper to fork.
     gc.collect()
     gc.freeze()
     gc.disable()

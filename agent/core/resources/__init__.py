@@ -1,0 +1,1 @@
+"""Reservations, persistent volumes and sandbox volumes."""

@@ -1,11 +1,10 @@
-"""Operations on this agent's resources: what is reserved, or made a volume, while it runs.
+"""Offer operations that reserve resources or manage persistent volumes on this agent.
 
-The agent's checkpoint is the truth about that.  An operation is written down before
-anybody hears that it was carried out, and the agent says what is reserved whenever it
-registers, so that a master that knows nothing goes on from there.
+The agent's checkpoint is the source of truth. An operation is checkpointed before its result is
+reported, and every REGISTER lists the reservations so that a new master can rebuild them.
 
-The outcome of an operation that its framework gave an id is told until the framework has
-acknowledged it; of others only that they could not be carried out.
+If an operation has an id, its status is resent until the framework acknowledges it. For other
+operations, only failures are reported.
 """
 
 from __future__ import annotations
@@ -29,13 +28,12 @@ from mesos_py.v1 import types_pb2 as pb
 if TYPE_CHECKING:
     from agent.core.state.agent_state import AgentState
 
-# So many of the last operations are known again, should one come twice.
+# Number of recent operations remembered for duplicate detection.
 MAX_REMEMBERED: Final = 1000
-# Both are in each REGISTER, which is one message, and above what a master lets come about:
-# whatever it does, this agent can register.
+# Keeps REGISTER within the message size limit. The master enforces a lower limit.
 MAX_RESERVED_BYTES: Final = 2 * 1024 * 1024
 MAX_WAITING_BYTES: Final = 4 * 1024 * 1024
-# After these more may be said of what is reserved.
+# Operations that can enlarge the list of reservations.
 _LONGER: Final = (
     pb.Offer.Operation.RESERVE,
     pb.Offer.Operation.CREATE,
@@ -44,7 +42,7 @@ _LONGER: Final = (
 
 
 class Operations:
-    """Those whose outcome is not acknowledged.  `send` takes the calls for the master."""
+    """Operation status updates that await acknowledgement. `send` queues a call to the master."""
 
     def __init__(self, send: Callable[[agent_pb2.Call], None], journal: Journal) -> None:
         self._send = send
@@ -61,11 +59,11 @@ class Operations:
         return iter(self._waiting.values())
 
     def frameworks(self) -> set[str]:
-        """Who is to acknowledge something."""
+        """Return the ids of frameworks with unacknowledged operations."""
         return {each.framework_id.value for each in self._waiting.values()}
 
     def is_new(self, uuid: bytes) -> bool:
-        """Whether an operation has not come yet, as far as is remembered; it has, then."""
+        """Record an operation's uuid, returning False if it was seen recently."""
         if uuid in self._seen or uuid in self._waiting:
             return False
         self._seen[uuid] = None
@@ -74,30 +72,32 @@ class Operations:
         return True
 
     def add(self, operation: pb.Operation, now: Now) -> None:
-        """Tell the outcome, `latest_status`, until it is acknowledged."""
+        """Checkpoint an operation and send its `latest_status` until it is acknowledged."""
         self.restore(operation)
         self._journal.operation(operation)
         if not self._paused:
             self._tell(operation.uuid.value, FIRST_RETRY_S, now)
 
     def restore(self, operation: pb.Operation) -> None:
-        """One of an earlier run of the agent."""
+        """Track an unacknowledged operation without checkpointing or sending it."""
         self._waiting[operation.uuid.value] = operation
         self._waiting_bytes += operation.ByteSize()
 
     def require_room(self, operation: pb.Operation) -> None:
-        """Raises TooLarge when so much waits that another would be too much."""
+        """Raise TooLarge if tracking the operation would exceed MAX_WAITING_BYTES."""
         size = self._waiting_bytes + operation.ByteSize()
         if size > MAX_WAITING_BYTES:
-            text = f"{len(self._waiting)} operations here were not acknowledged: {size} bytes"
-            raise TooLarge(f"{text}, at most {MAX_WAITING_BYTES} are kept", field="operations")
+            text = (
+                f"{len(self._waiting)} operations on this agent were not acknowledged: {size} bytes"
+            )
+            raise TooLarge(f"{text}, the limit is {MAX_WAITING_BYTES}", field="operations")
 
     def not_done(self) -> Iterable[pb.Operation]:
-        """Those with an id that the master may not have heard of, in short."""
+        """Return summaries of dropped operations whose status the master may have missed."""
         return self._not_done.values()
 
     def add_not_done(self, operation: pb.Operation) -> None:
-        """Tell it now, and if it has an id when the agent registers as well."""
+        """Report a dropped operation now and, if it has an id, again in the next REGISTER."""
         self._send(_update(operation))
         if not operation.info.HasField("id"):
             return
@@ -110,7 +110,7 @@ class Operations:
             self._not_done.popitem(last=False)
 
     def acknowledge(self, uuid: bytes) -> bool:
-        """Its outcome is known.  False: there is no such operation."""
+        """Stop tracking an acknowledged operation. Return False if it is unknown."""
         operation = self._waiting.pop(uuid, None)
         if operation is None:
             return False
@@ -121,34 +121,34 @@ class Operations:
         return True
 
     def drop_framework(self, framework_id: str) -> None:
-        """It is gone: nobody will ever acknowledge.  What it has reserved stays so."""
+        """Discard a removed framework's pending statuses. Its reservations remain."""
         for operation in list(self._waiting.values()):
             if operation.framework_id.value == framework_id:
                 self.acknowledge(operation.uuid.value)
 
     def pause(self) -> None:
-        """There is no master to tell."""
+        """Stop sending while disconnected from the master."""
         self._paused = True
 
     def resume(self, now: Now) -> None:
-        """The agent has registered: all outcomes are told again."""
+        """Resend all pending statuses after registration."""
         self._paused = False
         self._not_done.clear()
         for uuid in self._waiting:
             self._tell(uuid, FIRST_RETRY_S, now)
 
     def repeat_framework(self, framework_id: str, now: Now) -> None:
-        """Its scheduler has subscribed anew, and may have missed what was told."""
+        """Resend a framework's pending statuses after its scheduler resubscribes."""
         for uuid, operation in self._waiting.items():
             if not self._paused and operation.framework_id.value == framework_id:
                 self._tell(uuid, FIRST_RETRY_S, now)
 
     def next_s(self) -> float | None:
-        """When `repeat` should be called, on the monotonic clock."""
+        """Return the monotonic time at which to call `repeat`, or None."""
         return None if self._paused else self._timers.next_s()
 
     def repeat(self, now: Now) -> None:
-        """Tell again what is due."""
+        """Resend the statuses that are due, with exponential backoff."""
         if self._paused:
             return
         for (text,) in self._timers.due(now.monotonic_s):
@@ -167,7 +167,7 @@ def _update(operation: pb.Operation) -> agent_pb2.Call:
 
 
 def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
-    """What the master says of operations.  False if it is about something else."""
+    """Handle APPLY_OPERATION or ACKNOWLEDGE_OPERATION. Return False for any other event."""
     if event.type == agent_pb2.Event.APPLY_OPERATION:
         apply(s, event.apply_operation, now)
     elif event.type == agent_pb2.Event.ACKNOWLEDGE_OPERATION:
@@ -178,8 +178,10 @@ def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
 
 
 def apply(s: AgentState, order: agent_pb2.Event.ApplyOperation, now: Now) -> None:
-    """APPLY_OPERATION: all of it is done and written down, or nothing and the master is
-    told so, whose account of this agent is then another than the agent's."""
+    """Apply and checkpoint an operation atomically, or report it as OPERATION_DROPPED.
+
+    The master has already applied it, so after a drop its view differs from the agent's.
+    """
     operation = pb.Operation()
     operation.CopyFrom(order.operation)
     uuid = operation.uuid.value
@@ -187,7 +189,7 @@ def apply(s: AgentState, order: agent_pb2.Event.ApplyOperation, now: Now) -> Non
         s.drop("operation has come twice", operation=uuid.hex())
         return
     if order.HasField("framework_info"):
-        # Also where this cannot be done: of the next ones it may not be said again.
+        # Record it even if this operation fails, because later ones may omit it.
         s.framework(order.framework_info)
     status = operation.latest_status
     status.operation_id.CopyFrom(operation.info.id)
@@ -212,18 +214,18 @@ def apply(s: AgentState, order: agent_pb2.Event.ApplyOperation, now: Now) -> Non
 
 
 def _require_room(s: AgentState, operation: pb.Operation, total: Resources) -> None:
-    """Raises TooLarge where the agent would have too much to tell when it registers."""
+    """Raise TooLarge if the operation would make the REGISTER message too big."""
     if operation.info.HasField("id"):
         s.operations.require_room(operation)
     if operation.info.type not in _LONGER:
         return
     size = sum(len(name) for name in total.names() if is_reserved(name))
     if size > MAX_RESERVED_BYTES:
-        text = f"the names of what is reserved here would be {size} bytes"
-        raise TooLarge(f"{text}, at most {MAX_RESERVED_BYTES} are kept", field="reserved")
+        text = f"the names of this agent's reservations would be {size} bytes"
+        raise TooLarge(f"{text}, the limit is {MAX_RESERVED_BYTES}", field="reserved")
 
 
 def acknowledge(s: AgentState, event: agent_pb2.Event.AcknowledgeOperation) -> None:
-    """ACKNOWLEDGE_OPERATION."""
+    """Handle a framework's acknowledgement of an operation status."""
     if not s.operations.acknowledge(event.uuid.value):
         s.drop("acknowledgement of an unknown operation", operation=event.uuid.value.hex())

@@ -1,7 +1,6 @@
-"""Volumes that are directories in sandboxes, shown by links: what is asked for.  Pure.
+"""Validation of sandbox-path and named volumes, which are implemented as symlinks.
 
-Rules: Mesos v1, src/slave/containerizer/mesos/isolators/volume/sandbox_path.cpp, as far as
-they hold where nothing is mounted.
+The rules follow the Mesos `volume/sandbox_path` isolator, as far as is possible without mounts.
 """
 
 from __future__ import annotations
@@ -15,25 +14,25 @@ from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
-# More directories in one another are nobody's volume.
+# Sanity limit on the number of path components.
 MAX_DEPTH: Final = 64
-# What the agent itself puts into sandboxes: logs, with their earlier parts, and directories.
+# Sandbox entries that the agent manages: logs, rotated logs and child sandboxes.
 _RESERVED: Final = re.compile(rf"(std(out|err)(\.\d+)?|{TASKS}|{CONTAINERS})", re.ASCII)
 _VOLUME_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,254}")
 _SANDBOX_PATH: Final = pb.Volume.Source.SandboxPath
-_NO_MOUNTS: Final = "this agent mounts nothing into containers that are not dockerd's"
+_NO_MOUNTS: Final = "mounts are only supported in Docker containers"
 
 
 @dataclass(frozen=True)
 class Link:
-    """One volume: a link at `container_path` in a container's sandbox to `path`."""
+    """A volume, as a symlink from `container_path` in the sandbox to `path`."""
 
-    # The volume's field, and that of `path`.
+    # Field names of the volume and of `path`, for error messages.
     where: str
     path_field: str
     container_path: str
     path: str
-    # Whether `path` is beneath the sandbox of the container's parent, or its own.
+    # Whether `path` is relative to the parent's sandbox instead of the container's own.
     of_parent: bool
 
 
@@ -83,11 +82,10 @@ def _named_volume(where: str, volume: pb.Volume) -> NamedVolume:
 
 
 def links_of(field: str, container: pb.ContainerInfo, *, in_group: bool = False) -> list[Link]:
-    """The links that the volumes of a container come to, if dockerd does not run it.
+    """Return the symlinks for a non-Docker container's volumes. Raises InvalidValue.
 
-    `field`: where the container is described.  `in_group`: it is that of a task of our own
-    executor for groups, whose parent is the executor.  Raises InvalidValue for what cannot
-    be had.
+    `field` names the container in error messages. `in_group` marks a task of the default executor,
+    which may use its executor's sandbox as PARENT.
     """
     return [
         _link(f"{field}.volumes[{number}]", volume, in_group)
@@ -105,13 +103,13 @@ def _link(where: str, volume: pb.Volume, in_group: bool) -> Link:
     if volume.HasField("source"):
         path_field, path, of_parent = _sandbox_path(f"{where}.source", volume.source, in_group)
     else:
-        # As it was said before there were sources (Mesos).
+        # Legacy Mesos form, which predates Volume.source.
         path_field, path, of_parent = f"{where}.host_path", volume.host_path, False
         if path.startswith("/"):
             text = f"must be a path beneath the sandbox: {_NO_MOUNTS}"
             raise InvalidValue(path_field, path, text)
     if volume.mode != pb.Volume.RW:
-        text = f"must be RW: {_NO_MOUNTS}, and a link does not make anything read-only"
+        text = f"must be RW: {_NO_MOUNTS}, and a symlink cannot be read-only"
         raise InvalidValue(f"{where}.mode", name_of(pb.Volume.Mode, volume.mode), text)
     names_beneath(path_field, path)
     names_of_link(f"{where}.container_path", volume.container_path)
@@ -134,9 +132,9 @@ def _sandbox_path(field: str, source: pb.Volume.Source, in_group: bool) -> tuple
 
 
 def names_beneath(field: str, path: str) -> tuple[str, ...]:
-    """The names that a path beneath a directory is made of.
+    """Split a relative path into components.
 
-    Raises InvalidValue, with `field`, for one that may lead out of it or to itself.
+    Raises InvalidValue for `field` unless the path is strictly inside its base directory.
     """
     if path.startswith("/"):
         raise InvalidValue(field, path, "must be a path beneath the sandbox, not an absolute one")
@@ -153,8 +151,8 @@ def names_beneath(field: str, path: str) -> tuple[str, ...]:
 
 
 def names_of_link(field: str, container_path: str) -> tuple[str, ...]:
-    """As `names_beneath`, of a place where a link may be."""
+    """Split and validate a symlink's path, also rejecting names that the agent uses."""
     names = names_beneath(field, container_path)
     if _RESERVED.fullmatch(names[0]):
-        raise InvalidValue(field, container_path, "is where the agent has something of its own")
+        raise InvalidValue(field, container_path, "is reserved for the agent")
     return names

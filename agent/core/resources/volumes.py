@@ -1,8 +1,7 @@
-"""Persistent volumes on this agent: which there are, who uses them, what an operation does.
+"""Persistent volume operations and launch-time volume checks.
 
-What is in a volume is in a directory of its own, and those are somebody else's
-(`Directories`): the checkpoint says which volumes there are, and each directory is made
-before the checkpoint has the volume, and goes out of the way before it has it no more.
+The checkpoint lists the volumes, and `Directories` holds their data. A directory is created before
+its volume is checkpointed, and moved to the trash before the removal is checkpointed.
 """
 
 from __future__ import annotations
@@ -30,38 +29,39 @@ if TYPE_CHECKING:
 
 
 class Directories(Protocol):
-    """Where volumes are.  Both do all or nothing, and what is done outlives the machine."""
+    """Storage for persistent volume data. Both operations are atomic and durable."""
 
     def create(self, volumes: Sequence[VolumeKey]) -> None:
-        """Make an empty directory for each.  Raises MesosPyError, also where there is one
-        with something in it, which is somebody's."""
+        """Create empty volume directories. Raises MesosPyError, also if one already has data."""
         ...
 
     def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
-        """Put their directories aside.  They are erased by an EraseVolumes of this
-        generation, or put back at a start whose checkpoint knows an earlier one.  Raises
-        MesosPyError."""
+        """Move volume directories to the trash. Raises MesosPyError.
+
+        An EraseVolumes effect for `generation` deletes them. If the agent restarts before that
+        generation is checkpointed, they are restored.
+        """
         ...
 
 
 class _Nowhere:
-    """Of an agent that carries out no operations."""
+    """Volume storage that rejects every operation."""
 
     def create(self, volumes: Sequence[VolumeKey]) -> None:
-        raise Unavailable("this agent keeps no volumes")
+        raise Unavailable("this agent does not support persistent volumes")
 
     def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
-        raise Unavailable("this agent keeps no volumes")
+        raise Unavailable("this agent does not support persistent volumes")
 
 
 NOWHERE: Final = _Nowhere()
 
 
 def carry_out(s: AgentState, change: Conversion) -> None:
-    """Do to the directories what the operation does.
+    """Create or trash the volume directories that an operation affects.
 
-    Raises Conflict for a volume that somebody uses, and MesosPyError where a directory
-    cannot be had; nothing has changed then.
+    Raises Conflict if a volume is in use, or MesosPyError if storage fails. In both cases nothing
+    has changed.
     """
     gone, made = keys_of(change.consumed), keys_of(change.converted)
     if not gone and not made:
@@ -78,15 +78,17 @@ def carry_out(s: AgentState, change: Conversion) -> None:
 
 
 def doubt(s: AgentState, operation: pb.Offer.Operation, why: str) -> None:
-    """The operation was not done.  Orders that follow may rest on it: until the master has
-    heard what there is, no task is to find another volume than it was made for."""
+    """Block launches on the volumes of a failed operation until the agent re-registers.
+
+    Launches in flight may assume that the operation succeeded, and would get the wrong volume.
+    """
     named = [*operation.create.volumes, *operation.destroy.volumes]
     named += [operation.grow_volume.volume, operation.shrink_volume.volume]
     for each in named:
         try:
             keys = keys_of(volumes_in([each]))
         except MesosPyError:
-            continue  # it is none, and nobody can use it
+            continue  # not a valid volume, so no task can use it
         for key in keys:
             s.doubtful.setdefault(key, why)
 
@@ -102,21 +104,21 @@ def _used(s: AgentState) -> set[VolumeKey]:
 
 
 def asked(task: pb.TaskInfo) -> bool:
-    """Whether there may be a volume among its resources, or its executor's."""
+    """Return whether the resources of the task or its executor may include a volume."""
     return any(each.HasField("disk") for each in task.resources) or any(
         each.HasField("disk") for each in task.executor.resources
     )
 
 
 def unknown(s: AgentState, holders: Collection[pb.TaskInfo | pb.ExecutorInfo]) -> str | None:
-    """Why not all volumes that they have are here as they were to be; None: they are.
+    """Return why a requested volume is missing or blocked, or None if all are available.
 
-    Raises InvalidResources for volumes that cannot be.
+    Raises InvalidResources for a malformed volume.
     """
     for holder in holders:
         wanted = with_volumes_as(s.total, volumes_in(holder.resources))
         for each in sorted(keys_of(wanted) & s.doubtful.keys()):
-            return f"an operation on the volume {each} was not done: {s.doubtful[each]}"
+            return f"an operation on the volume {each} failed: {s.doubtful[each]}"
         for key, milli in wanted.scalars.items():
             if s.total.scalars.get(key) != milli:
                 (which,) = keys_of(Resources({key: milli}))
@@ -125,8 +127,7 @@ def unknown(s: AgentState, holders: Collection[pb.TaskInfo | pb.ExecutorInfo]) -
 
 
 def require_visible(task: pb.TaskInfo) -> None:
-    """Raises InvalidValue for a volume that cannot be where the task, or the executor that it
-    brings, wants to see it."""
+    """Raise InvalidValue if a volume of the task or its executor cannot be attached as asked."""
     in_docker = pb.ContainerInfo.DOCKER
     executor = task.executor
     if not task.HasField("executor"):
@@ -137,16 +138,16 @@ def require_visible(task: pb.TaskInfo) -> None:
     if executor.container.type != in_docker:
         _require_links([*uses_in(executor.resources), *own])
     elif own:
-        reason = "a docker container gets no volume once it runs: its executor can have it"
+        reason = "cannot be added to a running Docker container: attach it to the executor instead"
         raise InvalidValue("resources.disk.persistence.id", own[0].key.volume_id, reason)
 
 
 def _require_links(uses: Iterable[VolumeUse]) -> None:
-    """In a sandbox a volume is a symbolic link."""
+    """Raise InvalidValue unless each volume can be exposed as a symlink in the sandbox."""
     for each in uses:
         names_of_link(PATH_FIELD, each.container_path)
         if each.read_only:
-            reason = "can be kept in docker containers only: a link makes nothing read-only"
+            reason = "is supported in Docker containers only: a symlink cannot be read-only"
             raise InvalidValue("resources.disk.volume.mode", "RO", reason)
 
 

@@ -1,4 +1,4 @@
-"""All that the agent's core knows, and the few steps that every topic needs."""
+"""The agent core's state, and the transitions that its handlers share."""
 
 from __future__ import annotations
 
@@ -50,31 +50,29 @@ from mesos_py.v1 import types_pb2 as pb
 
 @dataclass(frozen=True)
 class Settings:
-    """What an operator may choose.  Times in seconds."""
+    """Configuration of the agent core. Durations are in seconds."""
 
     work_dir: str
-    # Where custom executors find the gRPC service for them (MESOS_PY_EXECUTOR_ENDPOINT).
+    # Address of the executor gRPC service (MESOS_PY_EXECUTOR_ENDPOINT).
     executor_endpoint: str
-    # Where they find the HTTP API (MESOS_AGENT_ENDPOINT): IP:PORT; "" if nothing serves it.
+    # IP:PORT of the executor HTTP API (MESOS_AGENT_ENDPOINT), or "" if it is not served.
     http_endpoint: str = ""
-    # Where the agent serves sandboxes by HTTP, if it does: what tasks publish by.
+    # Base URL of sandbox files, which tasks use to publish data, or "".
     files_url: str = ""
     executor_registration_timeout_s: float = 60.0
     executor_shutdown_grace_s: float = 5.0
-    # Mesos: the command executor's own default.
+    # Same default as the Mesos command executor.
     kill_grace_s: float = 3.0
     max_completed_tasks: int = 1000
-    # Executors that ran when the agent ended have so long to come back to it.
+    # How long executors have to reconnect after an agent restart.
     executor_reregistration_timeout_s: float = 10.0
-    # For how long executors may wait for an agent that has ended; 0: not at all.
+    # How long executors wait for the agent to restart; 0 disables waiting.
     recovery_timeout_s: float = 0.0
-    # Names this run of the kernel: no process outlives it.
+    # The kernel's boot id, used to detect reboots.
     boot_id: str = ""
-    # What tasks may ask for because of the isolators that are on (Isolator.provides), or
-    # because docker is there.
+    # Optional features of the enabled isolators (Isolator.provides) and containerizers.
     provided: frozenset[str] = frozenset()
-    # What runs as the executor of groups of type DEFAULT, and where its modules are; empty:
-    # there is none.
+    # Command line and PYTHONPATH of the default executor. Empty if it is unavailable.
     default_executor: tuple[str, ...] = ()
     python_path: str = ""
 
@@ -83,12 +81,12 @@ class Ids(Protocol):
     def container_id(self) -> str: ...
 
     def uuid(self) -> bytes:
-        """16 bytes of an RFC 4122 UUID: names one status update."""
+        """Return a new 16-byte RFC 4122 UUID for a status update."""
         ...
 
 
 class AgentState:
-    """Plain data; the topics (launch, commands, executors, ...) are functions over it."""
+    """All mutable state of the core. Event handlers are functions that operate on it."""
 
     def __init__(
         self,
@@ -101,38 +99,38 @@ class AgentState:
         self.info = info
         self.ids = ids
         self.registered = False
-        # The newest leadership that has given orders: those of older ones are refused.
+        # Highest leader epoch seen. Events from lower epochs are rejected.
         self.epoch = 0
-        # What is to follow when nothing runs any more, and whether it has; None: it goes on.
+        # During shutdown, the effect to emit after the last exit, and whether it was emitted.
         self.stop: Stop | SentAway | None = None
         self.stopped = False
-        # How all tasks are to end, and no new one to begin; None: they are welcome.
+        # None unless the agent is draining.
         self.drain: pb.DrainConfig | None = None
         self.effects: list[Effect] = []
         self.timers = Timers()
         self.journal = Journal()
-        # Since when the checkpoint cannot be written; None: it can.
+        # When the checkpoint became unwritable, or None if it is writable.
         self.blocked_since_s: float | None = None
         self.updates = UpdateStreams(self.send, self.journal)
-        # What the agent has, as it is reserved now, and who is to know what became of it.
+        # Total resources with current reservations, and pending operation statuses.
         self.total = Resources.from_proto("resources", info.resources)
         self.operations = Operations(self.send, self.journal)
-        # Where its volumes are, and how many operations have changed which there are.
+        # Volume storage, and a counter of the operations that changed volumes.
         self.directories = directories
         self.generation = 0
-        # What was to be done to a volume since the agent has registered, and why it was not.
+        # Volumes with a failed operation since the last registration -> failure reason.
         self.doubtful: dict[VolumeKey, str] = {}
         self.frameworks: dict[str, Framework] = {}
-        # Executors whose processes are not gone, by key and by container.
+        # Active executors, by key and by container id.
         self.executors: dict[ExecutorKey, Executor] = {}
         self.containers: dict[str, Executor] = {}
-        # Tasks that have not ended, or whose end is not acknowledged.
+        # Tasks that are active or whose terminal update is unacknowledged.
         self.tasks: dict[TaskKey, Task] = {}
         self.history = History(settings.max_completed_tasks)
-        # What only operators are shown.
+        # Used only by the operator API and metrics.
         self.past = Past(settings.max_completed_tasks)
         self.tally = Tally()
-        # The master that has this agent, or had it last.
+        # The current or most recent master.
         self.master = pb.MasterInfo()
 
     @property
@@ -141,16 +139,16 @@ class AgentState:
 
     @property
     def has_networks(self) -> bool:
-        """Whether containers can be in another network than its own."""
+        """Whether containers can have their own network namespace."""
         return "networks" in self.settings.provided
 
     @property
     def reserved(self) -> Resources:
-        """What of it has been reserved, or made a volume, while the agent ran."""
+        """The dynamically reserved resources and persistent volumes."""
         return reserved_part(self.total)
 
     def note_self(self) -> None:
-        """Have what the agent knows of itself written down."""
+        """Queue a checkpoint of the agent's info, boot id, epoch and drain state."""
         self.journal.agent(self.info, self.settings.boot_id, self.epoch, self.drain)
 
     # ---- Output -------------------------------------------------------------------
@@ -170,9 +168,9 @@ class AgentState:
         self.effects.append(LaunchContainer(spec))
 
     def end(self, executor: Executor, grace_s: float, now: Now, *, ask: bool = True) -> None:
-        """Have the container end within `grace_s`.  A second call may only shorten that.
+        """Terminate the container within `grace_s`. Later calls can only shorten the deadline.
 
-        `ask`: send TERM first; not when it was told in another way.
+        SIGTERM is sent first unless `ask` is false, as for an executor that was sent SHUTDOWN.
         """
         deadline_s = now.monotonic_s + max(0.0, grace_s)
         first = executor.deadline_s is None
@@ -198,7 +196,7 @@ class AgentState:
             self.effects.append(KillContainer(executor.container_id, Signal.KILL))
 
     def forget(self, executor: Executor) -> None:
-        """Its processes are gone, and its tasks have been reported."""
+        """Remove an exited container once its tasks have terminal updates."""
         del self.containers[executor.container_id]
         del self.executors[executor.key]
         self.journal.remove(Kind.CONTAINER, (executor.container_id,))
@@ -211,7 +209,7 @@ class AgentState:
     # ---- Tasks --------------------------------------------------------------------
 
     def stop_checks(self, task: Task) -> None:
-        """It is ending, or has ended: nobody looks any more whether it is well."""
+        """Cancel the check timers and running probes of a terminating task."""
         container_id = task.executor.container_id
         for check in task.checks:
             for what in ("due", "limit"):
@@ -232,9 +230,9 @@ class AgentState:
         exit: Exit | None = None,
         limitation: pb.TaskResourceLimitation | None = None,
     ) -> None:
-        """Make an update about the task and take it into the task's stream."""
+        """Create a status update for the task and queue it for delivery."""
         status = pb.TaskStatus()
-        # To copy costs a fifth of what it takes to fill in each field.
+        # Copying a template is five times faster than setting each field.
         status.CopyFrom(self._form(task))
         status.state, status.source = state, source
         status.timestamp, status.uuid = now.wall_s, self.ids.uuid()
@@ -252,7 +250,7 @@ class AgentState:
         self.take(task, status, now)
 
     def _form(self, task: Task) -> pb.TaskStatus:
-        """What all statuses that the agent makes of the task have in common."""
+        """Return the cached fields that all of the task's agent-generated statuses share."""
         if task.form is None:
             form = task.form = pb.TaskStatus(task_id=task.info.task_id, agent_id=self.info.id)
             form.executor_id.value = task.executor.key[1]
@@ -261,7 +259,7 @@ class AgentState:
         return task.form
 
     def report_cause(self, task: Task, cause: Cause, now: Now, exit: Exit | None = None) -> None:
-        """The update for a task whose container the agent ended, or that went away."""
+        """Send the terminal update that `cause` describes."""
         self.report(
             task,
             cause.state,
@@ -274,7 +272,7 @@ class AgentState:
         )
 
     def take(self, task: Task, status: pb.TaskStatus, now: Now) -> None:
-        """An update that is complete: the task's state follows it, and it goes out."""
+        """Apply a complete status to the task, checkpoint it and queue it for delivery."""
         if status.state in (pb.TASK_KILLING, pb.TASK_KILLED):
             if self.drain is not None:
                 self._blame_the_drain(task, status, self.drain)
@@ -301,8 +299,11 @@ class AgentState:
         self.updates.add(task.key, status, task.state, now)
 
     def unlink_volumes(self, task: Task) -> None:
-        """The task of an executor has ended: what is in a sandbox is not the task's, whose
-        executor goes on.  (Tasks of groups have sandboxes of their own.)"""
+        """Remove a finished task's volume links from its custom executor's sandbox.
+
+        Links that another task still uses are kept. Default executor tasks have their own sandboxes
+        and need no unlinking.
+        """
         uses = [] if task.executor.default else uses_in(task.info.resources)
         for other in task.executor.tasks.values() if uses else ():
             if other is not task and not is_terminal(other.state):
@@ -312,9 +313,9 @@ class AgentState:
             self.effects.append(UnlinkVolumes(task.executor.sandbox, uses))
 
     def _blame_the_drain(self, task: Task, status: pb.TaskStatus, drain: pb.DrainConfig) -> None:
-        """Whoever killed the task while the agent is drained, that would have.
+        """Attribute a kill to the drain, which would have killed the task in any case.
 
-        GONE_BY_OPERATOR (Mesos says so of KILLING, too) only when its processes are gone.
+        Unlike in Mesos, TASK_GONE_BY_OPERATOR replaces only TASK_KILLED, not TASK_KILLING.
         """
         status.reason = pb.TaskStatus.REASON_AGENT_DRAINING
         aware = task.executor.framework.partition_aware
@@ -322,8 +323,10 @@ class AgentState:
             status.state = pb.TASK_GONE_BY_OPERATOR
 
     def settle(self, key: TaskKey, status: pb.TaskStatus) -> None:
-        """Of a task whose framework is gone the master still wants to know when its
-        resources are free.  No uuid: nobody acknowledges."""
+        """Send a removed framework's terminal update, so that the master frees the resources.
+
+        The update has no uuid, because it will not be acknowledged.
+        """
         if not is_terminal(status.state):
             return
         status.ClearField("uuid")
@@ -350,7 +353,7 @@ class AgentState:
         *,
         state: State | None = None,
     ) -> None:
-        """An update about a task that is not here: it was dropped, or is LOST."""
+        """Send a terminal update for a task that is not here, by default as DROPPED or LOST."""
         if state is None:
             state = pb.TASK_DROPPED if partition_aware else pb.TASK_LOST
         status = pb.TaskStatus(
@@ -373,7 +376,7 @@ class AgentState:
         note_end(task)
 
     def framework(self, info: pb.FrameworkInfo) -> Framework:
-        """The framework that `info` describes, made known or brought up to date."""
+        """Add or update the framework that `info` describes, and return its record."""
         known = self.frameworks.get(info.id.value)
         if known is not None:
             if known.info != info:
@@ -389,6 +392,6 @@ class AgentState:
         return framework
 
     def used_frameworks(self) -> set[str]:
-        """Those that have processes, unacknowledged updates or operations here."""
+        """Return the ids of frameworks with containers, pending updates or pending operations."""
         used = {key[0] for key in self.executors} | {key[0] for key in self.updates}
         return used | self.operations.frameworks()

@@ -1,4 +1,4 @@
-"""What the outcomes of probes mean.  Values in, verdicts out; no clock, no effects."""
+"""State of checks and health checks, and evaluation of probe results."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ CHECK: Final = "check"
 
 @dataclass(frozen=True)
 class Outcome:
-    """How one probe ended.
+    """The result of one probe.
 
-    `value` is the exit code, the HTTP status, or whether the connection was made; None
-    where there is none (it timed out, could not be run, was killed).  `good` None: the
-    probe was lost for a reason that is not the task's, and says nothing about it.
+    `value` is the exit code, the HTTP status or whether the connection succeeded. It is None if the
+    probe timed out, was killed or could not run. `good` is None if the probe was inconclusive for a
+    reason unrelated to the task.
     """
 
     good: bool | None
@@ -30,16 +30,16 @@ class Outcome:
 
 
 class Verdict(NamedTuple):
-    """What a health check's outcome comes to."""
+    """The actions that follow from a health probe's result."""
 
-    # Whether the framework is to be told, and what.
+    # Whether to send a status update.
     report: bool
     healthy: bool
     kill: bool
 
 
 class Health:
-    """A health check's memory: whether the task is healthy, failures in a row."""
+    """A task's health status and its number of consecutive failures."""
 
     __slots__ = ("_grace_until_s", "_plan", "failures", "healthy")
 
@@ -47,19 +47,19 @@ class Health:
         self._plan = plan
         self._grace_until_s = 0.0
         self.failures = 0
-        # None: no outcome has counted yet.
+        # None until the first result that counts.
         self.healthy: bool | None = None
 
     def begin(self, now_s: float) -> None:
-        """The task runs: its grace begins."""
+        """Start the grace period, during which initial failures are ignored."""
         self._grace_until_s = now_s + self._plan.grace_s
 
     def lenient_for(self, seconds: float) -> None:
-        """The agent could not look for so long: the grace is longer by that."""
+        """Extend the grace period by the time for which the agent was stalled."""
         self._grace_until_s += seconds
 
     def judge(self, outcome: Outcome, now_s: float) -> Verdict:
-        """Take an outcome into account that says something (`good` is not None)."""
+        """Update the health status from a conclusive result and return the actions to take."""
         if outcome.good:
             news = self.healthy is not True
             self.healthy, self.failures = True, 0
@@ -68,33 +68,33 @@ class Health:
             return Verdict(report=False, healthy=False, kill=False)
         self.healthy = False
         self.failures += 1
-        # Each failure is told, as Mesos does.
+        # As in Mesos, every failure is reported.
         return Verdict(report=True, healthy=False, kill=self.failures >= self._plan.failures)
 
 
 @dataclass(slots=True)
 class Check:
-    """One check of a running task: where it is in its round of pause and probe."""
+    """Runtime state of one check or health check of a task."""
 
     # HEALTH or CHECK.
     kind: str
-    # No other check in its container has this name.
+    # Unique within the container.
     name: str
     plan: Plan
-    # Of health checks.
+    # Set for health checks only.
     health: Health | None = None
-    # Of checks: the last result.
+    # Last result of a general check.
     value: int | None = None
-    # Of the probe in flight, or of the last one.
+    # Sequence number of the current or last probe.
     number: int = 0
     in_flight: bool = False
 
 
 def fill(status: pb.TaskStatus, checks: Iterable[Check]) -> None:
-    """Put into a status of a running task what its checks say of it.
+    """Copy check and health results into a status.
 
-    A task with a check has a result in all its statuses, empty while there is none or
-    when it does not run (Mesos).
+    As in Mesos, a task with a check always has `check_status`, which is empty before the first
+    result and when the task is not running.
     """
     runs = status.state == TASK_RUNNING
     for check in checks:
@@ -107,7 +107,7 @@ def fill(status: pb.TaskStatus, checks: Iterable[Check]) -> None:
 
 
 def check_status(probe: Probe, value: int | None) -> pb.CheckStatusInfo:
-    """The result of a check; without a value: that there is none."""
+    """Build the CheckStatusInfo for a result, leaving it empty if `value` is None."""
     if isinstance(probe, CommandProbe):
         command = pb.CheckStatusInfo.Command(exit_code=value)
         return pb.CheckStatusInfo(type=pb.CheckInfo.COMMAND, command=command)

@@ -1,4 +1,4 @@
-"""What the core wants done: plain values that the shell carries out in order."""
+"""Effects: actions that the core requests and the shell runs in order."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ExecutorKey: TypeAlias = tuple[str, str]  # framework id, executor id
 
 @dataclass(slots=True)
 class ContainerSpec:
-    """Everything that is needed to start the first process of a container."""
+    """Everything needed to start a container's main process."""
 
     container_id: str
     framework_id: str
@@ -30,23 +30,22 @@ class ContainerSpec:
     # has a slash; `argv` is complete, argv[0] included.
     executable: str
     argv: list[str]
-    # Ours and the command's.  What isolators add stands between the two.
+    # In increasing precedence: agent variables, isolator variables, command variables.
     environment: dict[str, str]
     command_environment: dict[str, str]
-    # The sandbox, as names beneath the work directory.
+    # Path components under the work directory.
     sandbox: tuple[str, ...]
     command: pb.CommandInfo
-    # Whose resources the container has at its start: the executor's and the first tasks'.
+    # The executor and initial tasks whose resources the container starts with.
     holders: list[pb.TaskInfo | pb.ExecutorInfo]
     container: pb.ContainerInfo | None = None
-    # It is a program of the agent's own, and runs as the agent does.
+    # Whether to run as the agent's user, as the default executor does.
     as_agent: bool = False
-    # The persistent volumes that it sees from its start.
+    # Persistent volumes to attach at launch.
     volumes: Sequence[VolumeUse] = ()
 
     def resources(self) -> Resources:
-        """The sum of what the holders were given, reserved or not; what is in a volume is
-        not the container's."""
+        """Return the container's total resources, without reservations or persistent volumes."""
         return without_volumes(sum_of(self.holders))
 
 
@@ -56,7 +55,7 @@ def sum_of(holders: list[pb.TaskInfo | pb.ExecutorInfo]) -> Resources:
 
 
 class Signal(enum.IntEnum):
-    """How a container is ended: asked to, or made to."""
+    """The signals for graceful and forced termination of a container."""
 
     TERM = 15
     KILL = 9
@@ -75,9 +74,10 @@ class SendExecutor:
 
 @dataclass(slots=True)
 class LinkVolumes:
-    """Show volumes in the sandbox of an executor that runs, for tasks that it is to get; then
-    as SendExecutor.  Where that cannot be, nothing is sent, and `volumes_not_linked` is the
-    answer."""
+    """Effect that links new tasks' volumes into an executor's sandbox, then sends `event`.
+
+    If linking fails, the shell calls `on_volumes_not_linked` instead of sending the event.
+    """
 
     key: ExecutorKey
     event: executor_pb2.Event
@@ -88,7 +88,7 @@ class LinkVolumes:
 
 @dataclass(slots=True)
 class UnlinkVolumes:
-    """The task that they were shown for in this sandbox has ended."""
+    """Effect that removes a finished task's volume links from a sandbox."""
 
     sandbox: tuple[str, ...]
     volumes: Sequence[VolumeUse]
@@ -96,7 +96,7 @@ class UnlinkVolumes:
 
 @dataclass(slots=True)
 class CloseExecutor:
-    """End the stream of an executor once what was sent before is out."""
+    """Effect that closes an executor's stream after its queued events have been sent."""
 
     key: ExecutorKey
     reason: str
@@ -104,17 +104,17 @@ class CloseExecutor:
 
 @dataclass(slots=True)
 class LaunchContainer:
-    """Answered by exactly one `container_started` or `container_failed`."""
+    """Effect that starts a container. One `container_started` or `container_failed` follows."""
 
     spec: ContainerSpec
 
 
 @dataclass(slots=True)
 class KillContainer:
-    """A signal for all processes of a container.
+    """Effect that signals all processes of a container.
 
-    TERM gives them until a KILL to end by themselves; before its first process
-    exists either one stops the launch, answered by `container_failed`.
+    After TERM, they may run until KILL is sent. Before the main process exists, either signal
+    aborts the launch and results in `container_failed`.
     """
 
     container_id: str
@@ -123,14 +123,14 @@ class KillContainer:
 
 @dataclass(slots=True)
 class ForgetContainer:
-    """Its end is written down: whoever has kept how it ended need not any more."""
+    """Effect that lets the containerizer discard an exit status that is now checkpointed."""
 
     container_id: str
 
 
 @dataclass(slots=True)
 class UpdateContainer:
-    """The container's resources have changed, by plain names: its tasks come and go."""
+    """Effect that resizes a container as tasks start or end. `resources` has no reservations."""
 
     container_id: str
     resources: Resources
@@ -138,18 +138,17 @@ class UpdateContainer:
 
 @dataclass(slots=True)
 class EraseVolumes:
-    """Volumes that the operation of this generation has destroyed are written down as gone:
-    what was in them can be erased, in its own time."""
+    """Effect that deletes, in the background, the volume data destroyed in `generation`."""
 
     generation: int
 
 
 @dataclass(slots=True)
 class StartProbe:
-    """Try whether a task is well; `kind` names the check, as nothing else in the container.
+    """Effect that runs one probe. `kind` is the check's unique name in its container.
 
-    Answered by one `probe_ended` with the same number, unless a StopProbe comes first.
-    The core keeps the time; `timeout_s` (0: none) is told as a second safeguard.
+    One `probe_ended` with the same `number` follows, unless the probe is stopped. The core enforces
+    the timeout; `timeout_s` (0 for none) is only a backstop.
     """
 
     container_id: str
@@ -161,7 +160,7 @@ class StartProbe:
 
 @dataclass(slots=True)
 class StopProbe:
-    """Nobody wants to know any more: end the probe, and say nothing of it."""
+    """Effect that kills a probe and discards its result."""
 
     container_id: str
     kind: str
@@ -169,14 +168,14 @@ class StopProbe:
 
 @dataclass(slots=True)
 class TaskEnded:
-    """The task's last output is written: who follows its log may stop at the end."""
+    """Effect that tells log followers that a task's output is complete."""
 
     key: TaskKey
 
 
 @dataclass(slots=True)
 class Drop:
-    """An input was ignored; `reason` is constant, `fields` name whom it concerns."""
+    """Effect that logs and counts an ignored input. `reason` is a constant metric label."""
 
     reason: str
     fields: dict[str, str] = field(default_factory=dict)
@@ -184,17 +183,17 @@ class Drop:
 
 @dataclass(slots=True)
 class SentAway:
-    """The master has this agent end, and nothing of it runs any more."""
+    """Effect that exits the agent after a shutdown ordered by the master has finished."""
 
     reason: str
 
 
 @dataclass(slots=True)
 class Stop:
-    """The agent must end: nothing is running any more, or it may not go on."""
+    """Effect that exits the agent after a shutdown or a fatal error."""
 
     reason: str
-    # Whether that is what was asked for.
+    # True for a requested shutdown, False for an error.
     wanted: bool
 
 

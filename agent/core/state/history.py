@@ -1,7 +1,6 @@
-"""What operators are shown of what is over; nothing is decided by it.
+"""Bounded history and counters for the operator API. They do not affect core decisions.
 
-It is not in the checkpoint: after a restart the agent remembers only what still runs, or
-waits for its acknowledgement.
+They are not checkpointed, so only active and unacknowledged tasks survive a restart.
 """
 
 from __future__ import annotations
@@ -14,17 +13,17 @@ from typing import Final
 from agent.core.state.records import Executor, State, Task
 from mesos_py.v1 import types_pb2 as pb
 
-# Of each task, the newest.
+# Statuses kept per task.
 MAX_STATUSES: Final = 10
-# Of each executor, the newest; Mesos keeps as many.
+# Completed tasks kept per executor, as in Mesos.
 MAX_TASKS: Final = 200
 
 
 @dataclass(slots=True)
 class Tally:
-    """How often what has happened since the agent was started."""
+    """Event counters since the agent started."""
 
-    # Tasks that came to such an end.
+    # Number of tasks per terminal state.
     ended: Counter[State] = field(default_factory=Counter)
     updates: int = 0
     updates_refused: int = 0
@@ -36,9 +35,9 @@ class Tally:
 
 
 def note_status(task: Task, status: pb.TaskStatus) -> None:
-    """Into the task's story: of several in a row that say the same state the last."""
+    """Append a status to the task's history, replacing the last one if the state is the same."""
     if status.data:
-        # It may be large, and belongs to the framework.
+        # The payload may be large and is private to the framework.
         told = pb.TaskStatus()
         told.CopyFrom(status)
         told.ClearField("data")
@@ -53,7 +52,7 @@ def note_status(task: Task, status: pb.TaskStatus) -> None:
 
 
 def note_end(task: Task) -> None:
-    """The task is one of those that its executor has had."""
+    """Add a task, without its data payloads, to its executor's completed tasks."""
     info = task.info
     if info.data or (info.HasField("executor") and info.executor.data):
         kept = pb.TaskInfo()
@@ -69,17 +68,17 @@ def note_end(task: Task) -> None:
 
 
 class Past:
-    """The executors, with their tasks, whose processes went away last."""
+    """The most recently exited executors and their tasks."""
 
     def __init__(self, limit: int) -> None:
-        """`limit`: of tasks; those of one executor are forgotten together."""
+        """Keep at most `limit` tasks and executors. An executor is evicted with all its tasks."""
         self._limit = limit
-        # With as many tasks as were counted of each.
+        # Container id -> executor and its task count when it was added.
         self._executors: OrderedDict[str, tuple[Executor, int]] = OrderedDict()
         self._tasks = 0
 
     def __iter__(self) -> Iterator[Executor]:
-        """The oldest first."""
+        """Iterate from oldest to newest."""
         return (executor for executor, _ in self._executors.values())
 
     def __len__(self) -> int:
@@ -90,7 +89,7 @@ class Past:
         return None if found is None else found[0]
 
     def add(self, executor: Executor) -> None:
-        """It is the newest; also one that is there already, with more tasks."""
+        """Add or refresh an executor as the newest entry, evicting the oldest ones if needed."""
         _, counted = self._executors.pop(executor.container_id, (executor, 0))
         tasks = len(executor.completed)
         self._executors[executor.container_id] = (executor, tasks)

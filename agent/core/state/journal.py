@@ -1,8 +1,7 @@
-"""What must be written down before it is acted on: records of what the agent has.
+"""The journal of records that must be checkpointed before effects run.
 
-A topic that changes something says which record that concerns; what stands in it is
-made when the shell asks (`take`), before it carries out the effects of the same step.
-So a step costs one transaction, and what changed twice in it is written once.
+Handlers mark records as changed, and `take` serializes them at the end of the step. Each step
+therefore costs one transaction, and a record that changed twice is written once.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class Kind(enum.Enum):
-    """The values are those in the data base."""
+    """Checkpoint record types. The values are stored in the database."""
 
     AGENT = "agent"
     FRAMEWORK = "framework"
@@ -32,12 +31,12 @@ class Kind(enum.Enum):
     VOLUMES = "volumes"
 
 
-# What must outlive the machine as well: nothing that ends with it tells of it.
-# No set: each write looks, and to hash an Enum takes longer than to compare it with three.
+# Kinds that must survive a reboot and so are fsynced. This is a tuple because three comparisons are
+# faster than hashing an Enum, and every write checks it.
 LASTING = (Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES)
 
 
-# Ids, which have no slash in them.
+# The ids that identify a record. They never contain a slash.
 RecordKey: TypeAlias = tuple[str, ...]
 AGENT_KEY: RecordKey = ("agent",)
 RESERVED_KEY: RecordKey = ("reserved",)
@@ -45,7 +44,7 @@ VOLUMES_KEY: RecordKey = ("volumes",)
 
 
 class Change(NamedTuple):
-    """A record is to be there with `data` from now on; None: it is to be gone."""
+    """A record to write, or to delete if `data` is None."""
 
     kind: Kind
     key: RecordKey
@@ -53,7 +52,7 @@ class Change(NamedTuple):
 
 
 class Journal:
-    """Changes since the last `take`, each record once, in the order of its first one."""
+    """Changes since the last `take`, one per record, in order of first modification."""
 
     def __init__(self) -> None:
         self._changed: dict[tuple[Kind, RecordKey], Callable[[], bytes] | None] = {}
@@ -73,7 +72,7 @@ class Journal:
             for (kind, key), data in changed.items()
         ]
 
-    # ---- What the topics have ------------------------------------------------------
+    # --- Record types ----------------------------------------------------------------------------
 
     def agent(
         self, info: pb.AgentInfo, boot_id: str, epoch: int, drain: pb.DrainConfig | None
@@ -103,7 +102,7 @@ class Journal:
     def acknowledged(
         self, key: TaskKey, number: int, status: pb.TaskStatus, latest: pb.TaskState.ValueType
     ) -> None:
-        """Only that it was there is still of interest."""
+        """Shrink an acknowledged update's record to the uuid needed for duplicate detection."""
         record = checkpoint_pb2.Update(latest=latest, acknowledged=True)
         record.framework_id.value = key[0]
         record.status.task_id.value = key[1]
@@ -111,11 +110,11 @@ class Journal:
         self.put(Kind.UPDATE, update_record_key(key, number), record.SerializeToString)
 
     def reserved(self, total: Resources) -> None:
-        """The part of it that is; many operations of one step are written as one."""
+        """Queue a write of the dynamic reservations in `total`."""
         self.put(Kind.RESERVED, RESERVED_KEY, lambda: _reserved(total))
 
     def volumes(self, generation: int) -> None:
-        """There are volumes, or were: which, is in what is reserved."""
+        """Queue a write of the volume generation. The volumes are in the reservations record."""
         record = checkpoint_pb2.Volumes(generation=generation)
         self.put(Kind.VOLUMES, VOLUMES_KEY, record.SerializeToString)
 
@@ -127,13 +126,13 @@ class Journal:
         self.remove(Kind.OPERATION, (uuid.hex(),))
 
     def no_updates(self, key: TaskKey, numbers: Iterable[int]) -> None:
-        """Updates of the task are not remembered any more."""
+        """Queue the deletion of a task's update records."""
         for number in numbers:
             self.remove(Kind.UPDATE, update_record_key(key, number))
 
 
 def task_record_key(task: Task) -> RecordKey:
-    # With the container: if the record is damaged it is still known what to end.
+    # Include the container id, so that it can be killed even if the record is corrupt.
     return (*task.key, task.executor.container_id)
 
 

@@ -1,4 +1,4 @@
-"""What the agent remembers of frameworks, executors and tasks."""
+"""The core's in-memory records of frameworks, executors and tasks."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
 
-# Beneath it each task of the agent's own executor has a directory, in the sandbox of that.
+# Subdirectory of the default executor's sandbox that holds its tasks' sandboxes.
 TASKS: Final = "tasks"
-# In the sandbox of a container: the directories of those within it.
+# Subdirectory of a sandbox that holds the sandboxes of nested containers.
 CONTAINERS: Final = "containers"
 
 State: TypeAlias = pb.TaskState.ValueType
@@ -28,27 +28,27 @@ Source: TypeAlias = pb.TaskStatus.Source.ValueType
 
 
 class Exit(NamedTuple):
-    """How a container's first process ended: a wait status, or why there is none."""
+    """The wait status of a container's main process, or the reason why it is unknown."""
 
     status: int | None
     unknown: str = ""
 
     @property
     def signal(self) -> int | None:
-        """The signal that ended it, None if it exited."""
+        """The signal that killed the process, or None."""
         if self.status is None:
             return None
         return self.status & 0x7F or None
 
     @property
     def code(self) -> int | None:
-        """Its exit code, None if a signal ended it."""
+        """The exit code, or None if the process was killed or its status is unknown."""
         if self.status is None or self.status & 0x7F:
             return None
         return (self.status >> 8) & 0xFF
 
     def fill(self, status: pb.TaskStatus) -> None:
-        """As the numbers of a status, if they are known."""
+        """Set `status.exit_status` if the wait status is known."""
         if self.status is None:
             return
         if self.signal is not None:
@@ -57,7 +57,7 @@ class Exit(NamedTuple):
             status.exit_status.exit_code = self.status >> 8
 
     def text(self, who: str) -> str:
-        """As Mesos words it: "Command exited with status 3"."""
+        """Describe the exit in Mesos wording, such as "Command exited with status 3"."""
         if self.status is None:
             return f"{who} ended, exit status unknown: {self.unknown}"
         if self.signal is not None:
@@ -88,12 +88,12 @@ class Framework:
         self.reports_killing = pb.FrameworkInfo.Capability.TASK_KILLING_STATE in types
 
     def lost_or(self, state: State) -> State:
-        """`state` for partition-aware frameworks, TASK_LOST for the others."""
+        """Return `state` for a partition-aware framework, otherwise TASK_LOST."""
         return state if self.partition_aware else pb.TASK_LOST
 
 
 class Cause(NamedTuple):
-    """Why the agent itself ends a container: what its tasks will be told."""
+    """Why the agent is killing a container, as reported in its tasks' terminal updates."""
 
     state: State
     reason: Reason
@@ -103,20 +103,20 @@ class Cause(NamedTuple):
 
 
 class KillCause(NamedTuple):
-    """Why the master has a task killed, if that is another's doing than its framework's."""
+    """The master's reason for a kill that the framework did not request."""
 
     reason: Reason
     message: str
 
     def fill(self, status: pb.TaskStatus) -> None:
-        """Say so in a status of the task's end; what its executor says comes after it."""
+        """Set the reason on a status, keeping the executor's message in parentheses."""
         own = f" ({status.message})" if status.message else ""
         status.reason, status.message = self.reason, self.message + own
 
 
 @dataclass(slots=True)
 class Task:
-    """A task that has not ended."""
+    """The agent's record of one task."""
 
     key: TaskKey
     info: pb.TaskInfo
@@ -124,37 +124,37 @@ class Task:
     launched: Now
     state: State = pb.TASK_STAGING
     status: pb.TaskStatus | None = None
-    # The start of each status that the agent makes of it.
+    # Cached template for agent-generated statuses.
     form: pb.TaskStatus | None = None
-    # Custom executors: whether the executor was sent it, and has reported on it.
+    # Custom executors: whether the task was sent to the executor.
     delivered: bool = False
-    # The last KILL that was ordered, told again to an executor that comes back.
+    # Policy of the last KILL, which is resent if the executor reconnects.
     kill: pb.KillPolicy | None = None
-    # Custom executors: why the agent has it killed, if that is not somebody's wish.
+    # Custom executors: set if the agent itself is killing the task.
     cause: Cause | None = None
-    # What the update of its end says, if it is the first kill that ends it.
+    # The master's reason for the first kill, reported in the terminal update.
     kill_cause: KillCause | None = None
-    # Custom executors: what the task adds to the container.
+    # Custom executors: the task's share of the container's resources.
     resources: Resources = EMPTY
-    # The group that it came with: they reach their executor together.  Empty: none.
+    # Task group id, or "". A group is delivered to its executor in one event.
     group: str = ""
-    # Another of that has failed or was killed, for which the agent's own executor ends it.
+    # Whether the default executor is killing it because a group member failed or was killed.
     ends_with_group: bool = False
-    # What the agent checks; the newest news of that which is not told yet (kind and text);
-    # and why it is killed, if that is for its health.
+    # The checks run by the agent, the newest unreported result as (kind, text), and the failure
+    # message if the task is being killed as unhealthy.
     checks: tuple[Check, ...] = ()
     untold: tuple[str, str] | None = None
     unhealthy: str = ""
-    # For operators, as agent.core.past has it.
+    # Status history for the operator API.
     statuses: list[pb.TaskStatus] = field(default_factory=list)
 
     @property
     def is_killed(self) -> bool:
-        """Whether somebody has asked for its end already."""
+        """Whether a kill has been requested."""
         return self.executor.killed or self.kill is not None
 
     def fill(self, status: pb.TaskStatus) -> None:
-        """What a status of it says of its checks, if the agent has any of it."""
+        """Copy the results of agent-run checks into a status."""
         if not self.checks:
             return
         fill(status, self.checks)
@@ -164,49 +164,50 @@ class Task:
 
 @dataclass(slots=True)
 class Executor:
-    """A container, and what runs in it: a command (one task, no executor process of
-    ours) or a custom executor with any number of tasks."""
+    """A container that runs either one command task or an executor with any number of tasks."""
 
     key: ExecutorKey
     container_id: str
     framework: Framework
     sandbox: tuple[str, ...]
-    # None for a command.
+    # None for a command task.
     info: pb.ExecutorInfo | None
     tasks: dict[str, Task] = field(default_factory=dict)
-    # Custom executors: its own and its tasks'.
+    # Custom executors: the total for the executor and its tasks.
     resources: Resources = EMPTY
     pid: int | None = None
-    # When it began: another process with its number began at another tick.
+    # Process start time, used to detect pid reuse.
     start_ticks: int = 0
-    # Of its own network, if it has one.
+    # IP addresses, if the container has its own network.
     addresses: tuple[str, ...] = ()
-    # Custom executors: whether its stream is there now, and ever was.
+    # Custom executors: whether it is connected now, and whether it has ever subscribed.
     connected: bool = False
     subscribed: bool = False
     # Whether it has subscribed to this run of the agent.
     welcomed: bool = False
-    # The agent's own for groups: whether it shows tasks their volumes.  One that an older
-    # agent has started does not, and goes on as it is when that is replaced.
+    # Whether this default executor can link volumes. One started by an older agent cannot.
     knows_volumes: bool = False
-    # Ended by the agent: when at the latest, whether KILL was sent, and why.
+    # During termination: the deadline, whether SIGKILL was sent, and the reason.
     deadline_s: float | None = None
     forced: bool = False
     cause: Cause | None = None
-    # A command that somebody asked to kill: it is KILLED however it ends.
+    # Whether a command task was asked to die. It then ends as TASK_KILLED, however it exits.
     killed: bool = False
-    # Its framework is gone: nobody wants updates.
+    # Whether its framework was removed, so that updates will not be acknowledged.
     abandoned: bool = False
-    # What an isolator said of a part that was ended for a limit, while the rest went on.
+    # Message of the last non-fatal limitation, such as an OOM kill of a child process.
     hurt: str = ""
-    # Its tasks that have ended, for operators.
+    # Completed tasks, for the operator API.
     completed: list[Task] = field(default_factory=list)
 
     def fill(
         self, status: pb.ContainerStatus, task: pb.TaskInfo, agent_ip: str, *, networks: bool
     ) -> None:
-        """What a status of `task` says of its container.  One without a network of its own
-        is found at the agent's address.  `networks`: whether the agent has any but its own."""
+        """Set the container id, pid and IP addresses in a task's container status.
+
+        Containers on the host network report `agent_ip`. `networks` is whether the agent supports
+        container networks.
+        """
         status.container_id.value = self.container_id
         if self.pid is not None:
             status.executor_pid = self.pid
@@ -223,13 +224,12 @@ class Executor:
 
     @property
     def custom(self) -> bool:
-        """Whether a process speaks for the tasks: one of their framework, or the agent's
-        own for groups."""
+        """Whether there is an executor process (custom or default), unlike for a command task."""
         return self.info is not None
 
     @property
     def default(self) -> bool:
-        """Whether it is the agent's own for groups."""
+        """Whether this is the built-in default executor for task groups."""
         return self.info is not None and self.info.type == pb.ExecutorInfo.DEFAULT
 
     @property
@@ -242,14 +242,14 @@ class Executor:
         )
 
     def log_places(self) -> Iterator[tuple[str, tuple[str, ...]]]:
-        """Where there is a stdout and a stderr of it: names, and directories."""
+        """Yield a name and path for each of the container's directories with stdout and stderr."""
         yield self.container_id, self.sandbox
         if self.default:
             for task_id in self.tasks:
                 yield f"{self.container_id}/{task_id}", (*self.sandbox, TASKS, task_id)
 
     def place(self, task_id: str) -> Place:
-        """Where a task of it keeps its files."""
+        """Return the location of a task's sandbox."""
         inner = (TASKS, task_id) if self.default else ()
         return Place(self.sandbox, self.pid is not None, task_id not in self.tasks, inner)
 
@@ -266,18 +266,18 @@ def _on_the_agents_network(container: pb.ContainerInfo, networks: bool) -> bool:
 
 
 class Place(NamedTuple):
-    """Where a task's sandbox is, as names beneath the work directory."""
+    """The location of a task's sandbox, as path components under the work directory."""
 
     sandbox: tuple[str, ...]
-    # Whether a process of it ever existed: if not, its sandbox may never have been made.
+    # Whether the container ever started. If not, the sandbox may not exist.
     started: bool
     ended: bool
-    # Where the task's own directory is in the sandbox, if it shares that with others.
+    # The task's subdirectory, for members of a task group.
     inner: tuple[str, ...] = ()
 
 
 class History:
-    """The tasks that ended last."""
+    """Sandbox locations of the most recently completed tasks."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -297,7 +297,7 @@ class History:
 
 
 def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Task:
-    """The task as the master is told of it when the agent registers again."""
+    """Build the Task message that describes a task to the master on re-registration."""
     info = task.info
     message = pb.Task(
         name=info.name,
@@ -321,8 +321,8 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
     if info.HasField("revocation_cost"):
         message.revocation_cost = info.revocation_cost
     if task.status is not None:
-        # Without what no master keeps of it: a few such tasks, and the agent could never
-        # register again, since all of them go into one message.
+        # Drop the payload: the master does not store it, and it could push REGISTER over the
+        # message size limit.
         message.statuses.append(task.status)
         message.statuses[-1].ClearField("data")
     if head is not None:
@@ -332,7 +332,7 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
 
 
 def role_of(info: pb.TaskInfo, framework: Framework) -> str:
-    """The role whose offer the task was launched from."""
+    """Return the role that the task's resources are allocated to."""
     for resource in info.resources:
         if resource.allocation_info.role:
             return resource.allocation_info.role

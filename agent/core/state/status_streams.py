@@ -1,10 +1,8 @@
-"""Status updates on their way to the framework: one acknowledged stream per task.
+"""Reliable delivery of status updates, with one ordered stream per task.
 
-Only the head of a stream is in flight; the next update goes out when the framework
-has acknowledged it.  A head that is not acknowledged is repeated for ever, and all
-heads are sent again when the agent has registered, those of a framework when its
-scheduler has subscribed anew.  An update is thus delivered at least once and, within
-its task, in order.
+Only the oldest unacknowledged update (the head) is in flight. It is retried with backoff until the
+framework acknowledges it, and resent when the agent registers or the scheduler resubscribes.
+Updates are thus delivered at least once, and in order within each task.
 """
 
 from __future__ import annotations
@@ -25,20 +23,20 @@ from mesos_py.v1 import types_pb2 as pb
 # Mesos: STATUS_UPDATE_RETRY_INTERVAL_MIN and _MAX.
 FIRST_RETRY_S = 10.0
 MAX_RETRY_S = 600.0
-# A head that waits while its task has ended is repeated after this long already:
-# the master frees the task's resources on the news that rides with it.
+# Retry sooner once the task has ended: the master frees its resources on the `latest_state` that
+# accompanies the head.
 NEWS_RETRY_S = 1.0
-# For a scheduler that has subscribed anew, so many heads are sent at a time, and so long
-# after them the next ones: neither agent nor master is to stand still for one framework.
+# Batch size and interval for resending to a resubscribed scheduler, so that one framework cannot
+# stall the agent or the master.
 SLICE = 500
 SLICE_S = 0.05
-# So many acknowledged updates of a task are remembered: an executor has no reason to
-# repeat more than it sent before its agent acknowledged them.
+# Acknowledged uuids kept per task for duplicate detection. Executors only resend updates that the
+# agent has not yet acknowledged to them.
 MAX_REMEMBERED = 1000
 
 
 class Ack(enum.Enum):
-    """What an acknowledgement did."""
+    """The result of handling an acknowledgement."""
 
     NEXT = "the head was acknowledged"
     ENDED = "the stream's terminal update was acknowledged"
@@ -52,12 +50,12 @@ class Stream:
 
     queue: deque[pb.TaskStatus] = field(default_factory=deque)
     latest: pb.TaskState.ValueType = pb.TASK_STAGING
-    # Of all updates so far: an executor may repeat any of them.
+    # Uuids of queued and acknowledged updates, for duplicate detection.
     uuids: set[bytes] = field(default_factory=set)
-    # The numbers of those in the queue, by which their records are known.
+    # Sequence numbers of the queued updates, used in checkpoint keys.
     numbers: deque[int] = field(default_factory=deque)
     next_number: int = 0
-    # Those before them, as far as they are remembered, oldest first.
+    # (sequence number, uuid) of recently acknowledged updates, oldest first.
     passed: deque[tuple[int, bytes]] = field(default_factory=deque)
 
     def append(self, status: pb.TaskStatus) -> int:
@@ -73,7 +71,7 @@ class Stream:
 
 
 class UpdateStreams:
-    """All streams.  `send` takes the calls for the master, in order."""
+    """The status update streams of all tasks. `send` queues a call to the master."""
 
     def __init__(self, send: Callable[[agent_pb2.Call], None], journal: Journal) -> None:
         self._send = send
@@ -81,7 +79,7 @@ class UpdateStreams:
         self._streams: dict[TaskKey, Stream] = {}
         self._timers = Timers()
         self._paused = True
-        # When the latest slice goes out, and how many are in it.
+        # Send time and size of the latest resend batch.
         self._slice_s = 0.0
         self._in_slice = 0
 
@@ -95,12 +93,12 @@ class UpdateStreams:
         return iter(self._streams)
 
     def has(self, key: TaskKey, uuid: bytes) -> bool:
-        """Whether an update with this uuid was taken before."""
+        """Return whether the task's stream has already seen this uuid."""
         stream = self._streams.get(key)
         return stream is not None and uuid in stream.uuids
 
     def ended(self, key: TaskKey) -> bool:
-        """Whether the task's terminal update was taken and waits to be acknowledged."""
+        """Return whether the task has an unacknowledged terminal update."""
         stream = self._streams.get(key)
         return stream is not None and is_terminal(stream.latest)
 
@@ -109,14 +107,14 @@ class UpdateStreams:
         return stream.queue[0] if stream is not None and stream.queue else None
 
     def waiting(self, key: TaskKey) -> int:
-        """How many updates of the task are not acknowledged."""
+        """Return the number of unacknowledged updates for the task."""
         stream = self._streams.get(key)
         return len(stream.queue) if stream is not None else 0
 
     def add(
         self, key: TaskKey, status: pb.TaskStatus, latest: pb.TaskState.ValueType, now: Now
     ) -> None:
-        """Take an update.  `latest` is the task's newest state, which goes with it."""
+        """Checkpoint and queue an update. `latest` is the task's current state."""
         stream = self._streams.get(key)
         if stream is None:
             stream = self._streams[key] = Stream()
@@ -139,8 +137,7 @@ class UpdateStreams:
         waiting: list[tuple[int, pb.TaskStatus]],
         latest: pb.TaskState.ValueType,
     ) -> None:
-        """A stream of an earlier run of the agent: numbers and uuids of the updates that
-        were acknowledged, and the others, oldest first."""
+        """Rebuild a stream from its acknowledged uuids and pending updates, both oldest first."""
         stream = self._streams[key] = Stream(latest=latest, passed=deque(passed))
         stream.uuids.update(uuid for _, uuid in passed)
         stream.next_number = passed[-1][0] + 1 if passed else 0
@@ -172,21 +169,20 @@ class UpdateStreams:
         return Ack.NEXT
 
     def pause(self) -> None:
-        """There is no master to send to."""
+        """Stop sending while disconnected from the master."""
         self._paused = True
 
     def resume(self, now: Now) -> None:
-        """The agent has registered: all heads go out again."""
+        """Resend the head of every stream after registration."""
         self._paused = False
         for key, stream in self._streams.items():
             if stream.queue:
                 self._send_head(key, stream, FIRST_RETRY_S, now.monotonic_s)
 
     def repeat_framework(self, framework_id: str, now: Now) -> None:
-        """Its scheduler has subscribed anew, and may have missed what was sent: all heads
-        go out again, in slices, and their intervals start anew."""
+        """Resend a resubscribed framework's pending updates in batches, resetting their backoff."""
         if self._paused:
-            return  # all go out in `resume`
+            return  # `resume` will send them
         if self._slice_s <= now.monotonic_s - SLICE_S:
             self._slice_s, self._in_slice = now.monotonic_s, 0
         for key, stream in self._streams.items():
@@ -204,8 +200,7 @@ class UpdateStreams:
                 self._timers.set(key, stream.due_s)
 
     def drop_framework(self, framework_id: str) -> list[pb.TaskStatus]:
-        """The framework is gone: nobody will ever acknowledge.  Returns the ends of its
-        tasks, which may not have been told yet."""
+        """Close a removed framework's streams and return their pending terminal updates."""
         ends: list[pb.TaskStatus] = []
         for key in [key for key in self._streams if key[0] == framework_id]:
             stream = self._streams[key]
@@ -215,11 +210,11 @@ class UpdateStreams:
         return ends
 
     def next_s(self) -> float | None:
-        """When `repeat` should be called, on the monotonic clock."""
+        """Return the monotonic time at which to call `repeat`, or None."""
         return None if self._paused else self._timers.next_s()
 
     def repeat(self, now: Now) -> None:
-        """Send the heads again whose time has come."""
+        """Resend the updates that are due, with exponential backoff."""
         if self._paused:
             return
         for due in self._timers.due(now.monotonic_s):
@@ -233,7 +228,7 @@ class UpdateStreams:
         stream.due_s = now_s + interval_s
         self._timers.set(key, stream.due_s)
         call = agent_pb2.Call(type=agent_pb2.Call.UPDATE)
-        # In place: a message given to a constructor is copied once more.
+        # Fill in place, because constructor arguments are copied.
         update = call.update
         update.framework_id.value = key[0]
         update.latest_state = stream.latest

@@ -1,5 +1,4 @@
-"""Which persistent volumes tasks and executors have among their resources, and where they
-see them.  Pure."""
+"""Persistent volume identities and mounts, and the interface to their storage."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ PATH_FIELD: Final = "resources.disk.volume.container_path"
 
 
 class VolumeKey(NamedTuple):
-    """Which of an agent's volumes: there is one of an id for each role."""
+    """The identity of a persistent volume. Ids are unique per role on each agent."""
 
     role: str
     volume_id: str
@@ -24,7 +23,7 @@ class VolumeKey(NamedTuple):
 
 
 class VolumeUse(NamedTuple):
-    """How a container sees a volume."""
+    """A persistent volume with its path and access mode in a container."""
 
     key: VolumeKey
     container_path: str
@@ -32,7 +31,7 @@ class VolumeUse(NamedTuple):
 
 
 def uses_of(resources: Resources) -> list[VolumeUse]:
-    """The volumes among them."""
+    """Return the mounts of the persistent volumes in `resources`."""
     found = []
     for name in resources.scalars:
         volume = reservation_keys.volume_of(name) if reservation_keys.is_volume(name) else None
@@ -47,18 +46,18 @@ def keys_of(resources: Resources) -> set[VolumeKey]:
 
 
 def volumes_in(messages: Iterable[pb.Resource]) -> Resources:
-    """Of the resources of a task or an executor.  Raises InvalidResources."""
+    """Parse the Resource messages that have disk info. Raises InvalidResources."""
     found = [each for each in messages if each.HasField("disk")]
     return Resources.from_proto("resources", found) if found else EMPTY
 
 
 def uses_in(messages: Iterable[pb.Resource]) -> list[VolumeUse]:
-    """As `uses_of`."""
+    """Return the mounts of the persistent volumes in a list of Resource messages."""
     return uses_of(volumes_in(messages))
 
 
 def without_volumes(resources: Resources) -> Resources:
-    """By plain names, what a container has of the machine: what is in a volume is not its."""
+    """Strip persistent volumes and reservations, leaving the quantities to enforce as limits."""
     if not resources.has_reserved:
         return resources
     return resources.only(lambda name: not reservation_keys.is_volume(name)).plain

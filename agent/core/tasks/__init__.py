@@ -1,0 +1,1 @@
+"""Task and executor lifecycle: launch, checks, kills and exits."""

@@ -1,7 +1,7 @@
-"""Checks and health checks: what follows from the outcomes of probes.
+"""Handling of probe results: status updates and kills of unhealthy tasks.
 
-Of command tasks, and of those of the agent's own executor for groups.  Custom executors
-check their tasks themselves (Mesos).
+The agent checks command tasks and default executor tasks. As in Mesos, custom executors check their
+own tasks.
 """
 
 from __future__ import annotations
@@ -17,8 +17,7 @@ from agent.core.tasks.check_schedule import DUE
 from mesos_py.base.clock import Now
 from mesos_py.v1 import types_pb2 as pb
 
-# While so many updates of a task wait for the framework, its checks add no more: what is
-# newest then is told when there is room.
+# With this many unacknowledged updates, only the newest check result is kept for later.
 MAX_WAITING: Final = 8
 
 _REASONS: Final[dict[str, Reason]] = {
@@ -28,7 +27,7 @@ _REASONS: Final[dict[str, Reason]] = {
 
 
 def on_timer(s: AgentState, executor: Executor, timer: str, name: str, now: Now) -> None:
-    """A timer of DUE or LIMIT, of the check of this name."""
+    """Start a probe that is due, or fail one that has timed out."""
     found = check_schedule.task_of(executor, name)
     if found is None:
         return
@@ -37,14 +36,14 @@ def on_timer(s: AgentState, executor: Executor, timer: str, name: str, now: Now)
         check_schedule.probe(s, task, check, now)
     else:
         s.effects.append(StopProbe(executor.container_id, name))
-        text = f"no answer within {check.plan.timeout_s:g} s"
+        text = f"timed out after {check.plan.timeout_s:g} s"
         _take(s, task, check, Outcome(False, None, text), now)
 
 
 def probe_ended(
     s: AgentState, container_id: str, name: str, number: int, outcome: Outcome, now: Now
 ) -> None:
-    """What a probe has found, unless it was stopped before."""
+    """Handle a probe's result, ignoring it if the probe was already stopped."""
     executor = s.containers.get(container_id)
     found = check_schedule.task_of(executor, name) if executor is not None else None
     if found is not None:
@@ -56,7 +55,7 @@ def probe_ended(
 
 
 def look_anew(s: AgentState, late_s: float, now: Now) -> None:
-    """The agent stood still: what was in flight meanwhile says nothing of the tasks."""
+    """Restart running probes and extend grace periods after the agent stalled for `late_s`."""
     for executor in s.containers.values():
         for task in executor.tasks.values():
             for check in task.checks:
@@ -69,7 +68,7 @@ def look_anew(s: AgentState, late_s: float, now: Now) -> None:
 
 
 def acknowledged(s: AgentState, key: TaskKey, now: Now) -> None:
-    """The framework has taken an update: there may be room for what was not told."""
+    """Retry a deferred check result, now that an update has been acknowledged."""
     task = s.tasks.get(key)
     if task is None or not task.untold or key[1] not in task.executor.tasks:
         return
@@ -114,7 +113,7 @@ def _judge(
 
 
 def _tell(s: AgentState, task: Task, kind: str, text: str, now: Now) -> None:
-    """An update with what all checks say now; later, if too many wait already."""
+    """Send an update with the current check results, or defer it if too many are pending."""
     if s.updates.waiting(task.key) >= MAX_WAITING:
         task.untold = (kind, text)
         return

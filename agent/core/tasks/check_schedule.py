@@ -1,9 +1,9 @@
-"""The checks of tasks: which there are, and when each is tried.
+"""Creation of a task's checks and scheduling of their probes.
 
-    running -> (delay) -> probe -> outcome -> (interval) -> probe -> ...
+    running -> (delay) -> probe -> result -> (interval) -> probe -> ...
 
-Each check has at most one probe in flight, and its time-out is a timer here: it ends
-whatever becomes of the probe.
+Each check has at most one probe in flight. The timeout is a core timer, so it fires even if the
+probe hangs.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from mesos_py.base.clock import Now
 from mesos_py.model.check_specs import check_plan, health_plan
 from mesos_py.v1 import types_pb2 as pb
 
-# The kinds of timers: a probe is due; a probe has had its time.
+# Timer kinds for the start of a probe and for its timeout.
 DUE: Final = {f"{HEALTH} due": HEALTH, f"{CHECK} due": CHECK}
 LIMIT: Final = {f"{HEALTH} limit": HEALTH, f"{CHECK} limit": CHECK}
 
 
 def require_checks(info: pb.TaskInfo) -> None:
-    """Raises InvalidValue for what is wrong with the checks that a task asks for."""
+    """Raise InvalidValue if the task's check or health check is invalid."""
     _of(info, "")
 
 
 def of(task: Task) -> tuple[Check, ...]:
-    """Those of a task that the agent checks.  Raises InvalidValue for what is wrong."""
+    """Create the state for a task's checks. Raises InvalidValue."""
     return _of(task.info, _suffix(task))
 
 
@@ -45,15 +45,15 @@ def _of(info: pb.TaskInfo, suffix: str) -> tuple[Check, ...]:
 
 
 def _suffix(task: Task) -> str:
-    """What tells its checks from those of other tasks in its container."""
+    """Return a suffix that makes the task's check names unique within its container."""
     if not task.executor.custom:
         return ""
-    # By it a probe of the agent's earlier run is known, too; an id may have any length.
+    # A hash has a fixed length and is stable across agent restarts.
     return f"-{hashlib.sha256(task.key[1].encode()).hexdigest()[:16]}"
 
 
 def task_of(executor: Executor, name: str) -> tuple[Task, Check] | None:
-    """Whose check has this name; None: it has ended."""
+    """Find the named check and its task. Return None if the task has ended."""
     for task in executor.tasks.values():
         for check in task.checks:
             if check.name == name:
@@ -62,7 +62,7 @@ def task_of(executor: Executor, name: str) -> tuple[Task, Check] | None:
 
 
 def start(s: AgentState, task: Task, now: Now) -> None:
-    """Its command runs, or is found running after a restart of the agent."""
+    """Schedule the first probes of a task that has started or been recovered."""
     if task.executor.ending or task.kill is not None or task.cause is not None:
         return
     if task.ends_with_group:
@@ -74,12 +74,12 @@ def start(s: AgentState, task: Task, now: Now) -> None:
 
 
 def pause(s: AgentState, task: Task, check: Check, pause_s: float, now: Now) -> None:
-    """Nothing is in flight; the next probe comes then."""
+    """Schedule the next probe in `pause_s` seconds."""
     s.timers.set(_due(task, check), now.monotonic_s + pause_s)
 
 
 def probe(s: AgentState, task: Task, check: Check, now: Now) -> None:
-    """It is due."""
+    """Start a probe and its timeout."""
     check.number += 1
     check.in_flight = True
     plan, container_id = check.plan, task.executor.container_id
@@ -89,7 +89,7 @@ def probe(s: AgentState, task: Task, check: Check, now: Now) -> None:
 
 
 def landed(s: AgentState, task: Task, check: Check) -> None:
-    """What was in flight has ended, or is not waited for any more."""
+    """Mark the current probe as finished and cancel its timeout."""
     check.in_flight = False
     s.timers.cancel(_limit(task, check))
 

@@ -1,7 +1,6 @@
-"""Command tasks: the agent itself is their executor, no process of ours stands between.
+"""Command tasks, which the agent runs directly without an executor process.
 
-A client of the API must not notice, so what an executor would report has the source
-of one.
+For Mesos compatibility, updates that an executor would send still use SOURCE_EXECUTOR.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ AGENT = pb.TaskStatus.SOURCE_AGENT
 
 
 def started(s: AgentState, executor: Executor, now: Now) -> None:
-    """Its process exists."""
+    """Report TASK_RUNNING and start the max_completion_time timer."""
     for task in list(executor.tasks.values()):
         s.report(task, pb.TASK_RUNNING, now)
         if executor.killed:
@@ -28,7 +27,7 @@ def started(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> None:
-    """Ask the whole process group to end, and make it at the end of the grace."""
+    """Send SIGTERM to the task's processes, then SIGKILL after the grace period."""
     executor = task.executor
     grace_s = s.settings.kill_grace_s
     if policy is not None and policy.HasField("grace_period"):
@@ -39,7 +38,7 @@ def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> N
 
 
 def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
-    """The agent or the framework ends: like a kill, with the grace of a shutdown."""
+    """Kill the task for an agent or framework shutdown, with the shutdown grace period."""
     _end(s, executor, shutdown_grace_s(s, executor), now)
 
 
@@ -71,7 +70,7 @@ def _report_killing(s: AgentState, task: Task, now: Now) -> None:
 
 
 def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
-    """max_completion_time is over: no grace (Mesos).  A kill that came before stands."""
+    """Kill a task immediately at its max_completion_time, unless it is already being killed."""
     if executor.killed:
         return
     for task in executor.tasks.values():
@@ -80,7 +79,7 @@ def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
-    """Its process could not be started."""
+    """Send the terminal update for a task whose process could not be started."""
     for task in list(executor.tasks.values()):
         if executor.killed:
             reason = pb.TaskStatus.REASON_TASK_KILLED_DURING_LAUNCH
@@ -92,7 +91,7 @@ def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
 
 
 def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
-    """All its processes are gone."""
+    """Send the terminal update for a task whose processes have all exited."""
     for task in list(executor.tasks.values()):
         if executor.cause is not None:
             s.report_cause(task, executor.cause, now, exit)

@@ -1,4 +1,4 @@
-"""What is heard of containers: started, could not be started, over a limit, ended."""
+"""Handlers for container starts, launch failures, limitations and exits."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def failed(s: AgentState, container_id: str, message: str, now: Now) -> None:
 
 
 def ended(s: AgentState, container_id: str, exit: Exit, now: Now) -> None:
-    """Nothing of the container runs any more: not before may its resources be free."""
+    """Handle the exit of a container's last process. Only now can its resources be freed."""
     executor = s.containers.get(container_id)
     if executor is None:
         s.drop("unknown container ended", container=container_id)
@@ -65,8 +65,10 @@ def ended(s: AgentState, container_id: str, exit: Exit, now: Now) -> None:
 
 
 def unwanted(s: AgentState, container_id: str, signal: Signal, now: Now) -> None:
-    """An operator has it ended, as if it had by itself: by KILL at once, by TERM with the grace
-    of a shutdown.  Nobody has its tasks killed: they end as it does."""
+    """Kill a container for an operator: immediately for KILL, with a grace period for TERM.
+
+    Its tasks are not marked as killed, so their final state follows from the exit status.
+    """
     executor = s.containers.get(container_id)
     if executor is None:
         s.drop("unknown container is unwanted", container=container_id)
@@ -88,7 +90,7 @@ def over_limit(
     limitation: pb.TaskResourceLimitation,
     now: Now,
 ) -> None:
-    """An isolator found that the container took more than it was given."""
+    """Kill a container that exceeded a resource limit, failing its tasks."""
     executor = s.containers.get(container_id)
     if executor is None or executor.killed or executor.cause is not None:
         s.drop("limit of a container that ends anyway", container=container_id)
@@ -105,8 +107,7 @@ def hurt(
     limitation: pb.TaskResourceLimitation,
     now: Now,
 ) -> None:
-    """A part of the container was ended for a limit, and the rest goes on: its tasks are
-    told by an update that changes no state."""
+    """Report a non-fatal limitation to the container's tasks in a TASK_RUNNING update."""
     executor = s.containers.get(container_id)
     if executor is None:
         s.drop("limit of an unknown container", container=container_id)
@@ -126,7 +127,7 @@ def hurt(
 
 
 def say_if_stopped(s: AgentState) -> None:
-    """The agent is to stop, and its last container is gone."""
+    """Emit the pending stop effect if the last container has exited."""
     if s.stop is not None and not s.stopped and not s.containers:
         s.stopped = True
         s.effects.append(s.stop)

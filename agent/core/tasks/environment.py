@@ -1,4 +1,4 @@
-"""The environment of tasks and executors: what Mesos sets, and nothing of the agent's own."""
+"""Environment variables of tasks and executors. The agent's own environment is not inherited."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from mesos_py.resources import Resources, ranges
 from mesos_py.v1 import types_pb2 as pb
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# Ours: by it the processes of a container are known again, whatever they became.
+# mesos-py extension that identifies a container's processes even if they daemonize.
 CONTAINER_ID = "MESOS_CONTAINER_ID"
-# A variable of its own (PORT0, PORT1, ...) is there for so many ports.
+# Maximum number of PORT0, PORT1, ... variables.
 NUMBERED_PORTS = 100
-# A list of more ports than that has ranges in it: the kernel takes 128 KB a variable.
+# Longer port lists use ranges, because the kernel limits a variable to 128 KB.
 LISTED_PORTS = 1000
-# Ours: where others can read what is in the sandbox, also after the end.
+# mesos-py extension: the sandbox's URL, which stays valid after the task ends.
 FILES_URL = "MESOS_PY_FILES_URL"
 
 _DURATION_UNITS = (
@@ -36,8 +36,11 @@ _DURATION_UNITS = (
 
 
 def duration_text(seconds: float) -> str:
-    """As Mesos writes durations: in the largest unit that is reached ("5secs"), or in the
-    one below it if only that is whole ("90secs"), or else as a fraction ("1.0000001secs")."""
+    """Format a duration as Mesos does.
+
+    Use the largest unit reached ("5secs"), the next smaller one if only that gives an integer
+    ("90secs"), or else a fraction ("1.0000001secs").
+    """
     nanoseconds = round(seconds * 1e9)
     for place, (unit, size) in enumerate(_DURATION_UNITS):
         if nanoseconds >= size:
@@ -49,7 +52,7 @@ def duration_text(seconds: float) -> str:
 
 
 def for_command(state: AgentState, executor: Executor, task: pb.TaskInfo) -> dict[str, str]:
-    """What the agent sets for the process of a command task."""
+    """Return the variables that the agent sets for a command task."""
     return {
         **common(state, executor),
         **of_ports(task.resources),
@@ -61,7 +64,7 @@ def for_command(state: AgentState, executor: Executor, task: pb.TaskInfo) -> dic
 def for_executor(
     state: AgentState, executor: Executor, info: pb.ExecutorInfo, first: pb.TaskInfo
 ) -> dict[str, str]:
-    """What the agent sets for a custom executor."""
+    """Return the variables that the agent sets for a custom executor."""
     timeout_s = state.settings.recovery_timeout_s
     checkpoint = executor.framework.info.checkpoint and timeout_s > 0
     return {
@@ -71,14 +74,14 @@ def for_executor(
         **_agent(state.settings),
         "MESOS_ALLOCATION_ROLE": role_of(first, executor.framework),
         "MESOS_CHECKPOINT": "1" if checkpoint else "0",
-        # Of command tasks, which have no executor here: Mesos sets it for all.
+        # Unused here, but Mesos sets it for every executor.
         "MESOS_HTTP_COMMAND_EXECUTOR": "0",
         "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD": duration_text(shutdown_grace_s(state, info)),
     }
 
 
 def _waiting(timeout_s: float) -> dict[str, str]:
-    """How an executor waits for an agent that has gone."""
+    """Return the variables that control how an executor reconnects to a restarted agent."""
     return {
         "MESOS_RECOVERY_TIMEOUT": duration_text(timeout_s),
         "MESOS_SUBSCRIPTION_BACKOFF_MAX": duration_text(BACKOFF_MAX_S),
@@ -86,20 +89,20 @@ def _waiting(timeout_s: float) -> dict[str, str]:
 
 
 def _agent(settings: Settings) -> dict[str, str]:
-    """Where the agent is: our SDK looks for the first, executors of Mesos for the others."""
+    """Return the agent's endpoints: gRPC for the mesos-py SDK and HTTP for Mesos executors."""
     found = {ENDPOINT: settings.executor_endpoint}
     if settings.http_endpoint:
         found["MESOS_AGENT_ENDPOINT"] = settings.http_endpoint
         found["MESOS_SLAVE_PID"] = f"slave(1)@{settings.http_endpoint}"
-        # An executor's own libprocess must take a port of its own.
+        # The executor's libprocess must pick its own port.
         found["LIBPROCESS_PORT"] = "0"
     return found
 
 
 def of_ports(resources: Iterable[pb.Resource]) -> dict[str, str]:
-    """Which ports are the task's own: MESOS_PORTS=31000,31001, PORTS, PORT, PORT0, PORT1.
+    """Return MESOS_PORTS, PORTS, PORT and PORT0, PORT1, ... for the allocated ports.
 
-    They are the machine's ports, also for a task with a network of its own.
+    These are host ports, even if the task has its own network.
     """
     given = Resources.from_proto("resources", resources).plain.ranges.get("ports")
     if not given:
@@ -114,19 +117,19 @@ def of_ports(resources: Iterable[pb.Resource]) -> dict[str, str]:
 
 
 def of_command(command: pb.CommandInfo) -> dict[str, str]:
-    """The variables that the framework gave.
+    """Return the variables that the framework set on the command.
 
-    Raises InvalidValue for a name that cannot be one and a secret that is elsewhere.
+    Raises InvalidValue for an invalid name or value, or for a secret reference.
     """
     variables: dict[str, str] = {}
     for variable in command.environment.variables:
         name = variable.name
         if not name or "=" in name or "\0" in name:
-            raise InvalidValue("environment", name, "is no name for a variable")
+            raise InvalidValue("environment", name, "is not a valid variable name")
         value = variable.value
         if variable.type == pb.Environment.Variable.SECRET:
             if variable.secret.type != pb.Secret.VALUE:
-                raise InvalidValue("environment", name, "this agent resolves no secret references")
+                raise InvalidValue("environment", name, "secret references are not supported")
             value = variable.secret.value.data.decode("utf-8", "replace")
         if "\0" in value:
             raise InvalidValue("environment", name, "has a null character in its value")
@@ -135,14 +138,14 @@ def of_command(command: pb.CommandInfo) -> dict[str, str]:
 
 
 def shutdown_grace_s(state: AgentState, info: pb.ExecutorInfo) -> float:
-    """How long the executor has from SHUTDOWN to its end."""
+    """Return the seconds that an executor has between SHUTDOWN and SIGKILL."""
     if info.HasField("shutdown_grace_period"):
         return max(0.0, info.shutdown_grace_period.nanoseconds / 1e9)
     return state.settings.executor_shutdown_grace_s
 
 
 def common(state: AgentState, executor: Executor) -> dict[str, str]:
-    """What every process in the container of a task or an executor is told."""
+    """Return the variables that are set for both tasks and executors."""
     directory = "/".join((state.settings.work_dir, *executor.sandbox))
     served = {}
     if state.settings.files_url:

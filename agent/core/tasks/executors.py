@@ -1,4 +1,4 @@
-"""Custom executors: processes of a framework's own that connect back to the agent."""
+"""Lifecycle of executor processes, which subscribe to the agent and run tasks for it."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from mesos_py.v1 import types_pb2 as pb
 
 Event = executor_pb2.Event
 
-# What an executor may say of a task: STAGING, UNREACHABLE and UNKNOWN are others' words.
+# States that executors may report. STAGING, UNREACHABLE and UNKNOWN are not among them.
 REPORTABLE = TERMINAL | {pb.TASK_STARTING, pb.TASK_RUNNING, pb.TASK_KILLING}
 _AT_ONCE = pb.KillPolicy(grace_period=pb.DurationInfo(nanoseconds=0))
 
 
 class Standing(enum.Enum):
-    """What the agent knows of the one who speaks as an executor; the texts are Mesos'."""
+    """Subscription status of a calling executor. The values are Mesos error messages."""
 
     SUBSCRIBED = ""
     # It has not subscribed since this agent was started.
@@ -34,7 +34,7 @@ class Standing(enum.Enum):
 
 
 def standing(s: AgentState, key: ExecutorKey) -> Standing:
-    """Commands have no executor that could speak: UNKNOWN."""
+    """Return an executor's subscription status. Command tasks count as UNKNOWN."""
     executor = s.executors.get(key)
     if executor is not None and executor.custom:
         return Standing.SUBSCRIBED if executor.welcomed else Standing.SILENT
@@ -45,7 +45,7 @@ def standing(s: AgentState, key: ExecutorKey) -> Standing:
 def subscribe(
     s: AgentState, key: ExecutorKey, call: executor_pb2.Call.Subscribe, now: Now
 ) -> str | None:
-    """The executor is there, for the first time or again.  Returns why it is refused."""
+    """Handle a first or repeated SUBSCRIBE. Return the rejection reason, if any."""
     executor = s.executors.get(key)
     if executor is None or executor.info is None:
         return f"no executor {key[1]!r} of framework {key[0]!r} is expected here"
@@ -74,7 +74,7 @@ def subscribe(
     missing = [
         task
         for task in executor.tasks.values()
-        # Sent but never heard of: the LAUNCH was lost with the old stream.
+        # If the executor does not know a delivered task, its LAUNCH was lost.
         if not task.delivered or (task.status is None and task.key[1] not in held)
     ]
     deliver(s, executor, missing, now)
@@ -88,15 +88,14 @@ def subscribe(
 
 
 def started(s: AgentState, executor: Executor, now: Now) -> None:
-    """Its process exists: from now on it has time to connect.  What was fetched for it
-    before took none of that."""
+    """Start the registration timeout now that the process exists, so fetching does not count."""
     if not executor.subscribed and not executor.ending:
         at_s = now.monotonic_s + s.settings.executor_registration_timeout_s
         s.timers.set(("registration", executor.container_id), at_s)
 
 
 def deliver(s: AgentState, executor: Executor, tasks: list[Task], now: Now) -> None:
-    """Hand tasks to the executor, in order; those of a group together."""
+    """Send tasks to the executor in order, with each task group in one event."""
     if not tasks:
         return
     s.effects.append(_limits(executor))
@@ -111,7 +110,7 @@ def deliver(s: AgentState, executor: Executor, tasks: list[Task], now: Now) -> N
 
 def _hand_over(s: AgentState, executor: Executor, together: list[Task]) -> None:
     event = _launch(together)
-    # Our own executor makes the links itself: it knows its tasks' users.
+    # The default executor creates the links itself, because it knows each task's user.
     holders = [] if executor.default else together
     uses = [use for task in holders for use in uses_in(task.info.resources)]
     if uses:
@@ -122,7 +121,7 @@ def _hand_over(s: AgentState, executor: Executor, together: list[Task]) -> None:
 
 
 def not_handed_over(s: AgentState, key: ExecutorKey, task_id: str, why: str, now: Now) -> None:
-    """A task that the executor was not sent, since its volumes cannot be shown."""
+    """Fail a task that was not sent to its executor because its volumes could not be linked."""
     executor = s.executors.get(key)
     task = executor.tasks.get(task_id) if executor is not None else None
     if executor is None or task is None:
@@ -139,10 +138,10 @@ def _limits(executor: Executor) -> UpdateContainer:
 
 
 def _by_group(tasks: list[Task]) -> Iterable[list[Task]]:
-    """As their LAUNCHes go out.  After a restart the tasks of a group may lie apart."""
+    """Partition tasks by launch event. Group members may not be adjacent after a restart."""
     found: dict[str, list[Task]] = {}
     for task in tasks:
-        # No group's name has a slash in it.
+        # Group ids never contain a slash.
         found.setdefault(task.group or f"/{task.key[1]}", []).append(task)
     return found.values()
 
@@ -155,7 +154,7 @@ def _launch(together: list[Task]) -> executor_pb2.Event:
 
 
 def update(s: AgentState, key: ExecutorKey, status: pb.TaskStatus, now: Now) -> str | None:
-    """A status update; acknowledged once the agent holds it.  Returns why it is refused."""
+    """Queue and acknowledge an executor's status update. Return the rejection reason, if any."""
     executor = s.executors.get(key)
     if executor is None or executor.info is None:
         return f"executor {key[1]!r} has ended"
@@ -165,7 +164,7 @@ def update(s: AgentState, key: ExecutorKey, status: pb.TaskStatus, now: Now) -> 
         return f"update of task {status.task_id.value!r}: {wrong}"
     task_key = (key[0], status.task_id.value)
     task = executor.tasks.get(task_key[1])
-    # Made beforehand: what is taken may lose its uuid.
+    # Build this first, because handling the status may clear its uuid.
     acknowledged = Event.Acknowledged(task_id=status.task_id, uuid=status.uuid)
     if s.updates.has(task_key, status.uuid):
         s.drop("update came twice", framework=key[0], task=task_key[1])
@@ -181,8 +180,10 @@ def update(s: AgentState, key: ExecutorKey, status: pb.TaskStatus, now: Now) -> 
 
 
 def _end_if_done(s: AgentState, executor: Executor, now: Now) -> None:
-    """Our own executor ends with its last task.  That is decided here, so that it cannot
-    end at the moment at which it is given another group."""
+    """Shut down the default executor after its last task.
+
+    The agent decides this, so that the exit cannot race with the delivery of a new group.
+    """
     if executor.default and not executor.tasks:
         shut_down(s, executor, now)
 
@@ -224,7 +225,7 @@ def _take(s: AgentState, task: Task, status: pb.TaskStatus, now: Now) -> None:
     elif status.state == pb.TASK_KILLING:
         s.stop_checks(task)
     elif executor.default and status.state in (pb.TASK_FAILED, pb.TASK_KILLED):
-        # It takes the others of its group with it, which end for that and nothing else.
+        # The rest of the group will be killed, so their checks must not fail them as well.
         for other in _group_of(task):
             s.stop_checks(other)
             other.ends_with_group = True
@@ -232,10 +233,10 @@ def _take(s: AgentState, task: Task, status: pb.TaskStatus, now: Now) -> None:
 
 
 def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> None:
-    """Pass the kill on; a task that the executor was never sent ends here, with its group."""
+    """Forward a kill to the executor. An undelivered task and its group are killed directly."""
     executor = task.executor
     if task.key[1] not in executor.tasks:
-        return  # it was ended with its group
+        return  # already killed with its group
     if not task.delivered:
         for each in _group_of(task):
             executor.resources = executor.resources - each.resources
@@ -248,7 +249,7 @@ def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> N
                 message="Killed before it was given to its executor",
             )
         if not executor.tasks and (executor.default or not executor.subscribed):
-            # It was started for this task alone.
+            # The executor was started only for this task.
             shut_down(s, executor, now)
         return
     task.kill = policy if policy is not None else task.info.kill_policy
@@ -272,8 +273,10 @@ def _send_kill(s: AgentState, task: Task, policy: pb.KillPolicy) -> None:
 
 
 def overdue(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
-    """The task has run for as long as it may: no grace (as for commands).  A kill that came
-    before stands.  Neither is waited for without end."""
+    """Kill a task immediately at its max_completion_time, unless it is already being killed.
+
+    In both cases, set a deadline for the executor to end the task.
+    """
     task = executor.tasks.get(task_id)
     if task is None or executor.ending:
         return
@@ -281,7 +284,7 @@ def overdue(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
     if task.kill is not None:
         grace_s = max(grace_s, task.kill.grace_period.nanoseconds / 1e9)
     else:
-        # Not in the checkpoint: the next start of the agent comes to the same result.
+        # Not checkpointed, because a restarted agent reaches the same result.
         task.cause = completion_deadline.cause(task.info)
         s.stop_checks(task)
         if executor.connected:
@@ -291,20 +294,19 @@ def overdue(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
 
 
 def outlived(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
-    """The executor has not ended a task that was out of time: it ends itself, with all it
-    has, since nothing less is sure to end the task."""
+    """Kill an executor that failed to end an overdue task, as the only sure way to stop it."""
     if task_id not in executor.tasks or executor.ending:
         return
     executor.cause = Cause(
         pb.TASK_FAILED,
         pb.TaskStatus.REASON_EXECUTOR_TERMINATED,
-        f"Executor did not end task {task_id!r}, whose time was over",
+        f"Executor did not end task {task_id!r} after its max_completion_time",
     )
     s.end(executor, 0.0, now)
 
 
 def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
-    """Tell it to end, and see to it at the end of the grace."""
+    """Ask the executor to shut down, and kill it after the grace period."""
     if executor.info is None or executor.ending:
         return
     s.timers.cancel(("registration", executor.container_id))
@@ -314,7 +316,7 @@ def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def message(s: AgentState, key: ExecutorKey, data: bytes) -> None:
-    """A framework's message, delivered at most once."""
+    """Forward a framework message to the executor, or drop it if that is not connected."""
     executor = s.executors.get(key)
     if executor is None or not executor.connected:
         s.tally.messages_dropped += 1
@@ -325,7 +327,7 @@ def message(s: AgentState, key: ExecutorKey, data: bytes) -> None:
 
 
 def disconnected(s: AgentState, key: ExecutorKey, now: Now) -> None:
-    """Its stream is gone.  If it lives it may come back, within the same time as at first."""
+    """Mark the executor as disconnected and give it the registration timeout to reconnect."""
     executor = s.executors.get(key)
     if executor is None or not executor.connected:
         return
@@ -336,7 +338,7 @@ def disconnected(s: AgentState, key: ExecutorKey, now: Now) -> None:
 
 
 def wait_anew(s: AgentState, now: Now) -> None:
-    """The agent could not listen for a while: nobody was silent in that time."""
+    """Restart the registration timeouts, because the agent was unable to receive calls."""
     at_s = now.monotonic_s + s.settings.executor_registration_timeout_s
     for container_id in s.containers:
         key = ("registration", container_id)
@@ -345,13 +347,13 @@ def wait_anew(s: AgentState, now: Now) -> None:
 
 
 def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
-    """It did not connect in time."""
+    """Kill an executor that did not register or re-register in time."""
     timeout_s = s.settings.executor_registration_timeout_s
     if executor.subscribed:
         executor.cause = Cause(
             executor.framework.lost_or(pb.TASK_GONE),
             pb.TaskStatus.REASON_EXECUTOR_REREGISTRATION_TIMEOUT,
-            f"Executor did not come back within {timeout_s:g} s",
+            f"Executor did not re-register within {timeout_s:g} s",
         )
     else:
         executor.cause = Cause(
@@ -363,14 +365,14 @@ def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
 
 
 def failed(s: AgentState, executor: Executor, why: str, now: Now) -> None:
-    """Its process could not be started."""
+    """Fail the tasks of an executor that could not be started, and notify the master."""
     reason = pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
     _end_tasks(s, executor, Cause(pb.TASK_FAILED, reason, why), now)
     exited(s, executor.key, Exit(None, why))
 
 
 def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
-    """All its processes are gone: so are the tasks that it had."""
+    """Terminate the remaining tasks of an exited executor, and notify the master."""
     reason = pb.TaskStatus.REASON_EXECUTOR_TERMINATED
     cause = executor.cause or Cause(pb.TASK_FAILED, reason, exit.text("Executor"))
     _end_tasks(s, executor, cause, now)
@@ -383,7 +385,7 @@ def _end_tasks(s: AgentState, executor: Executor, cause: Cause, now: Now) -> Non
 
 
 def exited(s: AgentState, key: ExecutorKey, exit: Exit) -> None:
-    """Nothing of the executor runs, or ever will: the master may give its resources away."""
+    """Send EXECUTOR_EXITED, so that the master releases the executor's resources."""
     report = agent_pb2.Call.ExecutorExited(
         framework_id=pb.FrameworkID(value=key[0]),
         executor_id=pb.ExecutorID(value=key[1]),

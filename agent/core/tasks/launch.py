@@ -1,4 +1,4 @@
-"""RUN_TASKS: what the master ordered is checked once more, then started."""
+"""Validation and launch of the tasks in a RUN_TASKS event."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SHELL = "/bin/sh"
 
 
 class _Refused(Exception):
-    """The task is not started.  Without a state it is DROPPED, or LOST."""
+    """A task launch was rejected. Without a `state`, it is reported as DROPPED or LOST."""
 
     def __init__(self, reason: Reason, message: str, state: State | None = None) -> None:
         super().__init__(message)
@@ -33,14 +33,13 @@ class _Refused(Exception):
 
 
 def run_tasks(s: AgentState, order: agent_pb2.Event.RunTasks, now: Now) -> None:
-    """Start each task of the order, in its order; one bad task does not stop the others,
-    unless they are a group."""
+    """Launch the tasks in order. An invalid task affects the others only if they form a group."""
     framework = s.framework(order.framework_info)
     if order.group:
         _run_group(s, framework, order, now)
     for info in () if order.group else order.tasks:
         key = (framework.framework_id, info.task_id.value)
-        # The same order may come twice, and a task must not run twice.
+        # The event may be a duplicate, and a task must not run twice.
         if key in s.tasks or key in s.updates:
             s.drop("task is here already", framework=key[0], task=key[1])
             continue
@@ -57,7 +56,7 @@ def run_tasks(s: AgentState, order: agent_pb2.Event.RunTasks, now: Now) -> None:
             )
     for executor_id in order.new_executors:
         if (framework.framework_id, executor_id.value) not in s.executors:
-            # The master has charged it, and would for ever.
+            # Otherwise the master would never release the executor's resources.
             executors.exited(s, (framework.framework_id, executor_id.value), Exit(None))
 
 
@@ -84,8 +83,7 @@ def _require_welcome(s: AgentState) -> None:
 
 
 def _require_volumes(s: AgentState, info: pb.TaskInfo) -> None:
-    """The master takes an operation to be done before the agent's word, which may be that it
-    was not."""
+    """Reject a task whose volumes are unavailable, as after an operation that failed here."""
     if not volumes.asked(info):
         return
     unknown = volumes.unknown(s, [info, info.executor])
@@ -96,7 +94,7 @@ def _require_volumes(s: AgentState, info: pb.TaskInfo) -> None:
 
 def _refuse_unsupported(s: AgentState, info: pb.TaskInfo) -> None:
     if info.limits:
-        # Mesos gives this very reason (docs/task-state-reasons.md).
+        # Mesos uses the same reason in this case.
         raise _Refused(
             pb.TaskStatus.REASON_GC_ERROR, "resource limits need isolators that enforce them"
         )
@@ -140,7 +138,7 @@ def _run_in_executor(
     executor_id = check_id("executor.executor_id", info.executor.executor_id.value)
     _require_volumes(s, info)
     if not info.executor.HasField("framework_id"):
-        # As Mesos has it, for the executor to read.
+        # As in Mesos, executors can rely on this field.
         info.executor.framework_id.value = key[0]
     executor = _running(s, (key[0], executor_id), info.executor)
     resources = Resources.from_proto("resources", info.resources)
@@ -155,14 +153,14 @@ def _run_in_executor(
 
 
 def _running(s: AgentState, key: ExecutorKey, info: pb.ExecutorInfo) -> Executor | None:
-    """The executor that takes the tasks; None: it has to be started."""
+    """Return the running executor that can take the tasks, or None if one must be started."""
     executor = s.executors.get(key)
     if executor is None:
         return None
     if executor.info is None:
         raise _Refused(
             pb.TaskStatus.REASON_TASK_INVALID,
-            f"the executor id {key[1]!r} is that of a running command task",
+            f"the executor id {key[1]!r} is used by a running command task",
         )
     if executor.ending:
         raise _Refused(
@@ -176,14 +174,14 @@ def _running(s: AgentState, key: ExecutorKey, info: pb.ExecutorInfo) -> Executor
 def _start_executor(
     s: AgentState, framework: Framework, executor_id: str, firsts: Sequence[pb.TaskInfo]
 ) -> Executor:
-    """`firsts`: the tasks that it is started for, all of which its container has room for."""
+    """Launch an executor in a container sized for it and its initial tasks, `firsts`."""
     first = firsts[0]
     info = pb.ExecutorInfo()
     info.CopyFrom(first.executor)
     info.framework_id.value = framework.framework_id
     executor = _executor(s, framework, executor_id, info)
     if not executor.default and not info.HasField("command"):
-        raise InvalidValue("executor.command", executor_id, "must be there")
+        raise InvalidValue("executor.command", executor_id, "is required")
     given = environment.of_command(info.command)
     executor.resources = Resources.from_proto("executor.resources", info.resources)
     holders: list[pb.TaskInfo | pb.ExecutorInfo] = [info, *firsts]
@@ -206,17 +204,17 @@ def _start_executor(
 def _run_group(
     s: AgentState, framework: Framework, order: agent_pb2.Event.RunTasks, now: Now
 ) -> None:
-    """All tasks of the order, or none: what is wrong with one is said of each."""
+    """Launch a task group atomically. If one task is rejected, all get the same update."""
     keys = [(framework.framework_id, info.task_id.value) for info in order.tasks]
     missing = [key for key in keys if key not in s.tasks and key not in s.updates]
     for key in keys:
         if key not in missing:
             s.drop("task is here already", framework=key[0], task=key[1])
     if not missing:
-        return  # the same order has come twice
+        return  # duplicate event
     try:
         if len(missing) < len(keys):
-            text = "another task of its group is here already"
+            text = "another task of its group is already on this agent"
             raise _Refused(pb.TaskStatus.REASON_TASK_INVALID, text)
         _start_group(s, framework, order, now)
     except MesosPyError as error:
@@ -237,7 +235,7 @@ def _refuse_group(
 def _start_group(
     s: AgentState, framework: Framework, order: agent_pb2.Event.RunTasks, now: Now
 ) -> None:
-    """Nothing is changed before all that can be refused was looked at."""
+    """Validate the whole group before changing any state, then launch it."""
     _require_welcome(s)
     check_id("framework_id", framework.framework_id)
     infos = list(order.tasks)
@@ -258,7 +256,7 @@ def _start_group(
     executor = _running(s, (framework.framework_id, executor_id), described)
     if executor is None:
         if executor_id not in {each.value for each in order.new_executors}:
-            # It ended when the master did not know that yet: what it had is free there.
+            # The executor exited while the launch was in flight, and its resources were freed.
             text = f"executor {executor_id!r} has ended"
             raise _Refused(pb.TaskStatus.REASON_EXECUTOR_TERMINATED, text)
         executor = _start_executor(s, framework, executor_id, infos)
@@ -281,12 +279,14 @@ def _start_group(
 def _refuse_volumes(executor: Executor, infos: Sequence[pb.TaskInfo]) -> None:
     for info in infos:
         if info.container.volumes or uses_in(info.resources):
-            text = f"executor {executor.key[1]!r} is of an agent before an upgrade, and shows no"
-            text += f" volumes (asked by task {info.task_id.value!r}): another executor does"
+            text = (
+                f"executor {executor.key[1]!r} was started before an upgrade and does not support"
+            )
+            text += f" volumes (requested by task {info.task_id.value!r}): use a new executor"
             raise _Refused(pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED, text, state=pb.TASK_FAILED)
 
 
-# ---- What both need -----------------------------------------------------------------
+# --- Helpers -------------------------------------------------------------------------------------
 
 
 def _executor(
@@ -316,7 +316,7 @@ def _spec(
     command: pb.CommandInfo,
     holders: list[pb.TaskInfo | pb.ExecutorInfo],
 ) -> ContainerSpec:
-    # Of an image the program may be its own: docker takes it from `command`.
+    # A Docker image may supply the program itself.
     image = holders[0].container.type == pb.ContainerInfo.DOCKER
     executable, argv = argv_of(command, image=image)
     return _described(s, executor, command, holders, executable, argv)
@@ -325,10 +325,10 @@ def _spec(
 def _default_spec(
     s: AgentState, executor: Executor, holders: list[pb.TaskInfo | pb.ExecutorInfo]
 ) -> ContainerSpec:
-    """Of our own executor: it starts each task as the task's user, and is the agent's."""
+    """Build the default executor's spec. It runs as the agent, to switch to each task's user."""
     argv = list(s.settings.default_executor)
     if not argv:
-        raise InvalidValue("executor.type", "DEFAULT", "this agent has no executor of its own")
+        raise InvalidValue("executor.type", "DEFAULT", "this agent has no default executor")
     spec = _described(s, executor, pb.CommandInfo(), holders, argv[0], argv)
     spec.environment = {"PYTHONPATH": s.settings.python_path}
     spec.as_agent = True
@@ -360,15 +360,15 @@ def _described(
 
 
 def argv_of(command: pb.CommandInfo, *, image: bool = False) -> tuple[str, list[str]]:
-    """The program to run and its argv; "" for that of an image.  Raises InvalidValue."""
+    """Return the executable ("" for an image's default) and argv. Raises InvalidValue."""
     if command.shell or not command.HasField("shell"):
         if not command.HasField("value"):
-            raise InvalidValue("command.value", "", "must be there: it is given to the shell")
+            raise InvalidValue("command.value", "", "is required for a shell command")
         executable, argv = SHELL, ["sh", "-c", command.value]
     elif command.value or image:
         executable, argv = command.value, list(command.arguments) or [command.value]
     else:
-        raise InvalidValue("command.value", "", "must name what to run")
+        raise InvalidValue("command.value", "", "must name the executable")
     if any("\0" in text for text in (executable, *argv)):
         raise InvalidValue("command", command.value, "has a null character")
     return executable, argv

@@ -1,5 +1,4 @@
-"""Containers within those of tasks and executors: their names, what they may be, and what
-they take over from the one that they are in.  Pure."""
+"""Ids, validation and inherited settings of nested containers."""
 
 from __future__ import annotations
 
@@ -18,20 +17,20 @@ from agent.core.tasks.validation import IS_SO
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
-# So many in one another, the outermost included.
+# Maximum nesting depth, including the top-level container.
 MAX_DEPTH: Final = 8
 
-# Of a terminal, in each direction.
+# Maximum number of rows or columns of a terminal.
 MAX_SIZE: Final = 65_535
-# What an id is: a name of a directory, and of a part of a mark.
+# An id is used as a directory name and as part of the warden id.
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,242}", re.ASCII)
 
-# The ids from the outermost container to the one that is meant.
+# The path of ids from the top-level container to a nested one.
 Names = tuple[str, ...]
-# Of a terminal: rows and columns; zeros if nobody said.
+# Terminal rows and columns; zeros if unspecified.
 Size = tuple[int, int]
 
-# What a ContainerInfo may not ask for, since what is within a container shares all of it.
+# ContainerInfo fields that a nested container shares with its parent and cannot set.
 _SHARED: Final = (
     *("volumes", "hostname", "docker", "network_infos", "rlimit_info"),
     "mesos.image",
@@ -39,48 +38,48 @@ _SHARED: Final = (
 
 
 class Allowed(enum.Enum):
-    """What an operator lets those launch who reach the agent's API."""
+    """The `--nested-containers` policy for launches through the operator API."""
 
     OFF = "off"
-    # What runs as the user of the container that it is in.
+    # Only as the parent container's user.
     OWN_USER = "own-user"
     ANY_USER = "any-user"
 
 
 @dataclass(frozen=True, slots=True)
 class Outer:
-    """What a container gives to those within it."""
+    """The settings that a container passes on to its nested containers."""
 
     user: str
     environment: dict[str, str]
-    # As names beneath the work directory.
+    # Path components under the work directory.
     sandbox: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What is to run in a new container."""
+    """A validated request to launch a nested container."""
 
     executable: str
     argv: list[str]
-    # Only what was given with the command.
+    # Only the variables set on the command.
     environment: dict[str, str]
-    # "": the user of the one that it is in.
+    # "" means the parent's user.
     user: str
-    # The size of its terminal, if it is to have one.
+    # None if no terminal is requested.
     terminal: Size | None = None
 
 
 def check_name(field: str, name: str) -> str:
-    """`name`, if it may be the id of a container.  Else InvalidValue."""
+    """Return `name` if it is a valid container id; otherwise raise InvalidValue."""
     if not _NAME.fullmatch(name):
-        must = "must be of letters, digits, '-' and '_', and have from 1 to 242 of them"
+        must = "must consist of 1 to 242 letters, digits, '-' or '_'"
         raise InvalidValue(field, name, must)
     return name
 
 
 def names_of(field: str, container_id: pb.ContainerID) -> Names:
-    """Raises InvalidValue for what is no id, and for what is too deep."""
+    """Flatten a ContainerID to a path, root first. Raise InvalidValue if invalid or too deep."""
     place = f"{field}.value"
     found = [check_name(place, container_id.value)]
     while container_id.HasField("parent"):
@@ -88,7 +87,7 @@ def names_of(field: str, container_id: pb.ContainerID) -> Names:
         place = place.removesuffix("value") + "parent.value"
         found.append(check_name(place, container_id.value))
         if len(found) > MAX_DEPTH:
-            text = f"is in more than {MAX_DEPTH - 1} others"
+            text = f"is nested more than {MAX_DEPTH - 1} levels deep"
             raise InvalidValue(field, found[0], text)
     return tuple(reversed(found))
 
@@ -101,7 +100,7 @@ def id_of(names: Names) -> pb.ContainerID:
 
 
 def mark_of(names: Names) -> str:
-    """By this its processes are known.  No check of its outermost container has the same."""
+    """Return a nested container's warden id. The ".." distinguishes it from probe ids."""
     return f"{names[0]}..{'.'.join(names[1:])}"
 
 
@@ -110,7 +109,7 @@ def is_mark(mark: str) -> bool:
 
 
 def text_of(names: Names) -> str:
-    """For people."""
+    """Format a container path for messages."""
     return ".".join(names)
 
 
@@ -122,13 +121,13 @@ def wanted(
     *,
     session: bool = False,
 ) -> Wanted:
-    """What a call asks for.  Raises InvalidValue for what cannot be had."""
+    """Validate a launch call and return its spec. Raise InvalidValue for unsupported fields."""
     if command is None:
-        raise InvalidValue("command", "", "must be there")
+        raise InvalidValue("command", "", "is required")
     executable, argv = argv_of(command)
     given = environment.of_command(command)
     if command.uris:
-        text = "nothing is fetched for a container within another: fetch it by the command"
+        text = "is not supported for nested containers: download the file in the command"
         raise InvalidValue("command.uris", command.uris[0].value, text)
     _refuse_own_things(container)
     terminal = None
@@ -138,27 +137,27 @@ def wanted(
             raise InvalidValue("container.tty_info", "", text)
         terminal = size_of("container.tty_info", container.tty_info)
     for resource in resources:
-        text = "a container within another shares what that was given, and has nothing of its own"
+        text = "cannot be set: a nested container shares its parent's resources"
         raise InvalidValue("resources", resource.name, text)
     for name in limits or ():
-        text = "a container within another is limited with that, and not by itself"
+        text = "cannot be set: a nested container shares its parent's limits"
         raise InvalidValue("limits", name, text)
     return Wanted(executable, argv, given, command.user, terminal)
 
 
 def size_of(field: str, terminal: pb.TTYInfo) -> Size:
-    """Raises InvalidValue for one that no terminal has."""
+    """Return the terminal's (rows, columns). Raise InvalidValue if either is too large."""
     size = terminal.window_size
     for name, value in (("rows", size.rows), ("columns", size.columns)):
         if value > MAX_SIZE:
-            text = f"must be {MAX_SIZE} at most"
+            text = f"must be at most {MAX_SIZE}"
             raise InvalidValue(f"{field}.window_size.{name}", value, text)
     return size.rows, size.columns
 
 
 def _refuse_own_things(container: pb.ContainerInfo) -> None:
     if container.type == pb.ContainerInfo.DOCKER:
-        text = "only MESOS can be within another container"
+        text = "only MESOS containers can be nested"
         raise InvalidValue("container.type", "DOCKER", text)
     for path in _SHARED:
         found: Any = container
@@ -169,25 +168,27 @@ def _refuse_own_things(container: pb.ContainerInfo) -> None:
                 break
             found = value
         else:
-            text = "a container within another shares that of the one that it is in"
+            text = "cannot be set: a nested container shares this with its parent"
             raise InvalidValue(f"container.{path}", "", text)
     for asked, value in container.linux_info.ListFields():
         if asked.name not in IS_SO:
-            text = "a container within another shares that of the one that it is in"
+            text = "cannot be set: a nested container shares this with its parent"
             raise InvalidValue(f"container.linux_info.{asked.name}", "", text)
         if not value:
-            text = "must be true: a container within another shares that of the one that it is in"
+            text = "must be true: a nested container shares this with its parent"
             raise InvalidValue(f"container.linux_info.{asked.name}", "false", text)
 
 
 def outer(s: AgentState, executor: Executor) -> Outer:
-    """Of the container of a task or an executor: with the environment of its first process,
-    but for what isolators add.  Raises InvalidValue if it is not known any more as whom that
-    runs: nothing is launched as the agent's own user for want of another."""
+    """Return a top-level container's user, sandbox and environment (without isolator variables).
+
+    Raises InvalidValue if the user was lost with a corrupt checkpoint record, rather than falling
+    back to the agent's user.
+    """
     info = executor.info
     first = next((each.info for each in executor.tasks.values()), pb.TaskInfo())
     if executor.default:
-        # That of our own executor is none of its tasks' business.
+        # The default executor's own variables are private.
         found, command = environment.common(s, executor), pb.CommandInfo()
     elif info is not None:
         found, command = environment.for_executor(s, executor, info, first), info.command
@@ -196,7 +197,7 @@ def outer(s: AgentState, executor: Executor) -> Outer:
     told = executor.info is not None or first.HasField("command")
     by_framework = s.frameworks.get(executor.key[0]) is executor.framework
     if not told or not (command.user or by_framework):
-        text = "its user is not known: what was written down of it was damaged"
+        text = "its user is not known: its checkpoint record was damaged"
         raise InvalidValue("container_id.parent", executor.container_id, text)
     return Outer(
         user=command.user or executor.framework.info.user,
@@ -206,8 +207,7 @@ def outer(s: AgentState, executor: Executor) -> Outer:
 
 
 def environment_within(names: Names, directory: str, given: Mapping[str, str]) -> dict[str, str]:
-    """Of a container's first process: nothing is taken over from the one that it is in.
-    `directory`: its own."""
+    """Return the environment of a nested container in sandbox `directory`. Nothing is inherited."""
     return {
         "PATH": DEFAULT_PATH,
         "MESOS_SANDBOX": directory,
@@ -218,7 +218,7 @@ def environment_within(names: Names, directory: str, given: Mapping[str, str]) -
 
 
 def environment_of_session(names: Names, outer: Outer, given: Mapping[str, str]) -> dict[str, str]:
-    """Of one that looks into another: as there."""
+    """Return the environment of a session, which inherits that of its parent."""
     return {**outer.environment, **given, CONTAINER_ID: mark_of(names)}
 
 

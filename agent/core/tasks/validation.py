@@ -1,4 +1,4 @@
-"""What this agent cannot do yet: refused in words, never silently left out."""
+"""Detection of task features that this agent lacks, so that they are never silently ignored."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
 _NO_IMAGE: Final = pb.ContainerInfo.MesosInfo()
-# What may be said in `linux_info` of who shares a container with others, for it is so.
+# `linux_info` fields that may be set to true, because that is always the behaviour.
 IS_SO: Final = ("share_cgroups", "share_pid_namespace")
 
 
 def missing_for(task: pb.TaskInfo, provided: Set[str]) -> str | None:
-    """What the task asks for that this agent does not have; None if all is there.
+    """Return a message about the first unsupported feature that the task uses, or None.
 
-    provided: what its isolators add, in their words (agent.isolation.base).
+    `provided` holds the optional features of the enabled isolators and containerizers.
     """
     holder = task.executor if task.HasField("executor") else task
     if holder.HasField("container"):
@@ -30,10 +30,9 @@ def missing_for(task: pb.TaskInfo, provided: Set[str]) -> str | None:
 
 
 def _asks_for_network(container: pb.ContainerInfo) -> bool:
-    """Whether it asks for another network than the one around it.
+    """Return whether the container requests its own network.
 
-    As in Mesos, where the name chooses it: mappings of ports alone, which some schedulers
-    write into each of their tasks, change nothing where there is one network only.
+    As in Mesos, port mappings alone do not count. Some schedulers add them to every task.
     """
     return any(
         each.name
@@ -45,17 +44,17 @@ def _asks_for_network(container: pb.ContainerInfo) -> bool:
 
 
 def _missing_in_group(task: pb.TaskInfo) -> str | None:
-    """What a task of our own executor cannot have: it shares the container with others."""
-    whose = f"(asked by task {task.task_id.value!r})"
+    """Return a message if a task group member needs more than its shared container offers."""
+    whose = f"(requested by task {task.task_id.value!r})"
     for asked, value in task.container.ListFields():
         if asked.name == "network_infos" and not _asks_for_network(task.container):
             continue
         plain = asked.name in ("type", "volumes", "linux_info")
         if not plain and not (asked.name == "mesos" and value == _NO_IMAGE):
-            return f"tasks of a group have nothing of their own but a sandbox {whose}: {asked.name}"
+            return f"unsupported container setting for a task in a group {whose}: {asked.name}"
     for asked, value in task.container.linux_info.ListFields():
         if asked.name not in IS_SO or not value:
-            text = "tasks of a group share all that their executor has"
+            text = "tasks of a group share their executor's isolation"
             return f"{text} {whose}: linux_info.{asked.name}"
     lacking = _missing_volume(task.container, in_group=True)
     return f"{lacking} {whose}" if lacking is not None else None
@@ -75,34 +74,32 @@ def _missing_for_container(container: pb.ContainerInfo, provided: Set[str]) -> s
         return lacking
     if container.type == pb.ContainerInfo.DOCKER:
         if "docker" in provided:
-            return None  # what else it asks for is checked by who knows what docker can do
-        return f"this agent runs no docker containers (asked for {container.docker.image!r})"
+            return None  # the Docker containerizer validates the rest
+        return f"Docker containers are not enabled on this agent (image {container.docker.image!r})"
     if (lacking := _missing_volume(container)) is not None:
         return lacking
     if _asks_for_network(container) and "networks" not in provided:
-        return "this agent has no networks besides the host's (--isolation network)"
+        return "container networks are not enabled on this agent (--isolation network)"
     if container.HasField("rlimit_info") and "rlimits" not in provided:
-        return "this agent sets no rlimits (--isolation rlimits)"
+        return "rlimits are not enabled on this agent (--isolation rlimits)"
     if container.hostname:
-        return "this agent gives containers no host names of their own"
+        return "container hostnames are only supported for Docker containers"
     return None
 
 
 def _missing_for_any(container: pb.ContainerInfo) -> str | None:
-    """What no container of ours can have, whoever runs it."""
+    """Return a message if the container uses a feature that no containerizer supports."""
     if container.mesos.HasField("image"):
-        return "this agent runs images by dockerd only (a container of type DOCKER)"
+        return "images require a container of type DOCKER"
     if container.HasField("linux_info"):
-        return (
-            "this agent gives containers the namespaces of its isolators only (asked: linux_info)"
-        )
+        return "linux_info is not supported: the agent's isolators determine the namespaces"
     in_docker = container.volumes if container.type == pb.ContainerInfo.DOCKER else ()
     for volume in in_docker:
         named = volume.source.type == pb.Volume.Source.DOCKER_VOLUME
         for name in ("image", "source"):
             if volume.HasField(name) and not (named and name == "source"):
-                return f"this agent mounts no {name} (asked for at {volume.container_path!r})"
+                return f"volume {name} is not supported (requested at {volume.container_path!r})"
     if container.docker.HasField("volume_driver"):
         driver = container.docker.volume_driver
-        return f"this agent has no drivers of volumes (asked for {driver!r})"
+        return f"docker.volume_driver is not supported (requested {driver!r})"
     return None

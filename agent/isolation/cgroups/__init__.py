@@ -1,13 +1,12 @@
-"""Control groups, versions 1 and 2 and both at once: `--isolation cgroups`.
+"""The `cgroups` isolator, for cgroup v1, v2 and hybrid hosts.
 
-One directory for each container, `ROOT/AGENT ID/CONTAINER ID`, beneath every hierarchy
-that is used.  Who does what:
+Each container gets the cgroup `ROOT/AGENT_ID/CONTAINER_ID` in every hierarchy in use.
 
-    isolator     the face: each step of a container, over all controllers
-    layout       where the groups are: what is mounted, what may be used (v2: delegation)
-    cpu ...      one file per controller: what is written, what is read
-    oom          a thread that sleeps until the kernel tells of an out-of-memory
-    ending       kill all that is in a group, and remove it
-    files        everything that touches the file system, and nothing else does
-    mounts, numbers, options      text in, values out
+    isolator       runs each lifecycle step across all controllers
+    layout         selects the hierarchies and handles v2 delegation
+    cpu, io, ...   one module per controller
+    oom            the thread that waits for OOM notifications
+    teardown       kills a cgroup's processes and removes it
+    files          all access to the cgroup filesystem
+    mounts, stat_parsing, options    pure parsers
 """

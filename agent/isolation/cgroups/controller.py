@@ -1,4 +1,4 @@
-"""What all controllers have in common."""
+"""Base class for cgroup controllers."""
 
 from __future__ import annotations
 
@@ -12,13 +12,12 @@ from mesos_py.resources import Resources
 
 
 class Controller:
-    """One controller, for all containers of the agent.  Called from several threads, for
-    each container from one at a time."""
+    """One cgroup controller for all containers. Calls are serialized per container only."""
 
     name: ClassVar[str]
 
     def __init__(self, place: Place, options: Options) -> None:
-        """The agent's own group is there already."""
+        """Create the controller. The agent's cgroup must already exist."""
         self.place = place
         self.options = options
         self.v1 = place.version == 1
@@ -27,21 +26,21 @@ class Controller:
         return self.place.agent.child(container_id)
 
     def prepare(self, container: Container) -> Group:
-        """Set everything before a process enters; which group that is."""
+        """Create and configure the container's cgroup, and return it."""
         group = self.group(container.container_id)
         group.make()
         self.update(container.container_id, container.resources)
         return group
 
     def update(self, container_id: str, resources: Resources) -> None:
-        """It has `resources` in all from now on.  Raises CgroupError."""
+        """Set the container's limits from its total `resources`. Raises CgroupError."""
 
     def recover(self, container_id: str, resources: Resources) -> None:
-        """It runs since before this agent started."""
+        """Resume managing a container from a previous agent run."""
 
     def usage(self, container_id: str) -> dict[str, float]:
-        """What can be had of its figures."""
+        """Return the usage statistics that are available for the container."""
         return {}
 
     def forget(self, container_id: str) -> None:
-        """Its groups are gone."""
+        """Drop the state of a container whose cgroups have been removed."""

@@ -1,4 +1,4 @@
-"""Processor time: shares always, and a hard limit if the operator wants it."""
+"""The cpu controller: proportional shares and an optional CFS quota."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from agent.isolation.cgroups.stat_parsing import keyed, number
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 
-# As Mesos: what one core is worth, and the least there is.
+# Same values as in Mesos.
 SHARES_PER_CORE: Final = 1024
 MIN_SHARES: Final = 2
 MAX_SHARES: Final = 262_144
 WEIGHT_PER_CORE: Final = 100
 MIN_WEIGHT: Final = 1
-# Mesos lets the kernel refuse what is above; a hundred cores are as good as more.
+# The kernel's maximum (100 cores). Mesos fails above it; we clamp.
 MAX_WEIGHT: Final = 10_000
 PERIOD_US: Final = 100_000
 MIN_QUOTA_US: Final = 1_000
@@ -29,8 +29,7 @@ class Cpu(Controller):
     name = "cpu"
 
     def __init__(self, place: Place, options: Options) -> None:
-        """All tasks together weigh as much as what the agent gives away, among agents; and
-        all agents as much as the machine, among what else runs there."""
+        """Weight the agent's cgroup by its CPUs, and the shared parent cgroups by the host's."""
         super().__init__(place, options)
         machine = MILLI * (os.cpu_count() or 1)
         for group in place.chain[:-1]:
@@ -59,7 +58,7 @@ class Cpu(Controller):
         group = self.group(container_id)
         stat = keyed(group.read_or_none("cpu.stat"))
         found: dict[str, float] = {}
-        if "user_usec" in stat and "system_usec" in stat:  # v2; v1 has them elsewhere
+        if "user_usec" in stat and "system_usec" in stat:  # v2 only; v1 uses cpuacct
             found["cpu_user_seconds"] = stat["user_usec"] / 1e6
             found["cpu_system_seconds"] = stat["system_usec"] / 1e6
         if not self.options.quota:

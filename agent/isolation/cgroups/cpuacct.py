@@ -1,4 +1,4 @@
-"""Processor time used: a controller of its own in v1 only."""
+"""The cpuacct controller, which reports CPU time on cgroup v1."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class CpuAccounting(Controller):
         system = number(group.read_or_none("cpuacct.usage_sys"))
         if user is not None and system is not None:
             return {"cpu_user_seconds": user / 1e9, "cpu_system_seconds": system / 1e9}
-        # Kernels before 4.8, in ticks.
+        # Kernels before 4.8 only report clock ticks.
         stat = keyed(group.read_or_none("cpuacct.stat"))
         if "user" not in stat or "system" not in stat:
             return {}

@@ -1,6 +1,6 @@
-"""Whole processors for tasks that ask for them by a label; the others share the rest.
+"""The cpuset controller: exclusive cores for tasks labelled `mesos_py.whole_cores`.
 
-In v1 those others are in one group together, in v2 each is in its own.
+Other containers share the remaining cores, in one common cgroup on v1 and in their own on v2.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _NO: Final = frozenset({"false", "0", "no", ""})
 
 
 def wanted_cores(labels: Mapping[str, str], resources: Resources) -> int:
-    """How many processors of its own a task asks for.  Raises InvalidValue."""
+    """Return the number of exclusive cores that a task requests. Raises InvalidValue."""
     value = labels.get(LABEL, "").strip().lower()
     if value in _NO:
         return 0
@@ -37,7 +37,7 @@ def wanted_cores(labels: Mapping[str, str], resources: Resources) -> int:
         raise InvalidValue(f"labels.{LABEL}", labels[LABEL], "must be true or false")
     milli = resources.scalars.get("cpus", 0)
     if not milli or milli % MILLI:
-        text = f"whole cores need a whole number of cpus, not {milli_text(milli)}"
+        text = f"whole cores need an integer number of cpus, not {milli_text(milli)}"
         raise InvalidValue(f"labels.{LABEL}", labels[LABEL], text)
     return milli // MILLI
 
@@ -48,7 +48,7 @@ class Cpuset(Controller):
     def __init__(self, place: Place, options: Options) -> None:
         super().__init__(place, options)
         self._lock = threading.Lock()
-        # Who has which processors for itself; v2: also who has none.
+        # Exclusive cores by container, and (on v2) the containers that have none.
         self._own: dict[str, frozenset[int]] = {}
         self._others: set[str] = set()
         if self.v1:
@@ -56,7 +56,7 @@ class Cpuset(Controller):
         self.all = cpu_list(place.agent.read("cpuset.cpus" if self.v1 else "cpuset.cpus.effective"))
 
     def _set_up(self, place: Place) -> None:
-        """v1: a new group has no processors and no memory, and takes nobody in."""
+        """Initialize the v1 cpusets, which accept no processes until they have CPUs and memory."""
         above = place.top
         for group in (*place.chain, place.agent.child(SHARED)):
             group.make()
@@ -79,12 +79,12 @@ class Cpuset(Controller):
             free = sorted(self.all.difference(*self._own.values()))
             if count >= len(free):
                 raise InsufficientResources(
-                    f"labels.{LABEL}: {count} whole cores wanted, {len(free) - 1} there "
+                    f"labels.{LABEL}: {count} whole cores requested, {len(free) - 1} available "
                     "(one is always shared)",
                     wanted=count,
                     available=len(free) - 1,
                 )
-            # The last ones: the kernel likes to do its own work on the first.
+            # Take the highest cores, because the kernel tends to use the first.
             self._own[container_id] = frozenset(free[-count:])
             self._others.discard(container_id)
             self._share()
@@ -96,7 +96,7 @@ class Cpuset(Controller):
             return group
 
     def recover(self, container_id: str, resources: Resources) -> None:
-        """What it had for itself is in its group's file."""
+        """Recover a container's exclusive cores from its `cpuset.cpus`."""
         text = super().group(container_id).read_or_none("cpuset.cpus")
         with self._lock:
             had = cpu_list(text)
@@ -125,12 +125,12 @@ class Cpuset(Controller):
         return cpu_text(self.all.difference(*self._own.values()))
 
     def _share(self) -> None:
-        """Who has none for itself gets what the others have left."""
+        """Restrict the containers without exclusive cores to the remaining cores."""
         rest = self._rest()
         if self.v1:
             self.place.agent.child(SHARED).write("cpuset.cpus", rest)
             return
         for container_id in self._others:
-            # One that ends at this moment needs none.
+            # The container may be exiting.
             with contextlib.suppress(CgroupError):
                 super().group(container_id).write("cpuset.cpus", rest)

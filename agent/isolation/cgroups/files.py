@@ -1,7 +1,7 @@
-"""All that touches the files of control groups.  Nothing else in this package does.
+"""Access to the cgroup filesystem.
 
-The files are the kernel's: each write is one system call with the whole value, and
-nothing is ever created by a write.  Errors name the file, and the value if there was one.
+Each value is written in a single system call, and writes never create files. Errors include the
+path and any value.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ OWN: Final = Path("/proc/self/cgroup")
 
 
 class CgroupError(MesosPyError):
-    """The kernel refused something; `number` is its errno."""
+    """A cgroup operation failed. `number` is the errno."""
 
     code = "cgroup"
 
@@ -45,12 +45,12 @@ class CgroupError(MesosPyError):
 
     @property
     def gone(self) -> bool:
-        """Whether the group or the file is not there."""
+        """Whether the cgroup or file does not exist."""
         return self.number in _GONE
 
 
 class Group:
-    """One directory of a hierarchy."""
+    """A cgroup directory."""
 
     __slots__ = ("path",)
 
@@ -67,7 +67,7 @@ class Group:
         return hash(self.path)
 
     def child(self, *names: str) -> Group:
-        """What is beneath it, there or not; a name may have slashes."""
+        """Return a descendant cgroup, which need not exist. Names may contain slashes."""
         return type(self)("/".join((self.path, *names)))
 
     def file(self, name: str) -> str:
@@ -82,18 +82,18 @@ class Group:
         return Path(self.path, name).exists()
 
     def make(self) -> None:
-        """Make the directory; fine if it is there.  Its parent must be."""
+        """Create the cgroup if it is missing. Its parent must exist."""
         try:
-            os.mkdir(self.path, 0o755)  # noqa: PTH102 (the path is a text)
+            os.mkdir(self.path, 0o755)  # noqa: PTH102 (the path is a str)
         except FileExistsError:
             pass
         except OSError as error:
-            raise CgroupError("make", self.path, error.errno or errno.EIO) from None
+            raise CgroupError("create", self.path, error.errno or errno.EIO) from None
 
     def remove(self) -> bool:
-        """Remove the directory; False if it is in use.  Fine if it is not there."""
+        """Remove the cgroup if it exists. Return False if it is busy."""
         try:
-            os.rmdir(self.path)  # noqa: PTH106 (the path is a text)
+            os.rmdir(self.path)  # noqa: PTH106 (the path is a str)
         except FileNotFoundError:
             pass
         except OSError as error:
@@ -103,7 +103,7 @@ class Group:
         return True
 
     def children(self) -> list[str]:
-        """The names of the groups beneath it; none if it is not there."""
+        """Return the names of the child cgroups, or [] if this one does not exist."""
         try:
             with os.scandir(self.path) as entries:
                 return [each.name for each in entries if each.is_dir(follow_symlinks=False)]
@@ -113,12 +113,12 @@ class Group:
             raise CgroupError("list", self.path, error.errno or errno.EIO) from None
 
     def tree(self) -> list[Group]:
-        """Itself and everything beneath it, what is deepest first."""
+        """Return this cgroup and all its descendants, children first."""
         found = [each for name in self.children() for each in self.child(name).tree()]
         return [*found, self]
 
     def delegated(self) -> bool:
-        """Whether whoever manages the groups has given this one away (systemd's mark)."""
+        """Return whether systemd has marked this cgroup as delegated."""
         for name in ("user.delegate", "trusted.delegate"):
             with contextlib.suppress(OSError):
                 if os.getxattr(self.path, name) == b"1":
@@ -142,7 +142,7 @@ class Group:
         return b"".join(pieces).decode("utf-8", "replace")
 
     def read_or_none(self, name: str) -> str | None:
-        """Its text, None if it cannot be had: for figures, which may be missing."""
+        """Return a file's content, or None if it cannot be read."""
         try:
             return self.read(name)
         except CgroupError:
@@ -160,7 +160,7 @@ class Group:
             raise CgroupError("write", path, error.errno or errno.EIO, str(value)) from None
 
     def pids(self) -> list[int]:
-        """The processes in it; none if it is not there."""
+        """Return the cgroup's pids, or [] if it does not exist."""
         try:
             return [int(pid) for pid in self.read(PROCS).split()]
         except CgroupError as error:
@@ -169,11 +169,11 @@ class Group:
             raise
 
 
-# ---- To be told of changes -----------------------------------------------------------
+# --- Notifications -------------------------------------------------------------------------------
 
 
 class Notice:
-    """A descriptor for epoll that shows when the kernel has something to tell of a group."""
+    """A descriptor that becomes ready in epoll when a cgroup event occurs."""
 
     def __init__(self, fd: int, mask: int, *, counter: bool) -> None:
         self.fd = fd
@@ -181,7 +181,7 @@ class Notice:
         self._counter = counter
 
     def rearm(self) -> bool:
-        """Take what was told, to be told again; False: the group is gone."""
+        """Consume the pending event. Return False if the cgroup has been removed."""
         try:
             if self._counter:
                 os.read(self.fd, 8)
@@ -198,7 +198,7 @@ class Notice:
 
 
 def notice_by_eventfd(group: Group, name: str) -> Notice:
-    """v1: an event of the control file `name`, registered in cgroup.event_control."""
+    """Subscribe to a v1 control file's events through `cgroup.event_control`."""
     path = group.file(name)
     try:
         fd = os.eventfd(0, _EFD_CLOEXEC | _EFD_NONBLOCK)
@@ -207,7 +207,7 @@ def notice_by_eventfd(group: Group, name: str) -> Notice:
             try:
                 group.write("cgroup.event_control", f"{fd} {file}")
             finally:
-                os.close(file)  # the kernel has taken hold of what it needs
+                os.close(file)  # not needed after registration
         except BaseException:
             os.close(fd)
             raise
@@ -217,7 +217,7 @@ def notice_by_eventfd(group: Group, name: str) -> Notice:
 
 
 def notice_by_poll(group: Group, name: str) -> Notice:
-    """v2: the file `name` itself tells, by POLLPRI, that it has changed."""
+    """Subscribe to changes of a v2 events file, which it signals with POLLPRI."""
     path = group.file(name)
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -235,12 +235,12 @@ _SIGKILL_BIT: Final = 1 << (signal.SIGKILL - 1)
 
 
 def is_dying(pid: int) -> bool:
-    """Whether a process (or thread) that is still there was sent KILL, or is on its way out.
+    """Return whether a process or thread is exiting or has a pending SIGKILL.
 
-    One that the kernel has killed for memory may take long to give that back.
+    An OOM victim can take a long time to release its memory.
     """
     try:
-        # The name in parentheses may hold anything, parentheses too.
+        # `comm` can itself contain parentheses.
         stat = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
         status = Path(f"/proc/{pid}/status").read_bytes()
     except OSError:
@@ -258,12 +258,12 @@ def is_dying(pid: int) -> bool:
 
 
 def device_beneath(path: str) -> str:
-    """MAJOR:MINOR of the disk that holds `path`, the whole disk and not a partition of it.
+    """Return MAJOR:MINOR of the whole disk (not the partition) that holds `path`.
 
-    Raises CgroupError where that is no disk (a file system over the network, tmpfs).
+    Raises CgroupError if there is no block device, as with NFS or tmpfs.
     """
     try:
-        number = os.stat(path).st_dev  # noqa: PTH116 (the path is a text)
+        number = os.stat(path).st_dev  # noqa: PTH116 (the path is a str)
     except OSError as error:
         raise CgroupError("find the disk of", path, error.errno or errno.EIO) from None
     found = f"{os.major(number)}:{os.minor(number)}"

@@ -1,4 +1,4 @@
-"""Stopping a whole container for a while, and the ground of v1's complete kill."""
+"""The freezer controller, used on cgroup v1 to pause containers and kill them reliably."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Disk traffic: counted; weighed and limited where somebody asks for it (v1: blkio)."""
+"""The io controller (blkio on v1): disk I/O statistics, weights and limits."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from mesos_py.errors import InvalidValue
 WEIGHT_LABEL: Final = "mesos_py.io_weight"
 MAX_LABEL: Final = "mesos_py.io_max"
 FLAG: Final = "cgroups-io-max"
-# What v2 calls a limit, and the file of v1 for it.
+# v2 limit name -> v1 control file.
 _V1_LIMITS: Final = {
     "rbps": "blkio.throttle.read_bps_device",
     "wbps": "blkio.throttle.write_bps_device",
@@ -32,14 +32,16 @@ Limits = dict[str, dict[str, int]]
 
 
 def parse_limits(text: str, field: str) -> Limits:
-    """ "8:0 rbps=1048576 wiops=100; * wbps=..." by device.  Raises InvalidValue."""
+    """Parse per-device limits such as "8:0 rbps=1048576; * wiops=100". Raises InvalidValue."""
     found: Limits = {}
     for part in filter(None, (each.strip() for each in text.split(";"))):
         device, *items = part.split()
         if not _DEVICE.fullmatch(device):
-            raise InvalidValue(field, device, "is no device such as 8:0, nor * for the sandbox's")
+            raise InvalidValue(
+                field, device, "must be a device such as 8:0, or * for the sandbox's disk"
+            )
         if not items:
-            raise InvalidValue(field, part, "names no limit: rbps, wbps, riops, wiops")
+            raise InvalidValue(field, part, "needs a limit: rbps, wbps, riops, wiops")
         for item in items:
             name, _, value = item.partition("=")
             number = int(value) if value.isascii() and value.isdigit() and len(value) < 20 else 0
@@ -50,7 +52,7 @@ def parse_limits(text: str, field: str) -> Limits:
 
 
 def parse_weight(labels: Mapping[str, str]) -> int | None:
-    """From 1 to 10000, 100 being usual, as v2 counts.  Raises InvalidValue."""
+    """Parse the I/O weight label on the v2 scale (1 to 10000, default 100), if it is set."""
     text = labels.get(WEIGHT_LABEL)
     if text is None:
         return None
@@ -60,7 +62,7 @@ def parse_weight(labels: Mapping[str, str]) -> int | None:
 
 
 def tightened(limits: Limits, more: Limits) -> Limits:
-    """Both together: where both limit the same, the lower one."""
+    """Merge two sets of limits, keeping the lower value where both have one."""
     found = {device: dict(items) for device, items in limits.items()}
     for device, items in more.items():
         mine = found.setdefault(device, {})
@@ -103,7 +105,7 @@ class Io(Controller):
         names = _V1_WEIGHTS if self.v1 else _V2_WEIGHTS
         name = next((each for each in names if group.has(each)), None)
         if name is None:
-            text = f"this kernel has no weights for disks ({' or '.join(names)})"
+            text = f"this kernel does not support I/O weights ({' or '.join(names)})"
             raise InvalidValue(f"labels.{WEIGHT_LABEL}", str(weight), text)
         if self.v1:
             low, high = _V1_WEIGHT

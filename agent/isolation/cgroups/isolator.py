@@ -1,7 +1,7 @@
-"""The isolator `cgroups`: each step of a container, over all controllers.
+"""The `cgroups` isolator, which runs each container lifecycle step across all controllers.
 
-A container is a group of the same path in every hierarchy.  When one ends, its group is
-emptied by force, asked what the kernel did to it, and removed.
+A container has the same cgroup path in every hierarchy. When it exits, its remaining processes are
+killed, its OOM kill count is checked, and its cgroups are removed.
 """
 
 from __future__ import annotations
@@ -51,43 +51,42 @@ log = logs.get("agent.isolation.cgroups")
 CONTROLLERS: Final[dict[str, type[Controller]]] = {
     each.name: each for each in (Cpu, CpuAccounting, Memory, Pids, Cpuset, Io, Freezer)
 }
-# A task asks for these by label: it is not started where they are missing.
+# Task label -> the controller without which the launch fails.
 _BY_LABEL: Final = {CORES_LABEL: "cpuset", WEIGHT_LABEL: "io", MAX_LABEL: "io"}
-# After the kernel has told of an out-of-memory: when to count whom it has killed.
+# Delays between reads of the kill counter after an OOM notification.
 COUNT_AGAIN_S: Final = (0.005, 0.02, 0.1, 0.5, 2.0, 10.0)
-# A killed process may be about to take its whole container with it.  A container that
-# still runs so long after its victims are gone goes on without them.
+# A container that is still running this long after its OOM victims exited has survived.
 SETTLE_S: Final = 0.5
 
 
 def entry(place: places.Place, group: Group) -> str:
-    """The file into which a new process writes itself.
+    """Return the file that a new process writes to in order to join the cgroup.
 
-    v1: not cgroup.procs, for which the kernel first waits until no process anywhere can
-    be forking or ending, 5 to 15 ms.  A process with one thread, as this one, need not.
+    On v1 this is `tasks`, which suffices for a single thread. `cgroup.procs` takes a global lock
+    against fork and exit, which costs 5 to 15 ms.
     """
     return group.file("tasks" if place.version == 1 else PROCS)
 
 
 @dataclass
 class _Held:
-    """What is remembered of a container."""
+    """OOM tracking state of one container."""
 
     pid: int = 0
     exceeded: Callable[[Limitation], None] | None = None
-    # Killed for want of memory: how many were told of, how many seen.
+    # Numbers of OOM kills reported and observed.
     told: int = 0
     seen: int = 0
-    # Whether a victim was still on its way out when last looked at.
+    # Whether a victim was still exiting at the last check.
     dying: bool = False
-    # How often we have counted in vain since the kernel told us.
+    # Checks since the last notification that found no new kill.
     vain: int = 0
     ended: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
 class CgroupIsolator(Isolator):
-    """See the module."""
+    """Limits and measures CPU, memory, process count and disk I/O with cgroups."""
 
     def __init__(self, facts: AgentFacts, *, layout: places.Layout | None = None) -> None:
         super().__init__(facts)
@@ -107,13 +106,13 @@ class CgroupIsolator(Isolator):
         ]
         self._memory = next(each for each in self.controllers if isinstance(each, Memory))
         if not self._memory.can_tell():
-            text = "this kernel does not count processes killed for memory (v1: since 4.13)"
+            text = "this kernel does not count OOM kills (cgroup v1 needs Linux 4.13)"
             raise InvalidValue("isolation", "cgroups", text)
         self.ending = Ending(self.layout.kill.version)
         self._is_dying = is_dying
         self._watch = OomWatch(self._look)
         self._held: dict[str, _Held] = {}
-        # Of containers that ended while no agent ran: what ended them.
+        # Limitations that killed containers while the agent was down.
         self._past: dict[str, Limitation] = {}
         log.info(
             "control groups",
@@ -132,17 +131,19 @@ class CgroupIsolator(Isolator):
             for controller in self.controllers:
                 controller.recover(each.container_id, each.resources)
         for container_id in sorted(self.layout.containers() - self._held.keys()):
-            log.warning("orphaned container is ended", container=container_id)
+            log.warning("killing orphaned container", container=container_id)
             try:
                 limitation = self.end(container_id)
                 self.cleanup(container_id)
                 if limitation is not None:
                     self._past[container_id] = limitation
             except MesosPyError as error:
-                # One that hangs must not keep the agent from starting.
-                log.error("orphaned container is left", container=container_id, error=error)
+                # A stuck container must not block agent start-up.
+                log.error(
+                    "failed to remove orphaned container", container=container_id, error=error
+                )
 
-    # ---- A container's life ------------------------------------------------------------
+    # --- Container lifecycle ---------------------------------------------------------------------
 
     def prepare(self, container: Container) -> Preparation:
         check_name("container_id", container.container_id)
@@ -189,10 +190,10 @@ class CgroupIsolator(Isolator):
         except CgroupError as error:
             if not error.gone:
                 raise
-            return  # it has ended already
+            return  # the container has already exited
         self._watch.add(container_id, notice)
         if self._memory.kills(container_id):
-            self._watch.look_soon(container_id)  # it happened before we listened
+            self._watch.look_soon(container_id)  # the kill preceded the watch
 
     def end(self, container_id: str) -> Limitation | None:
         held = self._held.get(container_id) or _Held()
@@ -201,7 +202,9 @@ class CgroupIsolator(Isolator):
         left = self.ending.end(self.layout.kill.agent.child(container_id))
         if left:
             log.info(
-                "processes had left their container's session", count=left, container=container_id
+                "killed processes that left their container's session",
+                count=left,
+                container=container_id,
             )
         kills = self._memory.kills(container_id) or 0
         if kills <= held.told:
@@ -220,7 +223,7 @@ class CgroupIsolator(Isolator):
     # ---- Pause --------------------------------------------------------------------------
 
     def pause(self, container_id: str) -> bool:
-        """Stop all its processes where they are; whether all of them stand still."""
+        """Freeze a container, and return whether all its processes have stopped."""
         return self.ending.freeze(self._frozen(container_id))
 
     def resume(self, container_id: str) -> None:
@@ -232,7 +235,7 @@ class CgroupIsolator(Isolator):
     # ---- Out of memory ------------------------------------------------------------------
 
     def _look(self, container_id: str, woken: bool) -> float | None:
-        """Count whom the kernel has killed; when to do so again (OomWatch)."""
+        """Check for OOM kills. Return the seconds until the next check, or None to wait."""
         held = self._held.get(container_id)
         if held is None:
             return None
@@ -248,7 +251,7 @@ class CgroupIsolator(Isolator):
             news, held.seen = kills > held.seen, kills
             before, held.dying = held.dying, any(self._is_dying(each) for each in threads)
             if news or before or held.dying or held.pid not in threads:
-                # If the first process is or will be among the victims, `end` will tell.
+                # If the main process is a victim, `end` reports the kill as fatal.
                 return SETTLE_S
             more, held.told = kills - held.told, kills
             limitation = self._memory.limitation(container_id, more, fatal=False)

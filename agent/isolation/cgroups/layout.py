@@ -1,13 +1,12 @@
-"""Where the groups are: what is mounted here, and what of it may be used.
+"""Selection and creation of the agent's cgroups in the mounted hierarchies.
 
-Version 1: `MOUNT/ROOT/AGENT ID` in the hierarchy of each controller.  Version 2: the
-same beneath the top, or beneath our own group where that was delegated to us.  Both at
-once (hybrid): each controller in whichever hierarchy has it.
+On v1, the path is `MOUNT/ROOT/AGENT_ID` in each controller's hierarchy. On v2, it is under the
+mount point or the agent's delegated cgroup. On hybrid hosts, each controller is used in the
+hierarchy that has it.
 
-Version 2 lets no group that hands controllers down have processes of its own (except the
-true root).  So where we start from our own group, whoever is in it, this agent above
-all, moves into a leaf beside the containers' groups.  A successor that starts in that
-leaf finds its way back up.
+On v2, a non-root cgroup cannot both have processes and enable controllers for its children. With
+delegation, the agent therefore moves its cgroup's processes into a leaf. An agent that restarts
+inside that leaf uses the leaf's parent.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 
-# By the name that v2 has: how v1 calls it.
+# v2 controller name -> v1 name.
 V1_NAMES: Final = {
     "cpu": "cpu",
     "cpuacct": "cpuacct",
@@ -37,9 +36,9 @@ V1_NAMES: Final = {
 V2_CONTROLLERS: Final = ("cpu", "memory", "pids", "cpuset", "io")
 REQUIRED: Final = ("cpu", "memory")
 SUBTREE: Final = "cgroup.subtree_control"
-# v2: where those go who were in the group that we start from.
+# v2: the leaf that receives the delegated cgroup's own processes.
 LEAF: Final = "mesos_py_agent"
-# v1's cpuset: for all who have no processors of their own.
+# v1: the cpuset of all containers without exclusive cores.
 SHARED: Final = "shared"
 _MOVES: Final = 100
 # The only controllers that a populated group can have enabled.
@@ -48,8 +47,10 @@ _THREADED: Final = ("cpu", "cpuset", "pids", "perf_event")
 
 @dataclass(frozen=True)
 class Place:
-    """Where one controller's groups are.  `chain` leads from the first group of ours down
-    to the agent's; `top` is above it, and not ours."""
+    """The agent's cgroups in one hierarchy.
+
+    `top` is the existing parent. `chain` lists the cgroups below it, ending with the agent's.
+    """
 
     version: int
     top: Group
@@ -61,7 +62,7 @@ class Place:
 
 
 class Layout:
-    """All places, by controller as v2 names it; `kill` is where containers are ended."""
+    """The hierarchy of each controller (by v2 name), and the one used to `kill` containers."""
 
     def __init__(self, places: dict[str, Place], kill: Place) -> None:
         self.places = places
@@ -69,24 +70,24 @@ class Layout:
         self.distinct = list({each.agent: each for each in (*places.values(), kill)}.values())
 
     def make(self) -> None:
-        """Make the agent's own group everywhere."""
+        """Create the agent's cgroup in every hierarchy."""
         for place in self.distinct:
             _make_chain(place.chain)
             if place.version == 2:
                 _hand_down(place, [n for n, p in self.places.items() if p == place])
 
     def containers(self) -> set[str]:
-        """All that there is a group of, whoever made it."""
+        """Return the ids of all containers that have a cgroup under the agent's."""
         found = {name for place in self.distinct for name in place.agent.children()}
         return found - {SHARED}
 
     def remove(self) -> None:
-        """Remove the agent's own groups where nothing is left in them."""
+        """Remove the agent's cgroups if they are empty."""
         for place in self.distinct:
             if place.version == 1:
                 place.agent.child(SHARED).remove()
             for group in reversed(place.chain):
-                # Other agents may have theirs in the same one.
+                # Other agents may share the parent.
                 if not group.remove():
                     break
 
@@ -100,7 +101,7 @@ def find(
     privileged: bool,
     group: type[Group] = Group,
 ) -> Layout:
-    """Choose the places from what /proc/self says.  Raises InvalidValue, CgroupError."""
+    """Choose the layout from /proc/self/{mountinfo,cgroup}. Raises InvalidValue, CgroupError."""
     check_name("agent_id", agent_id)
     groups = own_groups(own)
     mounted = best(mounts_of(mountinfo), groups)
@@ -118,7 +119,7 @@ def find(
         )
     for name in REQUIRED:
         if name not in places:
-            where = f"v2 at {second.top.path} has not" if second else "no cgroup v2 is mounted"
+            where = f"v2 at {second.top.path} lacks it" if second else "no cgroup v2 is mounted"
             text = f"needs the {name} controller: no v1 hierarchy has it, and {where}"
             raise InvalidValue("isolation", "cgroups", text)
     kill = places.get("freezer") or second or places["memory"]
@@ -134,7 +135,7 @@ def _place(top: Group, options: Options, agent_id: str, version: int) -> Place:
 def _top(
     mount: Mount, own: str | None, options: Options, group: type[Group], privileged: bool
 ) -> Group:
-    """v2: the group beneath which ours are made."""
+    """Return the v2 cgroup under which the agent's cgroups are created."""
     top = group(mount.point)
     path = mount.group_of(own)
     if not path or options.root.startswith("/"):
@@ -154,12 +155,12 @@ def _make_chain(chain: tuple[Group, ...]) -> None:
                 group.make()
             return
         except CgroupError as error:
-            # Another agent, about to end, has removed what it shared with us.
+            # An exiting agent may have just removed a shared parent.
             if not error.gone or not tries_left:
                 raise
 
 
-# ---- Version 2: controllers are handed down, group by group -------------------------------
+# --- Enabling v2 controllers ---------------------------------------------------------------------
 
 
 def _hand_down(place: Place, controllers: list[str]) -> None:
@@ -190,7 +191,7 @@ def _vacate(group: Group) -> list[str]:
 
 
 def _move_down(group: Group) -> None:
-    """Move all who are in it into its leaf, also those who are born meanwhile."""
+    """Move all of a cgroup's processes into its leaf, including any that fork meanwhile."""
     leaf = group.child(LEAF)
     leaf.make()
     for _ in range(_MOVES):
@@ -203,4 +204,4 @@ def _move_down(group: Group) -> None:
             except CgroupError as error:
                 if error.number != errno.ESRCH:
                     raise
-    log.info("moved out of the way of containers", group=leaf.path)
+    log.info("moved processes to a leaf cgroup", group=leaf.path)

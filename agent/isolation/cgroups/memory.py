@@ -1,4 +1,4 @@
-"""Memory: a hard limit, the peak, and what the kernel killed for want of it."""
+"""The memory controller: hard limits, usage statistics and OOM kill counts."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("agent.isolation.cgroups")
 
-# As Mesos: no container has less, since not even a shell runs in it.
+# Minimum limit, as in Mesos.
 MIN_BYTES: Final = 32 * MIB
-# v2 kills where v1 refuses: a limit is lowered only to what leaves that much room.
+# Headroom required to lower a v2 limit. Unlike v1, it OOM-kills instead of refusing.
 ROOM_BYTES: Final = 4 * MIB
 
 
@@ -38,7 +38,7 @@ class Memory(Controller):
     def update(self, container_id: str, resources: Resources) -> None:
         group = self.group(container_id)
         wanted = limit_bytes(resources)
-        # What is below that is taken back last when the machine is short of memory.
+        # Memory below the soft limit is reclaimed last under host pressure.
         try:
             group.write("memory.soft_limit_in_bytes" if self.v1 else "memory.low", wanted)
         except CgroupError as error:
@@ -50,9 +50,9 @@ class Memory(Controller):
         else:
             lowered = self._set_v2(group, wanted, now)
         if not lowered:
-            # As Mesos: who has it keeps it.  The next change of its tasks tries again.
+            # As in Mesos, keep the old limit. The next update tries again.
             log.warning(
-                "memory in use keeps the limit up",
+                "cannot lower memory limit below current usage",
                 container=container_id,
                 limit=now,
                 wanted=wanted,
@@ -63,7 +63,7 @@ class Memory(Controller):
         if self.options.limit_swap:
             names.append("memory.memsw.limit_in_bytes")
         if grows:
-            names.reverse()  # memory and swap together may never be less than memory
+            names.reverse()  # the memsw limit must never be below the memory limit
         try:
             for name in names:
                 group.write(name, wanted)
@@ -84,7 +84,7 @@ class Memory(Controller):
         return True
 
     def limit(self, group: Group) -> int | None:
-        """The hard limit in force."""
+        """Return the current hard limit in bytes, or None if there is none."""
         return number(group.read_or_none("memory.limit_in_bytes" if self.v1 else "memory.max"))
 
     def peak(self, group: Group) -> int | None:
@@ -109,18 +109,18 @@ class Memory(Controller):
     # ---- Out of memory -----------------------------------------------------------------
 
     def can_tell(self) -> bool:
-        """Whether this kernel counts what it kills (v1: since 4.13)."""
+        """Return whether the kernel counts OOM kills, which needs Linux 4.13 on v1."""
         if self.v1:
             return "oom_kill" in keyed(self.place.agent.read_or_none("memory.oom_control"))
         return True
 
     def kills(self, container_id: str) -> int | None:
-        """How many of its processes the kernel has killed; None: the group is gone."""
+        """Return the container's OOM kill count, or None if its cgroup is gone."""
         group = self.group(container_id)
         if not self.v1:
             text = group.read_or_none("memory.events")
             return None if text is None else keyed(text).get("oom_kill", 0)
-        # v1 counts for each group alone, and a task may have made some of its own.
+        # The v1 counter is not hierarchical, and a task may have created child cgroups.
         own = group.read_or_none("memory.oom_control")
         if own is None:
             return None
@@ -128,14 +128,14 @@ class Memory(Controller):
         return sum(keyed(text).get("oom_kill", 0) for text in (own, *beneath))
 
     def notice(self, container_id: str) -> Notice:
-        """Shows when there may be something to count.  v1 tells before it kills."""
+        """Subscribe to the container's OOM events. On v1, the event precedes the kill."""
         group = self.group(container_id)
         if self.v1:
             return notice_by_eventfd(group, "memory.oom_control")
         return notice_by_poll(group, "memory.events")
 
     def limitation(self, container_id: str, kills: int, *, fatal: bool) -> Limitation:
-        """What to say of `kills` processes that the kernel has killed."""
+        """Build the Limitation that describes `kills` OOM kills in the container."""
         group = self.group(container_id)
         limit, peak = self.limit(group), self.peak(group)
         victims = "1 process" if kills == 1 else f"{kills} processes"
@@ -143,10 +143,10 @@ class Memory(Controller):
         if self._reached(group, limit, peak):
             text = f"Memory limit exceeded: {amounts}; the kernel killed {victims}"
         else:
-            # It was within its limit: a group above it, or the whole machine, was not.
+            # The container was within its limit, but a parent cgroup or the host was not.
             text = f"Out of memory on the agent: the kernel killed {victims} ({amounts})"
         if not fatal:
-            text += " of the task, which goes on"
+            text += " of the task, which is still running"
         held = Resources({"mem": limit * MILLI // MIB} if limit is not None else {})
         reason = pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
         return Limitation(reason, text, held, fatal=fatal)

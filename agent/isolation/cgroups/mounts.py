@@ -1,4 +1,4 @@
-"""What the kernel says of control groups, taken apart.  Text in, values out."""
+"""Parsers for /proc/PID/mountinfo and /proc/PID/cgroup."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-# Options of a v1 mount that are no controllers.
+# v1 mount options that are not controller names.
 _OPTIONS: Final = frozenset(
     {"rw", "ro", "xattr", "noprefix", "clone_children", "nsdelegate", "favordynmods", "none"}
 )
@@ -17,7 +17,7 @@ USUAL: Final = "/sys/fs/cgroup"
 
 @dataclass(frozen=True)
 class Mount:
-    """A hierarchy as it is seen at `point`; `root` is which group of it stands there."""
+    """A cgroup hierarchy whose cgroup `root` is mounted at `point`."""
 
     version: int
     point: str
@@ -27,7 +27,7 @@ class Mount:
     controllers: frozenset[str] = frozenset()
 
     def group_of(self, own: str | None) -> str | None:
-        """Where the group `own` is beneath `point`: "" for the top, None if it is not seen."""
+        """Return the path of cgroup `own` relative to the mount, or None if it is outside."""
         if own is None or own.startswith("/.."):
             return None
         root = self.root.rstrip("/")
@@ -39,7 +39,7 @@ class Mount:
 
 
 def mounts_of(mountinfo: str) -> list[Mount]:
-    """All mounted hierarchies, in the order of the text (/proc/PID/mountinfo)."""
+    """Return the cgroup mounts listed in /proc/PID/mountinfo, in order."""
     found = []
     for line in mountinfo.splitlines():
         fields, _, rest = line.partition(" - ")
@@ -62,7 +62,7 @@ def mounts_of(mountinfo: str) -> list[Mount]:
 
 
 def own_groups(text: str) -> dict[str, str]:
-    """A process's group by controller, that of v2 by "" (/proc/PID/cgroup)."""
+    """Parse /proc/PID/cgroup into paths by controller. The v2 path has the key ""."""
     found: dict[str, str] = {}
     for line in text.splitlines():
         number, colon, rest = line.partition(":")
@@ -75,13 +75,13 @@ def own_groups(text: str) -> dict[str, str]:
 
 
 def best(mounts: Iterable[Mount], own: Mapping[str, str]) -> dict[str, Mount]:
-    """The mount to use for each v1 controller, that of v2 by "".
+    """Choose a mount for each v1 controller, and one for v2 under the key "".
 
-    A hierarchy may be mounted more than once, as in containers: best is one that can be
-    written, then one in which we see our own group, then the usual place; then the last.
+    If a hierarchy is mounted more than once, prefer a writable mount, then one that contains our
+    own cgroup, then the standard location, then the last.
     """
     chosen: dict[str, Mount] = {}
-    visible = {mount.point: mount for mount in mounts}  # the last one hides those below it
+    visible = {mount.point: mount for mount in mounts}  # later mounts shadow earlier ones
     for mount in visible.values():
         for key in mount.controllers if mount.version == 1 else ("",):
             if key not in chosen or _rank(mount, own.get(key)) >= _rank(chosen[key], own.get(key)):
@@ -95,5 +95,5 @@ def _rank(mount: Mount, own: str | None) -> tuple[bool, bool, bool]:
 
 
 def _plain(text: str) -> str:
-    """Without the octal escapes for blanks and the like."""
+    """Decode the octal escapes that mountinfo uses for whitespace."""
     return _ESCAPED.sub(lambda match: chr(int(match[1], 8)), text)

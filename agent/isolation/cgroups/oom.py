@@ -1,9 +1,7 @@
-"""One thread that sleeps until the kernel tells of an out-of-memory in some group.
+"""A thread that waits for OOM notifications from all containers' cgroups.
 
-It asks nobody in between: the kernel wakes it through a descriptor (v1: an eventfd, v2:
-the file memory.events itself).  What it then finds may have to be looked at again a
-moment later: v1 tells before it kills, and a container whose process was killed may be
-about to end as a whole.
+It blocks on an eventfd (v1) or on `memory.events` (v2) instead of polling. A check can ask to be
+repeated, because v1 notifies before it kills, and a container may exit soon after a kill.
 """
 
 from __future__ import annotations
@@ -21,13 +19,13 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 
-# Looks at a container, told by the kernel or not; returns after how many seconds to look
-# again, None: when told to.
+# Checks a container, given whether the kernel notified. Returns the seconds until the next check,
+# or None to wait for a notification.
 Look = Callable[[str, bool], float | None]
 
 
 class OomWatch:
-    """Calls `look` in its thread, for one container at a time."""
+    """Runs a check callback in its own thread for each container that has an OOM event."""
 
     def __init__(self, look: Look) -> None:
         self._look = look
@@ -38,11 +36,11 @@ class OomWatch:
         self._waker = -1
         self._thread: threading.Thread | None = None
         self._asked: set[str] = set()
-        # When to look again: (monotonic time, container); only the thread uses it.
+        # Heap of (monotonic time, container id) for repeat checks. Used only by the thread.
         self._again: list[tuple[float, str]] = []
 
     def add(self, container_id: str, notice: Notice) -> None:
-        """Watch it; the notice belongs to us now."""
+        """Start watching a container, taking ownership of `notice`."""
         with self._lock:
             if self._thread is None:
                 self._start()
@@ -52,21 +50,21 @@ class OomWatch:
             self._epoll.register(notice.fd, notice.mask)
 
     def remove(self, container_id: str) -> None:
-        """Watch it no more; fine if it is not watched."""
+        """Stop watching a container. Unknown ids are ignored."""
         with self._lock:
             notice = self._notices.pop(container_id, None)
             if notice is not None:
                 self._drop(notice)
 
     def look_soon(self, container_id: str) -> None:
-        """Look at it in the thread, as if the kernel had told."""
+        """Trigger a check as if the kernel had sent a notification."""
         with self._lock:
             if self._thread is not None:
                 self._asked.add(container_id)
                 os.eventfd_write(self._waker, 1)
 
     def close(self) -> None:
-        """End the thread."""
+        """Stop the thread and close all descriptors."""
         with self._lock:
             thread, self._thread = self._thread, None
             if thread is None:
@@ -116,18 +114,18 @@ class OomWatch:
                 self._look_at(container_id, container_id in woken)
 
     def _pause_s(self) -> float:
-        """Negative: until something is told."""
+        """Return the epoll timeout in seconds, or -1 to wait indefinitely."""
         return max(0.0, self._again[0][0] - time.monotonic()) if self._again else -1
 
     def _rearmed(self, fd: int) -> str | None:
-        """Which container it was that something was told of."""
+        """Consume the event on `fd` and return its container id, if it is still watched."""
         with self._lock:
             container_id = self._by_fd.get(fd)
             if container_id is None:
                 return None
             notice = self._notices[container_id]
             if not notice.rearm():
-                # Its group is gone: that would show for ever.
+                # A removed cgroup's descriptor would stay ready forever.
                 del self._notices[container_id]
                 self._drop(notice)
             return container_id

@@ -1,4 +1,4 @@
-"""What an operator may choose about control groups: the agent's flags, checked."""
+"""Validated settings of the cgroups isolator."""
 
 from __future__ import annotations
 
@@ -13,26 +13,29 @@ DEFAULT_ROOT: Final = "mesos_py"
 
 @dataclass(frozen=True)
 class Options:
-    """`root` is a group beneath the top of each hierarchy; v2: beneath a group that was
-    delegated to the agent, unless it starts with a slash."""
+    """Settings from the `--cgroups-*` flags.
+
+    `root` is relative to each hierarchy's root. On v2, it is relative to the agent's delegated
+    cgroup unless it starts with a slash.
+    """
 
     root: str = DEFAULT_ROOT
-    # Hard limits of processor time, beside shares.
+    # Whether to set a CFS quota in addition to shares.
     quota: bool = False
     # No swap beyond the memory limit.
     limit_swap: bool = False
-    # Processes and threads of one container; 0: no limit.
+    # Per container, including threads; 0 is unlimited.
     pids_limit: int = 0
-    # For every container: by device, as v2's io.max has it.
+    # Per-container I/O limits, in `io.max` syntax.
     io_max: str = ""
-    # Where sandboxes are: "*" in io limits is its disk.
+    # The device "*" in I/O limits is this directory's disk.
     work_dir: str = "/"
-    # What the agent may give away.
+    # The agent's total CPUs, in thousandths.
     cpus_milli: int = 0
 
     @classmethod
     def of(cls, flags: Mapping[str, object], work_dir: str, cpus_milli: int = 0) -> Options:
-        """From the agent's flags by their fields' names; what is missing has its default."""
+        """Build the options from flags keyed by field name, using defaults for missing ones."""
         wanted = {
             field: flags[flag]
             for field, flag in (
@@ -55,7 +58,9 @@ class Options:
 
 
 def check_name(field: str, name: str, whole: str | None = None) -> str:
-    """`name` if it can name one group.  Raises InvalidValue."""
+    """Return `name` if it is a valid cgroup name; otherwise raise InvalidValue."""
     if not name or name in (".", "..") or set(name) & set("/\0\n") or len(name.encode()) > 255:
-        raise InvalidValue(field, whole if whole is not None else name, "names no group")
+        raise InvalidValue(
+            field, whole if whole is not None else name, "is not a valid cgroup name"
+        )
     return name

@@ -1,4 +1,4 @@
-"""Processes and threads: counted, and limited against fork bombs."""
+"""The pids controller, which counts processes and threads and contains fork bombs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The kernel's figures, taken apart.  Text in, values out; what is odd is left out."""
+"""Parsers for cgroup statistics files. Malformed values are skipped."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ from collections.abc import Iterable
 from typing import Final
 
 MIB: Final = 1024 * 1024
-# What v1 says for "no limit": the largest multiple of a page in 63 bits, or all 64.
+# v1 reports "unlimited" as a value near 2**63 or 2**64.
 _NO_LIMIT: Final = 2**60
 _MAX_CPUS: Final = 65536
 
 
 def number(text: str | None) -> int | None:
-    """One whole number; None for "max", what v1 means by that, and what is none."""
+    """Parse an integer. Return None if it is missing, malformed or means "unlimited"."""
     found = _whole(text.strip()) if text is not None else None
     return found if found is not None and found < _NO_LIMIT else None
 
 
 def keyed(text: str | None) -> dict[str, int]:
-    """Lines of a name and a number, as memory.stat has them."""
+    """Parse "name value" lines, as in `memory.stat`."""
     found = {}
     for line in (text or "").splitlines():
         name, _, value = line.strip().partition(" ")
@@ -29,7 +29,7 @@ def keyed(text: str | None) -> dict[str, int]:
 
 
 def io_stat(text: str | None) -> dict[str, int]:
-    """v2's io.stat ("8:0 rbytes=1 wbytes=2 ..."), summed over devices."""
+    """Parse v2 `io.stat` lines ("8:0 rbytes=1 wbytes=2 ..."), summing over devices."""
     found: dict[str, int] = {}
     for line in (text or "").splitlines():
         for item in line.split()[1:]:
@@ -41,7 +41,7 @@ def io_stat(text: str | None) -> dict[str, int]:
 
 
 def blkio(text: str | None) -> dict[str, int]:
-    """v1's "8:0 Read 1" lines, summed over devices: by the operation, as "Read"."""
+    """Parse v1 blkio lines ("8:0 Read 1"), summing each operation over devices."""
     found: dict[str, int] = {}
     for line in (text or "").splitlines():
         parts = line.split()
@@ -51,7 +51,7 @@ def blkio(text: str | None) -> dict[str, int]:
 
 
 def cpu_list(text: str | None) -> frozenset[int]:
-    """The processors of a list such as "0-3,7"."""
+    """Parse a CPU list such as "0-3,7"."""
     found: set[int] = set()
     for part in (text or "").strip().split(","):
         first, dash, last = part.strip().partition("-")
@@ -62,7 +62,7 @@ def cpu_list(text: str | None) -> frozenset[int]:
 
 
 def cpu_text(cpus: Iterable[int]) -> str:
-    """The list that `cpu_list` reads: "0-3,7"."""
+    """Format CPU numbers as a list such as "0-3,7"."""
     spans: list[list[int]] = []
     for cpu in sorted(set(cpus)):
         if spans and spans[-1][1] == cpu - 1:
@@ -73,5 +73,5 @@ def cpu_text(cpus: Iterable[int]) -> str:
 
 
 def _whole(text: str) -> int | None:
-    # Not int(): it takes "1_000", "+1" and the digits of other scripts.
+    # int() alone would accept "1_000", "+1" and non-ASCII digits.
     return int(text) if text.isascii() and text.isdigit() and len(text) <= 20 else None

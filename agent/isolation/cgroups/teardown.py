@@ -1,7 +1,7 @@
-"""The end of all that is in a group, and the removal of the group.
+"""Killing of all processes in a cgroup, and removal of the cgroup.
 
-v2 has cgroup.kill (since 5.14).  Else the group is frozen, so that nobody forks while
-each is sent KILL, and thawed, so that they may die; again until nobody is left.
+On v2 with Linux 5.14 or later, this uses `cgroup.kill`. Otherwise it repeats freeze, SIGKILL and
+thaw until the cgroup is empty, so that no process can escape by forking.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ from typing import Final
 from agent.isolation.cgroups.files import CgroupError, Group
 from mesos_py.errors import Unavailable
 
-# How long one call waits for what was killed, or for the kernel to let a group go; then
-# it fails, and is made again later.  It waits in steps that double.
+# Timeout of one kill or removal attempt, which the caller retries, and its backoff range.
 WITHIN_S: Final = 2.0
 FIRST_PAUSE_S: Final = 0.0005
 LAST_PAUSE_S: Final = 0.05
@@ -27,7 +26,7 @@ Kill = Callable[[int, int], None]
 
 
 class Ending:
-    """For the hierarchy in which containers are ended."""
+    """Freezes and kills the processes of cgroups in one hierarchy."""
 
     def __init__(self, version: int, kill: Kill = os.kill, within_s: float = WITHIN_S) -> None:
         self._v1 = version == 1
@@ -35,20 +34,22 @@ class Ending:
         self._within_s = within_s
 
     def pids(self, group: Group) -> list[int]:
-        """All processes in it and beneath it."""
+        """Return the pids in a cgroup and its descendants."""
         return [pid for each in group.tree() for pid in each.pids()]
 
     def threads(self, group: Group) -> list[int]:
-        """All threads in it and beneath it, also of processes that are giving back their
-        memory: these are not listed as processes any more."""
+        """Return the thread ids in a cgroup and its descendants.
+
+        Unlike `pids`, this includes exiting processes that are still releasing memory.
+        """
         name = "tasks" if self._v1 else "cgroup.threads"
         texts = [each.read_or_none(name) or "" for each in group.tree()]
         return [int(thread) for text in texts for thread in text.split()]
 
     def end(self, group: Group) -> int:
-        """Kill all that is in it; returns when nothing is, with how many there were.
+        """Kill all processes in a cgroup, wait for them and return how many there were.
 
-        Raises Unavailable for what does not die in time.
+        Raises Unavailable on timeout.
         """
         first = pids = self.pids(group)
         waiting = Waiting(self._within_s)
@@ -56,7 +57,7 @@ class Ending:
             self._strike(group)
             pids = self.pids(group)
             if pids and not waiting.more():
-                text = f"{len(pids)} processes of {group.path} do not end: {_some(pids)}"
+                text = f"{len(pids)} processes of {group.path} did not exit: {_some(pids)}"
                 raise Unavailable(text, group=group.path, pids=pids)
         return len(first)
 
@@ -75,7 +76,7 @@ class Ending:
 
     @contextlib.contextmanager
     def frozen(self, group: Group) -> Iterator[None]:
-        """Nobody in it runs meanwhile, as far as the kernel manages that in time."""
+        """Keep the cgroup frozen inside the `with` block, on a best-effort basis."""
         self.freeze(group)
         try:
             yield
@@ -83,7 +84,7 @@ class Ending:
             self.thaw(group)
 
     def freeze(self, group: Group) -> bool:
-        """Stop all that is in it; False: not all stand still yet.  Fine without a freezer."""
+        """Freeze a cgroup. Return False on timeout or if there is no freezer."""
         try:
             group.write(*(("freezer.state", "FROZEN") if self._v1 else ("cgroup.freeze", "1")))
         except CgroupError as error:
@@ -110,10 +111,9 @@ class Ending:
 
 
 def remove(group: Group, within_s: float = WITHIN_S) -> None:
-    """Remove it with all that is beneath it; fine if it is not there.
+    """Remove a cgroup and its descendants, if it exists.
 
-    Who was in it may still be on the way out: then it is in use for a moment.  Raises
-    Unavailable if that lasts.
+    Exiting processes can keep it busy briefly. Raises Unavailable after `within_s` seconds.
     """
     if group.remove():
         return
@@ -124,14 +124,14 @@ def remove(group: Group, within_s: float = WITHIN_S) -> None:
 
 
 class Waiting:
-    """Sleeps in steps that double, until the time is up."""
+    """Exponential backoff with a deadline."""
 
     def __init__(self, within_s: float) -> None:
         self._until_s = time.monotonic() + within_s
         self._pause_s = FIRST_PAUSE_S
 
     def more(self) -> bool:
-        """Sleep for a step; False at once if the time is up."""
+        """Sleep for the next interval, or return False if the deadline has passed."""
         if time.monotonic() >= self._until_s:
             return False
         time.sleep(self._pause_s)

@@ -1,1 +1,1 @@
-"""What containers store in their sandboxes, and the quota on it."""
+"""Measurement of sandbox disk usage and enforcement of disk quotas."""

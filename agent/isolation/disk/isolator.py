@@ -1,7 +1,7 @@
-"""The `disk` isolator: what a container stores in its sandbox, and the quota on it.
+"""The `disk` isolator, which measures sandbox sizes and optionally enforces quotas.
 
-The quota is the `disk` that its tasks were given; without one there is none.  It is
-looked after from time to time, so a container can be above it for a while.
+The quota is the container's `disk` resource, if it has one. Usage is polled, so a container can
+exceed its quota between checks.
 """
 
 from __future__ import annotations
@@ -34,15 +34,15 @@ log = logs.get("agent.isolation.disk")
 
 MB: Final = 1024 * 1024
 THREADS: Final = 2
-# What was fetched or written at the very start is not long unseen.
+# Check early, to catch data that was fetched or written at start-up.
 FIRST_LOOK_S: Final = 1.0
 
 
 @dataclass(slots=True, eq=False)
 class _Stored:
-    """One container."""
+    """Disk usage state of one container."""
 
-    # The sandbox, as names beneath the work directory.
+    # Path components under the work directory.
     sandbox: tuple[str, ...]
     limit: int | None
     exceeded: Callable[[Limitation], None] | None = None
@@ -53,8 +53,10 @@ class _Stored:
 
 
 class DiskIsolator(Isolator):
-    """Counts what is beneath sandboxes.  Flags: container_disk_watch_interval and
-    enforce_container_disk_quota, without which a quota is only reported."""
+    """Measures each sandbox every `--container-disk-watch-interval`.
+
+    Quotas are only reported unless `--enforce-container-disk-quota` is set.
+    """
 
     def __init__(self, facts: AgentFacts) -> None:
         super().__init__(facts)
@@ -106,10 +108,10 @@ class DiskIsolator(Isolator):
             stored.gone = True
         self._rounds.remove(container_id)
 
-    # ---- In the threads of the rounds --------------------------------------------
+    # --- Worker threads --------------------------------------------------------------------------
 
     def _look(self, container_id: str) -> float | None:
-        """Returns when to look again."""
+        """Measure a sandbox and enforce its quota. Return the seconds until the next check."""
         stored = self._stored.get(container_id)
         if stored is None:
             return None
@@ -159,12 +161,12 @@ class DiskIsolator(Isolator):
 
 
 def limit_of(resources: Resources) -> int | None:
-    """The quota in bytes; None without one."""
+    """Return the disk quota in bytes, or None if there is no `disk` resource."""
     milli = resources.scalars.get("disk")
     return None if milli is None else milli * MB // MILLI
 
 
 def _mb(size: int) -> str:
-    # Rounded up, so that what is above a limit also looks so.
+    # Round up, so that usage over the limit never prints as equal to it.
     tenths = -(-size * 10 // MB)
     return f"{tenths // 10}.{tenths % 10} MB"

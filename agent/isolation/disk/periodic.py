@@ -1,4 +1,4 @@
-"""Work that comes round again for each of many keys, in a few threads."""
+"""A small thread pool that runs recurring work for many keys."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.disk")
 
-# After work that raised, which it should not: the next try.
+# Retry delay after an unexpected exception.
 _AGAIN_S: Final = 60.0
 
 
 @dataclass(slots=True, eq=False)
 class _Turn:
-    """When a key is due; of several entries in the heap the newest number holds."""
+    """Scheduling state of a key. Only the heap entry with the current `number` is valid."""
 
     number: int = -1
     busy: bool = False
 
 
 class Rounds:
-    """Calls `work(key)` when the key is due, for one key in one thread at a time.
+    """Calls `work(key)` when a key is due, never concurrently for the same key.
 
-    What `work` returns says when the key is due again: after so many seconds, or never
-    (None).  There are threads only while there are keys.
+    `work` returns the seconds until its next run, or None to stop. Threads exit when no keys
+    remain.
     """
 
     def __init__(self, work: Callable[[str], float | None], name: str, threads: int) -> None:
@@ -47,7 +47,7 @@ class Rounds:
         return len(self._turns)
 
     def add(self, key: str, after_s: float) -> None:
-        """The key is due after that time, whatever was said of it before."""
+        """Schedule the key in `after_s` seconds, replacing its previous schedule."""
         with self._changed:
             turn = self._turns.setdefault(key, _Turn())
             self._put(key, turn, after_s)
@@ -56,7 +56,7 @@ class Rounds:
                 threading.Thread(target=self._run, name=self._name, daemon=True).start()
 
     def remove(self, key: str) -> None:
-        """It is never due any more.  Work on it that runs goes on to its end."""
+        """Unschedule the key. A run in progress is not interrupted."""
         with self._changed:
             if self._turns.pop(key, None) is not None:
                 self._changed.notify_all()
@@ -79,7 +79,7 @@ class Rounds:
                 turn.busy = False
                 if self._turns.get(key) is not turn:
                     continue
-                if turn.number != number:  # asked for meanwhile
+                if turn.number != number:  # rescheduled during the run
                     self._put(key, turn, 0)
                 elif again_s is not None:
                     self._put(key, turn, again_s)
@@ -88,7 +88,7 @@ class Rounds:
                     self._changed.notify_all()
 
     def _next(self) -> tuple[str, _Turn, int] | None:
-        """The next key that is due, once it is; None when there are no keys."""
+        """Wait until a key is due and claim it. Return None when no keys remain."""
         with self._changed:
             while self._turns:
                 pause_s: float | None = None

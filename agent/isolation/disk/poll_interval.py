@@ -1,23 +1,23 @@
-"""When to look again at how much a container stores.  Pure."""
+"""Adaptive interval between disk usage checks."""
 
 from __future__ import annotations
 
 from typing import Final
 
-# From this part of its limit on a container is looked at more often, and how much more.
+# The fraction of the quota from which checks speed up, and the speed-up factor.
 NEAR: Final = 0.8
 HASTE: Final = 10
-# Looking takes no more than one part in so many of a thread's time, however large the tree.
+# Minimum ratio of idle time to scan time, which bounds the cost of large trees.
 SPARE: Final = 20
 
 
 def next_look_s(
     interval_s: float, took_s: float, used: int, limit: int | None, growth: float = 0
 ) -> float:
-    """From the end of one look to the next.
+    """Return the seconds to wait before the next check.
 
-    took_s: how long the last look took; used, limit: bytes; growth: bytes per second
-    since the look before.
+    `took_s` is the duration of the last check. `used` and `limit` are in bytes, and `growth` is in
+    bytes per second.
     """
     wait_s = interval_s
     if limit is not None and used + max(0.0, growth) * interval_s >= NEAR * limit:

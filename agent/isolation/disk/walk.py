@@ -1,8 +1,7 @@
-"""How much a directory and all beneath it take on disk: `du` for trees that nobody trusts.
+"""An equivalent of `du` for untrusted directory trees.
 
-Whoever owns the tree changes it while it is walked.  So every step goes by an open
-directory, no link is followed, no other file system is entered, and of any depth only
-the last directories are kept open.
+The tree may change during the walk, so it uses directory descriptors, follows no symlinks and stays
+on one filesystem. The number of open descriptors is bounded at any depth.
 """
 
 from __future__ import annotations
@@ -14,45 +13,40 @@ from dataclasses import dataclass, field
 from typing import Final
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
-# What st_blocks counts in, whatever the file system's own blocks are.
+# The unit of st_blocks, regardless of the filesystem's block size.
 _BLOCK: Final = 512
-# So many directories above the present one stay open; to others it goes back by "..".
+# Number of ancestors kept open. Others are reopened through "..".
 KEPT_OPEN: Final = 32
 
 
 @dataclass(frozen=True)
 class Used:
-    """What was found.
-
-    `skipped` directories were moved away or made unreadable while we looked: what is
-    in them is not in `bytes`.
-    """
+    """Disk usage of a tree, excluding `skipped` directories that were moved or unreadable."""
 
     bytes: int
     skipped: int
 
 
 class Stopped(Exception):
-    """Nobody wants to know any more."""
+    """The walk was cancelled."""
 
 
 def used_beneath(root: int, stopped: Callable[[], bool] = lambda: False) -> Used:
-    """The blocks of the open directory `root` and all beneath it, each file once.
+    """Return the disk usage of the open directory `root`, counting hard links once.
 
-    Raises Stopped soon after `stopped` says so, and OSError if `root` itself cannot be
-    read.
+    Raises Stopped once `stopped` returns True, and OSError if `root` is unreadable.
     """
     return _Walk(root, stopped).run()
 
 
 @dataclass(slots=True)
 class _Level:
-    """A directory on the way from the root to where we are."""
+    """A directory on the walk's current path."""
 
-    # -1: not kept open.
+    # -1 if closed.
     fd: int
     inode: int
-    # Directories in it that are still to be visited.
+    # Subdirectories still to visit.
     names: list[str] = field(default_factory=list)
 
 
@@ -65,7 +59,7 @@ class _Walk:
         self._inode = found.st_ino
         self._blocks = found.st_blocks
         self._skipped = 0
-        # Files with several names that were counted.
+        # Hard-linked inodes that were already counted.
         self._linked: set[int] = set()
         self._path: list[_Level] = []
 
@@ -90,7 +84,7 @@ class _Walk:
         try:
             fd = os.open(parent.names.pop(), _DIRECTORY, dir_fd=parent.fd)
         except (FileNotFoundError, NotADirectoryError):
-            return  # it is gone, or something else by now
+            return  # deleted or replaced
         except OSError:
             self._skipped += 1
             return
@@ -105,11 +99,11 @@ class _Walk:
         except OSError:
             self._skipped += 1
         far = len(self._path) - 1 - KEPT_OPEN
-        if far > 0:  # never the root: from there it goes on when the way back is lost
+        if far > 0:  # keep the root open as a fallback
             _close(self._path[far])
 
     def _leave(self) -> None:
-        """Back to the directory above."""
+        """Return to the parent directory, reopening it if necessary."""
         level = self._path.pop()
         try:
             if self._path and self._path[-1].fd < 0:
@@ -128,20 +122,20 @@ class _Walk:
                 parent.fd = fd
                 return
             os.close(fd)
-        # Where we were was moved: ".." would lead us out of the tree.
+        # The directory was moved, so ".." could lead out of the tree.
         while self._path[-1].fd < 0:
             self._skipped += len(self._path.pop().names)
 
     def _list(self, level: _Level) -> None:
-        """Count what is in the directory, and note the directories in it."""
+        """Add up a directory's entries and queue its subdirectories."""
         with os.scandir(level.fd) as entries:
             for entry in entries:
                 try:
                     found = entry.stat(follow_symlinks=False)
                 except OSError:
-                    continue  # it is gone
+                    continue  # deleted
                 if found.st_dev != self._device:
-                    continue  # something is mounted there
+                    continue  # a mount point
                 if stat.S_ISDIR(found.st_mode):
                     level.names.append(entry.name)
                 elif found.st_nlink > 1 and found.st_blocks:

@@ -1,1 +1,1 @@
-"""Networks of containers' own: namespaces, a bridge, port mappings, bandwidth limits."""
+"""Container networking: namespaces, a bridge, port mappings and bandwidth limits."""

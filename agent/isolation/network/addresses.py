@@ -1,4 +1,4 @@
-"""The addresses of an agent's containers: a range, its gateway, who has which.  Pure."""
+"""Validation of the container IP range, and allocation of addresses from it."""
 
 from __future__ import annotations
 
@@ -9,27 +9,29 @@ from typing import Final
 from mesos_py.errors import InsufficientResources, InvalidValue
 
 FIELD: Final = "network-range"
-# Room for at least a gateway and a few containers; at most what one link can bear.
+# Prefix length bounds, from a gateway plus a few containers to the capacity of one link.
 NARROWEST: Final = 29
 WIDEST: Final = 12
 
 
 def parse_range(text: str) -> IPv4Network:
-    """Raises InvalidValue for what is no range of addresses, or none to use."""
+    """Parse an IPv4 CIDR range. Raise InvalidValue if it is malformed or unusable."""
     try:
         found = IPv4Network(text)
     except ValueError as error:
-        raise InvalidValue(FIELD, text, f"is no range of IPv4 addresses: {error}") from None
+        raise InvalidValue(
+            FIELD, text, f"is not a valid range of IPv4 addresses: {error}"
+        ) from None
     if not WIDEST <= found.prefixlen <= NARROWEST:
         raise InvalidValue(FIELD, text, f"must be a /{WIDEST} to /{NARROWEST}")
     unusable = (found.is_multicast, found.is_loopback, found.is_link_local, found.is_unspecified)
     if any(unusable) or found.is_reserved:
-        raise InvalidValue(FIELD, text, "has addresses that no container can have")
+        raise InvalidValue(FIELD, text, "contains special-purpose addresses")
     return found
 
 
 def check_range(text: str) -> None:
-    """As the check of a flag: raises ValueError."""
+    """Validate `--network-range`, raising ValueError as flag checks must."""
     try:
         parse_range(text)
     except InvalidValue as error:
@@ -39,15 +41,15 @@ def check_range(text: str) -> None:
 def overlap(
     wanted: IPv4Network, others: Iterable[tuple[str, IPv4Interface]]
 ) -> tuple[str, IPv4Interface] | None:
-    """The first of the addresses of other devices that lies in the range or around it."""
+    """Return the first (device, address) whose network overlaps the range, or None."""
     return next((each for each in others if wanted.overlaps(each[1].network)), None)
 
 
 class Pool:
-    """Who has which address.
+    """Allocator for container IP addresses.
 
-    Addresses are given in turn, so that one that became free rests as long as it can:
-    connections to its last holder may still be remembered.
+    Allocation is round-robin to delay reuse, because conntrack may still have entries for an
+    address's previous holder.
     """
 
     def __init__(self, network: IPv4Network) -> None:
@@ -62,7 +64,7 @@ class Pool:
         return len(self._holders)
 
     def take(self, holder: str) -> IPv4Address:
-        """The next free address.  Raises InsufficientResources when there is none."""
+        """Allocate the next free address. Raise InsufficientResources if there is none."""
         for step in range(self._count):
             place = (self._next + step) % self._count
             address = IPv4Address(self._first + place)
@@ -76,16 +78,16 @@ class Pool:
         )
 
     def hold(self, address: IPv4Address, holder: str) -> None:
-        """It has the address already; it need not be one of the range of today."""
+        """Record an existing allocation, which may be outside the current range."""
         self._holders[address] = holder
         self.rest(address)
 
     def rest(self, address: IPv4Address) -> None:
-        """Somebody had it until a moment ago: it is the last to be given again."""
+        """Advance past a recently used address, so that it is reused last."""
         if address in self.network:
             self._next = max(self._next, int(address) - self._first + 1)
 
     def release(self, address: IPv4Address, holder: str) -> None:
-        """Nothing happens if somebody else has it by now."""
+        """Free an address, unless it now belongs to another holder."""
         if self._holders.get(address) == holder:
             del self._holders[address]

@@ -1,8 +1,8 @@
-"""The `network` isolator: containers with a network namespace of their own.
+"""The `network` isolator, which gives containers their own network namespace.
 
-Each gets a pair of devices to a bridge of the agent's, an address, a default route, the
-ports that its tasks were given, and what rates it asks for.  Nothing is kept in files:
-what there is, the kernel knows, by aliases and names that hold the full ids.
+Each container gets a veth pair to the agent's bridge, an IP address, a default route, port mappings
+and optional rate limits. No state is stored in files: recovery reads the agent and container ids
+from device aliases.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ from pathlib import Path
 try:
     import pyroute2  # noqa: F401
 except ModuleNotFoundError:
-    raise ModuleNotFoundError("pip install 'mesos-py[network]' brings what it needs") from None
+    raise ModuleNotFoundError(
+        "the network isolator requires: pip install 'mesos-py[network]'"
+    ) from None
 
 from agent.isolation.base import (
     NETWORKS,
@@ -49,33 +51,33 @@ DEFAULT_RANGE = "10.213.0.0/16"
 
 @dataclass(slots=True, eq=False)
 class _Member:
-    """A container with a network of its own."""
+    """State of a container that has its own network namespace."""
 
     asked: Asked
     # None in the network "none".
     address: IPv4Address | None = None
-    # Held until its first process is in it.
+    # Descriptor that keeps the namespace alive until the main process has entered it.
     namespace: int = -1
     entries: tuple[Entry, ...] = ()
     rates: tuple[int | None, int | None] = (None, None)
-    # There may be a device that slows down what comes out of it.
+    # Whether an ifb device for egress shaping may exist.
     shaped: bool = False
 
 
 @dataclass(slots=True)
 class _Shared:
-    """What all containers have in common; used under the isolator's lock."""
+    """State shared by all containers, guarded by the isolator's lock."""
 
     pool: addresses.Pool
     nat: Nat
-    # The bridge and the table are there.
+    # Whether the bridge and the nftables table exist.
     ready: bool = False
-    # Which entry holds a port of the machine.
+    # (protocol, host port) -> its current mapping.
     holders: dict[tuple[str, int], Entry] = field(default_factory=dict)
 
 
 class NetworkIsolator(Isolator):
-    """Flag: network_range."""
+    """Connects containers to a per-agent bridge, with addresses from `--network-range`."""
 
     provides = frozenset({NETWORKS})
 
@@ -86,31 +88,31 @@ class NetworkIsolator(Isolator):
         self._shared = _Shared(addresses.Pool(network), Nat(names.table(facts.agent_id)))
         self._lock = threading.Lock()
         self._members: dict[str, _Member] = {}
-        # Until then there may be devices of an earlier run.
+        # Before recovery, devices from a previous run may exist.
         self._recovered = False
-        # In a thread: pyroute2 has an event loop of its own, and so may the caller.
-        with _refusing("this machine cannot give containers networks of their own"):
+        # Use a thread, because pyroute2's event loop would conflict with the caller's.
+        with _refusing("this host does not support container networks"):
             namespaces.in_thread(self._probe)
         if Path("/proc/sys/net/ipv4/ip_forward").read_text().strip() == "0":
             raise Refused(
-                "net.ipv4.ip_forward is 0: nothing would get from the containers' networks to "
-                "others, nor back; set it to 1 (sysctl -w net.ipv4.ip_forward=1)"
+                "net.ipv4.ip_forward is 0, so container traffic cannot be routed; set it to 1 "
+                "(sysctl -w net.ipv4.ip_forward=1)"
             )
 
     def _probe(self) -> None:
-        """Try what is needed.  Raises OSError."""
+        """Verify that namespaces, nftables and the address range are usable. Raises OSError."""
         os.close(namespaces.create())
         self._shared.nat.exists()
         self._check_range()
 
-    # ---- The life of a container ---------------------------------------------------
+    # --- Container lifecycle ---------------------------------------------------------------------
 
     def prepare(self, container: Container) -> Preparation:
         wanted = asked.parse(container.info)
         if wanted.kind is Kind.HOST:
             return NOTHING
         member = self._members[container.container_id] = _Member(wanted)
-        with _refusing("cannot make the container's network"):
+        with _refusing("cannot create the container's network"):
             if wanted.kind is Kind.NONE:
                 member.namespace = namespaces.create()
                 links.loopback(member.namespace)
@@ -124,7 +126,7 @@ class NetworkIsolator(Isolator):
 
     def join(self, container_id: str, pid: int) -> Preparation:
         namespace = Path(f"/proc/{pid}/ns/net")
-        # Also of one that we know nothing of any more: never into the machine's by mistake.
+        # Go by the process, so that an untracked container never gets the host network.
         if namespace.samefile("/proc/self/ns/net"):
             return NOTHING
         member = self._members.get(container_id)
@@ -156,7 +158,7 @@ class NetworkIsolator(Isolator):
             return {}
         if seen is None:
             return {}
-        # What the host's end sends, the container receives.
+        # The host end's tx is the container's rx.
         return {
             f"net_{inside}_{what}": seen[f"{outside}_{what}"]
             for inside, outside in (("rx", "tx"), ("tx", "rx"))
@@ -188,10 +190,10 @@ class NetworkIsolator(Isolator):
                 self._shared.nat.drop()
                 links.remove(self._bridge, names.bridge_alias(self.facts.agent_id))
 
-    # ---- After a restart -------------------------------------------------------------
+    # --- Recovery --------------------------------------------------------------------------------
 
     def recover(self, containers: Sequence[Recovered]) -> None:
-        with _refusing("cannot take up the networks of an earlier run"):
+        with _refusing("cannot recover container networks"):
             namespaces.in_thread(lambda: self._recover(containers))
         self._recovered = True
 
@@ -203,7 +205,7 @@ class NetworkIsolator(Isolator):
                 if owner is None or owner.agent_id != self.facts.agent_id:
                     continue
                 if owner.container_id not in running:
-                    log.info("device of an ended container removed", device=device.name)
+                    log.info("removing device of exited container", device=device.name)
                     links.remove(device.name, names.alias(owner))
                     self._shared.pool.rest(owner.address)
                 elif owner.container_id not in self._members:
@@ -216,8 +218,8 @@ class NetworkIsolator(Isolator):
             raise InvalidValue(
                 addresses.FIELD,
                 str(pool.network),
-                f"container {container.container_id} still runs with the address {address}: "
-                "end what runs before the range is changed",
+                f"container {container.container_id} still runs with the address {address}: drain "
+                "the agent before changing the range",
             )
         pool.hold(address, container.container_id)
         wanted = _asked_before(container)
@@ -232,7 +234,7 @@ class NetworkIsolator(Isolator):
         )
 
     def _take_up_the_rest(self, running: Iterable[Recovered]) -> None:
-        """Namespaces without devices, and what all containers have in common."""
+        """Recover the containers that have no devices, then restore the bridge and NAT table."""
         for each in running:
             if each.container_id not in self._members:
                 wanted = _asked_before(each)
@@ -242,7 +244,7 @@ class NetworkIsolator(Isolator):
                     self._members[each.container_id] = _Member(wanted)
         self._make_ready()
 
-    # ---- Making and removing -----------------------------------------------------------
+    # --- Setup and removal -----------------------------------------------------------------------
 
     def _connect(self, container: Container, member: _Member) -> None:
         agent_id, container_id = self.facts.agent_id, container.container_id
@@ -268,7 +270,7 @@ class NetworkIsolator(Isolator):
         self._map(member, rules.entries(mappings, member.address))
 
     def _make_ready(self) -> None:
-        """Have the bridge and the table, with all ports that are held.  Under the lock."""
+        """Create the bridge and the NAT table with all current mappings. Requires the lock."""
         shared = self._shared
         alias = names.bridge_alias(self.facts.agent_id)
         links.make_bridge(self._bridge, alias, shared.pool.gateway, shared.pool.network)
@@ -276,13 +278,13 @@ class NetworkIsolator(Isolator):
         shared.ready = True
 
     def _map(self, member: _Member, wanted: Sequence[Entry]) -> None:
-        """Have these ports lead to the container, and no others."""
+        """Replace the container's port mappings."""
         with self._lock:
             holders = self._shared.holders
             keep = set(wanted)
             mine = {e for e in member.entries if holders.get(e.key) == e}
             removed = mine - keep
-            # A port may still be that of a container that has ended, not cleaned up yet.
+            # An exited container that is not yet cleaned up may still hold the port.
             taken = (holders.get(e.key) for e in wanted)
             removed.update(e for e in taken if e is not None and e not in keep)
             added = [e for e in wanted if e not in mine]
@@ -301,14 +303,14 @@ class NetworkIsolator(Isolator):
         except OSError as error:
             if error.errno not in (errno.ENOENT, errno.EEXIST, errno.EBUSY):
                 raise
-            # Somebody has changed the table: a firewall that is set up anew flushes all.
-            log.warning("table of port mappings is made anew", error=error)
+            # The table was changed externally, for example by a firewall reload.
+            log.warning("recreating the port mapping table", error=error)
             shared.nat.make(self._bridge, shared.pool.network, list(holders.values()))
         shared.holders = holders
         try:
             forget(removed)
         except OSError as error:
-            log.warning("datagrams may go astray", error=error)
+            log.warning("failed to flush udp conntrack entries", error=error)
 
     def _limit(
         self, container_id: str, member: _Member, rates: tuple[int | None, int | None]
@@ -342,8 +344,8 @@ class NetworkIsolator(Isolator):
             reason = f"overlaps with {address} of the device {device}"
             if device.startswith(names.BRIDGES):
                 reason += (
-                    ", the bridge of another agent: each agent of a machine needs a range of its "
-                    f"own; if that one is gone for good, remove it (ip link delete {device})"
+                    ", the bridge of another agent: each agent on a host needs its own range; if "
+                    f"that agent no longer exists, remove its bridge (ip link delete {device})"
                 )
             raise InvalidValue(addresses.FIELD, str(network), reason)
 
@@ -366,7 +368,7 @@ class NetworkIsolator(Isolator):
 
 
 def _still_mapped(wanted: Asked, resources: Resources, address: IPv4Address) -> list[Entry]:
-    """What is asked, without mappings of ports that the container has no more."""
+    """Return the NAT entries for the requested ports that the container still holds."""
     if wanted.mappings is not None:
         given = resources.ranges.get("ports", ())
         kept = (m for m in wanted.mappings if ranges.contains(given, ((m.host_port, m.host_port),)))
@@ -375,13 +377,13 @@ def _still_mapped(wanted: Asked, resources: Resources, address: IPv4Address) -> 
 
 
 def _asked_before(container: Recovered) -> Asked:
-    """What a container asked for that runs already: nothing of it can be refused now."""
+    """Parse a running container's network request, using defaults if it is now invalid."""
     try:
         wanted = asked.parse(container.info)
         asked.rates_of(wanted, container.resources)
     except InvalidValue as error:
         log.warning(
-            "container asks for what is not known any more",
+            "recovered container has an unsupported network request",
             container=container.container_id,
             error=error,
         )
@@ -397,10 +399,10 @@ def _let_go(member: _Member) -> None:
 
 @contextlib.contextmanager
 def _refusing(what: str) -> Iterator[None]:
-    """Say in words what the kernel refuses."""
+    """Convert an OSError to Refused, prefixing its message with `what`."""
     try:
         yield
     except OSError as error:
         lacking = error.errno in (errno.EPERM, errno.EACCES)
-        hint = "; the agent needs root's rights for it" if lacking else ""
+        hint = "; the agent must run as root" if lacking else ""
         raise Refused(f"{what}: {error.strerror}{hint}") from error

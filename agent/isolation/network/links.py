@@ -1,6 +1,6 @@
-"""Devices, by netlink: the agent's bridge, the pairs that lead into containers, rates.
+"""Netlink operations on the agent's bridge, veth pairs and rate limits.
 
-Raises OSError with the kernel's number for whatever it refuses, naming what was tried.
+Failures raise OSError with the kernel's errno and the attempted action.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from pyroute2.netlink.rtnl import TC_H_ROOT
 
 from agent.isolation.network import names, namespaces
 
-# What the container's end of the pair is called inside.
+# Name of the veth end inside the container.
 INSIDE: Final = "eth0"
 _DEFAULT_MTU: Final = 1500
 _ETH_P_ALL: Final = 0x0003
-# The queueing discipline that sees what comes in: where its filters hang, and its own place.
+# Handle and parent of the ingress qdisc.
 _INGRESS: Final = 0xFFFF0000
 _AT_INGRESS: Final = 0xFFFFFFF1
-# Bytes that may go at once, at least and as time at the rate; and the time to wait at most.
+# Token bucket settings: minimum burst in bytes, burst in seconds, and maximum latency.
 _MIN_BURST: Final = 64 * 1024
 _BURST_S: Final = 0.02
 _QUEUE: Final = "50ms"
@@ -35,7 +35,7 @@ _QUEUE: Final = "50ms"
 
 @dataclass(frozen=True)
 class Device:
-    """A device of this namespace."""
+    """A network device in the current namespace."""
 
     index: int
     name: str
@@ -46,7 +46,7 @@ class Device:
 
 @contextlib.contextmanager
 def said(what: str) -> Iterator[None]:
-    """Turn what netlink answers into an OSError that says what was tried."""
+    """Convert a NetlinkError to an OSError that names the attempted action."""
     try:
         yield
     except NetlinkError as error:
@@ -59,12 +59,12 @@ def devices() -> list[Device]:
 
 
 def find(name: str) -> Device | None:
-    with said(f"look for the device {name}"), IPRoute() as route:
+    with said(f"look up the device {name}"), IPRoute() as route:
         return _find(route, name)
 
 
 def addresses() -> list[tuple[str, IPv4Interface]]:
-    """Those of all devices of this namespace, with the device's name."""
+    """Return (device name, address) for all IPv4 addresses in the current namespace."""
     with said("list the addresses"), IPRoute() as route:
         by_index = {each["index"]: each.get_attr("IFLA_IFNAME") for each in route.get_links()}
         return [
@@ -80,17 +80,19 @@ def addresses() -> list[tuple[str, IPv4Interface]]:
 
 
 def make_bridge(name: str, alias: str, gateway: IPv4Address, network: IPv4Network) -> None:
-    """Have the bridge, with its address and alias.  What is half made is completed."""
-    with said(f"make the bridge {name}"), IPRoute() as route:
+    """Create the bridge with its address and alias, or complete a partial setup."""
+    with said(f"create the bridge {name}"), IPRoute() as route:
         found = _find(route, name)
         if found is None:
-            # A hardware address of its own: else it is that of some container, and changes.
+            # Without an explicit MAC address, the bridge's changes with its ports.
             route.link("add", ifname=name, kind="bridge", address=names.mac(gateway))
             found = _find(route, name)
             assert found is not None
         elif found.kind != "bridge" or found.alias not in (None, alias):
-            raise OSError(errno.EEXIST, f"the device {name} is there already, and not ours")
-        # Set so, it does not follow the devices at the bridge.
+            raise OSError(
+                errno.EEXIST, f"the device {name} already exists and is not this agent's bridge"
+            )
+        # An explicit MTU does not change with the bridge's ports.
         route.link("set", index=found.index, ifalias=alias, mtu=_mtu(route))
         for each in route.get_addr(family=AF_INET, index=found.index):
             if each.get_attr("IFA_ADDRESS") != str(gateway):
@@ -106,7 +108,7 @@ def make_bridge(name: str, alias: str, gateway: IPv4Address, network: IPv4Networ
 
 
 def remove(name: str, alias: str) -> None:
-    """Remove the device with this name if its alias begins so.  It need not be there."""
+    """Remove the named device if it exists and its alias starts with `alias`."""
     with said(f"remove the device {name}"), IPRoute() as route:
         found = _find(route, name)
         if found is None or not (found.alias or "").startswith(alias):
@@ -114,7 +116,7 @@ def remove(name: str, alias: str) -> None:
         try:
             route.link("del", index=found.index)
         except NetlinkError as error:
-            if error.code != errno.ENODEV:  # it went with its namespace just now
+            if error.code != errno.ENODEV:  # removed with its namespace
                 raise
 
 
@@ -124,7 +126,7 @@ def remove(name: str, alias: str) -> None:
 def connect(
     namespace: int, name: str, bridge: str, alias: str, address: IPv4Interface, gateway: IPv4Address
 ) -> None:
-    """A pair of devices, one end at the bridge under `name`, one in the namespace."""
+    """Create a veth pair between the bridge and a namespace. `name` is the host end."""
     with said(f"connect {name} to {bridge}"), IPRoute() as route:
         master = _find(route, bridge)
         if master is None:
@@ -138,19 +140,19 @@ def connect(
         route.link("add", ifname=name, kind="veth", mtu=master.mtu, peer=inside)
         index = _found(route, name)
         route.link("set", index=index, ifalias=alias, master=master.index, state="up")
-        # For a container that connects to itself by a port of the machine: where bridged
-        # packets pass netfilter (br_netfilter), they go back by where they came from.
+        # Hairpin mode lets a container reach itself through a host port when br_netfilter is
+        # enabled.
         route.brport("set", index=index, mode=1)
     namespaces.inside(namespace, lambda: _set_up(address, gateway))
 
 
 def loopback(namespace: int) -> None:
-    """Let the processes of the namespace reach themselves."""
+    """Bring up the loopback device in a namespace."""
     namespaces.inside(namespace, lambda: _set_up(None, None))
 
 
 def _set_up(address: IPv4Interface | None, gateway: IPv4Address | None) -> None:
-    """In the namespace."""
+    """Configure the devices and default route. Must run in the container's namespace."""
     with said("set up the container's network"), IPRoute() as route:
         route.link("set", index=_found(route, "lo"), state="up")
         if address is not None:
@@ -163,7 +165,7 @@ def _set_up(address: IPv4Interface | None, gateway: IPv4Address | None) -> None:
 
 
 def traffic(name: str) -> dict[str, int] | None:
-    """The counters of a device, by its own view of in and out."""
+    """Return a device's rx and tx counters."""
     with said(f"read the counters of {name}"), IPRoute() as route:
         for each in route.link("get", ifname=name):
             counters = each.get_attr("IFLA_STATS64")
@@ -175,17 +177,14 @@ def traffic(name: str) -> dict[str, int] | None:
 
 
 def limit_ingress(name: str, rate: int | None) -> None:
-    """What goes into the container, at the host's end of its pair.  None: no limit."""
-    with said(f"limit what {name} sends on"), IPRoute() as route:
+    """Limit traffic into a container at its host veth `name`. None removes the limit."""
+    with said(f"set the ingress limit on {name}"), IPRoute() as route:
         _shape(route, _found(route, name), rate)
 
 
 def limit_egress(name: str, shaper: str, alias: str, rate: int | None) -> None:
-    """What comes out of the container: led through the device `shaper`, which slows it down.
-
-    None: no limit.
-    """
-    with said(f"limit what {name} receives"), IPRoute() as route:
+    """Limit traffic out of a container through the ifb device `shaper`. None removes it."""
+    with said(f"set the egress limit on {name}"), IPRoute() as route:
         index = _found(route, name)
         existing = _find(route, shaper)
         if rate is None:
@@ -221,12 +220,14 @@ def limit_egress(name: str, shaper: str, alias: str, rate: int | None) -> None:
 
 
 def _make_shaper(name: str, alias: str) -> None:
-    """Make the device in a namespace that goes by itself, should we end here; give it its
-    alias; only then take it over: at no moment is there one that is nobody's."""
+    """Create an ifb device in a temporary namespace, set its alias and move it here.
+
+    A crash therefore never leaves a device without an alias that identifies its owner.
+    """
     here, elsewhere = namespaces.own(), namespaces.create()
 
     def work() -> None:
-        with said(f"make the device {name}"), IPRoute() as route:
+        with said(f"create the device {name}"), IPRoute() as route:
             route.link("add", ifname=name, kind="ifb")
             index = _found(route, name)
             route.link("set", index=index, ifalias=alias)
@@ -250,14 +251,14 @@ def _shape(route: Any, index: int, rate: int | None) -> None:
 
 
 def _mtu(route: Any) -> int:
-    """What gets through where this machine's default route leads."""
+    """Return the smallest MTU among the host's default routes."""
     indexes = {each.get_attr("RTA_OIF") for each in route.get_default_routes(family=AF_INET)}
-    # One by one: a list of all devices is long where there are many containers.
+    # Query by index, because listing all devices is slow with many containers.
     devices = [each for index in indexes for each in route.link("get", index=index)]
     return min((int(each.get_attr("IFLA_MTU")) for each in devices), default=_DEFAULT_MTU)
 
 
-# ---- Looking ------------------------------------------------------------------------------
+# --- Helpers -------------------------------------------------------------------------------------
 
 
 def _device(found: Any) -> Device:
@@ -283,7 +284,7 @@ def _find(route: Any, name: str) -> Device | None:
 
 
 def _found(route: Any, name: str) -> int:
-    """The index of a device that must be there."""
+    """Return a device's index. Raise NetlinkError if it does not exist."""
     found = _find(route, name)
     if found is None:
         raise NetlinkError(errno.ENODEV)
@@ -292,7 +293,7 @@ def _found(route: Any, name: str) -> int:
 
 @contextlib.contextmanager
 def _missing() -> Iterator[None]:
-    """What is to be removed need not be there."""
+    """Ignore the error from deleting an object that does not exist."""
     try:
         yield
     except NetlinkError as error:
@@ -302,7 +303,7 @@ def _missing() -> Iterator[None]:
 
 @contextlib.contextmanager
 def _existing() -> Iterator[None]:
-    """What is to be added may be there."""
+    """Ignore the error from adding an object that already exists."""
     try:
         yield
     except NetlinkError as error:

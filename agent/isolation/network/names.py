@@ -1,7 +1,7 @@
-"""What the agent's network devices are called, and whose they are.  Pure.
+"""Names and aliases of the agent's network devices.
 
-A device's name has at most 15 characters: ours are hashes, so that they do not collide.
-Whose a device is says its alias, which holds the full ids, and nothing else does.
+Device names are limited to 15 characters, so they are hashes. The alias holds the full ids and is
+the only proof of ownership.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from typing import Final, NamedTuple
 from mesos_py.errors import InvalidValue
 
 _MARK: Final = "mesos-py"
-# What the names of all agents' bridges begin with.
+# Prefix of every agent's bridge name.
 BRIDGES: Final = "mpb"
-# IFALIASZ of the kernel, without the end of the text.
+# IFALIASZ, without the terminating null byte.
 MAX_ALIAS: Final = 255
 
 
 class Owner(NamedTuple):
-    """What the alias of a container's device says."""
+    """The contents of a container device's alias."""
 
     agent_id: str
     container_id: str
@@ -32,17 +32,17 @@ def bridge(agent_id: str) -> str:
 
 
 def veth(agent_id: str, container_id: str) -> str:
-    """The host's end of the pair that leads into a container."""
+    """Return the name of the host end of a container's veth pair."""
     return f"mpv{_digest(agent_id, container_id)}"
 
 
 def shaper(agent_id: str, container_id: str) -> str:
-    """The device that slows down what comes out of a container."""
+    """Return the name of the ifb device that limits a container's egress."""
     return f"mpi{_digest(agent_id, container_id)}"
 
 
 def table(agent_id: str) -> str:
-    """The agent's table of nftables."""
+    """Return the name of the agent's nftables table."""
     return f"{_MARK}/{agent_id}"
 
 
@@ -55,7 +55,7 @@ def alias(owner: Owner) -> str:
 
 
 def owner_of(alias: str | None) -> Owner | None:
-    """Read the alias of a container's device; None if it is not one of any agent's."""
+    """Parse a container device's alias. Return None if no agent created it."""
     words = (alias or "").split(" ")
     if len(words) != 4 or words[0] != _MARK or not words[1] or not words[2]:
         return None
@@ -66,7 +66,7 @@ def owner_of(alias: str | None) -> Owner | None:
 
 
 def mac(address: IPv4Address) -> str:
-    """A hardware address that follows from the other one: neighbours' caches stay true."""
+    """Derive a MAC address from an IP address, so that ARP caches stay valid on reuse."""
     return ":".join(f"{byte:02x}" for byte in (0x02, 0x6D, *address.packed))
 
 

@@ -1,12 +1,10 @@
-"""Network namespaces, without files that pin them.
+"""Creation and use of network namespaces without bind mounts.
 
-A namespace lives as long as a descriptor of it is open or a process is in it.  The agent
-holds a descriptor until the container's first process has entered; after that the
-container's processes keep it, also when the agent is gone, and with the last of them it
-goes by itself, and what is in it.
+The agent holds a descriptor until the container's main process has entered. From then on, the
+container's processes keep the namespace alive, and the kernel frees it and its devices when the
+last one exits.
 
-Which namespace a thread is in is its own affair: so each step is a short-lived thread,
-and the agent's other threads notice nothing.
+Namespace membership is per thread, so each operation runs in a short-lived thread.
 """
 
 from __future__ import annotations
@@ -20,14 +18,14 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 _CLONE_NEWNET: Final = 0x40000000
-# Of the calling thread, which need not be in the namespace of the process.
+# The calling thread's namespace, which may differ from the process's.
 _OWN: Final = "/proc/thread-self/ns/net"
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def create() -> int:
-    """A new namespace, as a descriptor.  Raises OSError."""
+    """Create a network namespace and return its descriptor. Raises OSError."""
 
     def work() -> int:
         if _libc.unshare(_CLONE_NEWNET) != 0:
@@ -38,12 +36,12 @@ def create() -> int:
 
 
 def own() -> int:
-    """The namespace that this thread is in, as a descriptor."""
+    """Open the calling thread's network namespace."""
     return os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
 
 
 def inside(namespace: int, work: Callable[[], T]) -> T:
-    """Call `work` in the namespace.  Raises what it raises, and OSError."""
+    """Call `work` inside a namespace and return its result. Raise OSError if setns fails."""
 
     def enter() -> T:
         if _libc.setns(namespace, _CLONE_NEWNET) != 0:
@@ -54,12 +52,12 @@ def inside(namespace: int, work: Callable[[], T]) -> T:
 
 
 def path_of(namespace: int) -> str:
-    """By which another process of this machine can open what the descriptor is of."""
+    """Return a path through which another process can open the namespace descriptor."""
     return f"/proc/{os.getpid()}/fd/{namespace}"
 
 
 def in_thread(work: Callable[[], T]) -> T:
-    """Call `work` in a thread of its own, which ends with it."""
+    """Call `work` in a new thread, wait for it, and return its result or raise its exception."""
     results: list[T] = []
     errors: list[BaseException] = []
 

@@ -1,6 +1,6 @@
-"""Which ports of this machine lead to which container: the agent's table, by netlink.
+"""The agent's nftables table, which forwards host ports to containers.
 
-Raises OSError with the kernel's number for whatever it refuses.
+Failures raise OSError with the kernel's errno.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from agent.isolation.network import rules
 from agent.isolation.network.links import said
 from agent.isolation.network.rules import Entry
 
-# The buffer of a netlink socket takes so many elements of the map at once.
+# Maximum map elements per batch, limited by the netlink socket buffer.
 _AT_ONCE: Final = 2 * rules.CHUNK
-# For each port the kernel looks through all that it remembers: not for a thousand ports.
+# Maximum ports per conntrack flush, because each one scans the whole table.
 _FORGOTTEN: Final = 16
 
 
 class Nat:
-    """The table of one agent.  For one thread at a time."""
+    """One agent's nftables table. Not thread-safe."""
 
     def __init__(self, table: str) -> None:
         self._table = table
@@ -40,17 +40,17 @@ class Nat:
             return any(each.get_attr("NFTA_TABLE_NAME") == self._table for each in found)
 
     def make(self, bridge: str, network: IPv4Network, ports: Sequence[Entry] = ()) -> None:
-        """Have the table, with these ports only."""
+        """Create or replace the table, with exactly these port mappings."""
         first, rest = ports[:_AT_ONCE], ports[_AT_ONCE:]
-        self._send("make the table", rules.new_table(self._table, bridge, network, first))
+        self._send("create the table", rules.new_table(self._table, bridge, network, first))
         self.change((), rest)
 
     def drop(self) -> None:
-        """The table need not be there."""
+        """Delete the table if it exists."""
         self._send("remove the table", rules.drop_table(self._table))
 
     def ports(self) -> list[Entry]:
-        """What is in the map; nothing if there is no table."""
+        """Return the current port mappings, or [] if the table does not exist."""
         request, kind = rules.all_elements(self._table)
         try:
             with said(f"list the ports of {self._table}"), _netlink() as netlink:
@@ -61,8 +61,10 @@ class Nat:
             raise
 
     def change(self, removed: Sequence[Entry], added: Sequence[Entry]) -> None:
-        """Each entry of `removed` must be there, those of `added` must not, else nothing
-        happens, and OSError is raised."""
+        """Remove and add port mappings in atomic batches.
+
+        Raises OSError if a removed entry is missing or an added one already exists.
+        """
         if len(removed) + len(added) <= _AT_ONCE:
             messages = rules.remove(self._table, removed) + rules.add(self._table, added)
             if messages:
@@ -79,24 +81,24 @@ class Nat:
 
 
 def forget(ports: Sequence[Entry]) -> None:
-    """Have the kernel forget who sent datagrams to these ports, and where they were led.
+    """Delete the UDP conntrack entries of removed port mappings.
 
-    A client that goes on sending would go on to reach the old container's address, for
-    minutes.  New connections of tcp are led anew by themselves.
+    Otherwise an active client would keep reaching the old container's address for minutes. New TCP
+    connections use the new mapping anyway.
     """
     wanted = [each for each in ports if each.protocol == "udp"][:_FORGOTTEN]
     if not wanted:
         return
-    with said("forget datagrams"):
+    with said("flush conntrack entries"):
         for each in wanted:
             for original in _tracked(each):
-                # That of pyroute2 can be asked once only.
+                # A pyroute2 NFCTSocket handles only one request.
                 with NFCTSocket() as netlink, contextlib.suppress(NetlinkError):
                     netlink.entry("del", tuple_orig=original)
 
 
 def _tracked(port: Entry) -> list[Any]:
-    """Flows that were led from this port to this address."""
+    """Return the UDP flows that were forwarded by this mapping."""
     sought = NFCTAttrTuple(proto=socket.IPPROTO_UDP, dport=port.host_port)
     with NFCTSocket() as netlink:
         return [

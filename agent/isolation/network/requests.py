@@ -1,4 +1,4 @@
-"""What a container asks of the network: `ContainerInfo.network_infos`, checked.  Pure."""
+"""Parsing and validation of `ContainerInfo.network_infos`."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from mesos_py.resources.vector import MILLI
 from mesos_py.v1 import types_pb2 as pb
 
 FIELD: Final = "container.network_infos"
-# The network with a bridge; also that of who names none.
+# Name of the bridge network, which is also the default for an unnamed network.
 BRIDGED: Final = "mesos-py"
 MAX_PORT: Final = 65535
-# In thousandths of Mbit/s, the unit of the resource `network_bandwidth`.
+# The resource is in Mbit/s; the rate bounds are in bit/s.
 BANDWIDTH: Final = "network_bandwidth"
 MIN_RATE: Final = 8_000
 MAX_RATE: Final = 32_000_000_000
 
 
 class Kind(enum.Enum):
-    """Which network a container is in."""
+    """The type of network that a container uses."""
 
     HOST = "host"
     BRIDGED = BRIDGED
@@ -33,7 +33,7 @@ class Kind(enum.Enum):
 
 
 class PortMapping(NamedTuple):
-    """Who connects to `host_port` of this machine reaches `container_port`."""
+    """A forwarding rule from a host port to a container port."""
 
     protocol: str
     host_port: int
@@ -42,10 +42,10 @@ class PortMapping(NamedTuple):
 
 @dataclass(frozen=True)
 class Asked:
-    """All that is asked.
+    """A container's validated network settings.
 
-    mappings: None for the default: each port that it was given, to the same number.
-    Rates in bits per second, None without a limit.
+    If `mappings` is None, each allocated port maps to the same number. Rates are in bits per
+    second, or None for no limit.
     """
 
     kind: Kind
@@ -58,7 +58,7 @@ HOST: Final = Asked(Kind.HOST)
 
 
 def parse(info: pb.ContainerInfo | None) -> Asked:
-    """Raises InvalidValue naming field and value."""
+    """Validate and return a container's network settings. Raises InvalidValue."""
     if info is None or not info.network_infos:
         return HOST
     if len(info.network_infos) > 1:
@@ -70,10 +70,10 @@ def parse(info: pb.ContainerInfo | None) -> Asked:
     except ValueError:
         known = ", ".join(each.value for each in Kind)
         raise InvalidValue(
-            f"{FIELD}.name", network.name, f"is no network of this agent; there are: {known}"
+            f"{FIELD}.name", network.name, f"is not a known network; choose from: {known}"
         ) from None
     if network.groups:
-        raise InvalidValue(f"{FIELD}.groups", network.groups[0], "there are no groups here")
+        raise InvalidValue(f"{FIELD}.groups", network.groups[0], "network groups are not supported")
     if any(each.HasField("ip_address") for each in network.ip_addresses):
         wanted = next(each.ip_address for each in network.ip_addresses if each.ip_address)
         reason = "addresses are chosen by the agent"
@@ -122,7 +122,7 @@ _UNITS: Final[Mapping[str, int]] = {"": 1, "k": 10**3, "m": 10**6, "g": 10**9}
 
 
 def rate(field: str, text: str) -> int:
-    """Bits per second of "10mbit", "2.5gbit", "800kbit/s".  Raises InvalidValue."""
+    """Parse a rate such as "10mbit" or "800kbit/s" into bits per second. Raises InvalidValue."""
     match = _RATE.fullmatch(text.strip())
     if match is None:
         raise InvalidValue(field, text, "must be a number of kbit, mbit or gbit, such as 10mbit")
@@ -138,10 +138,7 @@ def _in_bounds(field: str, shown: object, bits: int) -> int:
 
 
 def mappings_of(asked: Asked, resources: Resources) -> tuple[PortMapping, ...]:
-    """Which ports lead into the container: only ones that it was given.
-
-    Raises InvalidValue for a mapping of somebody else's port.
-    """
+    """Return the container's port mappings. Raise InvalidValue for an unallocated host port."""
     given = resources.ranges.get("ports", ())
     if asked.mappings is None:
         return tuple(
@@ -151,16 +148,16 @@ def mappings_of(asked: Asked, resources: Resources) -> tuple[PortMapping, ...]:
         )
     for each in asked.mappings:
         if not ranges.contains(given, ((each.host_port, each.host_port),)):
-            reason = f"is not among the ports that the task was given: {ranges.text(given)}"
+            reason = f"is not among the ports allocated to the task: {ranges.text(given)}"
             raise InvalidValue(f"{FIELD}.port_mappings.host_port", each.host_port, reason)
     return asked.mappings
 
 
 def rates_of(asked: Asked, resources: Resources) -> tuple[int | None, int | None]:
-    """Egress and ingress in bits per second.
+    """Return the egress and ingress limits in bits per second.
 
-    The resource `network_bandwidth`, in Mbit/s, limits each of them; labels may limit
-    them further.  Raises InvalidValue for a label that goes beyond the resource.
+    The `network_bandwidth` resource (Mbit/s) caps both, and labels can lower them. Raises
+    InvalidValue if a label exceeds the resource.
     """
     milli = resources.scalars.get(BANDWIDTH)
     if milli is None:

@@ -1,11 +1,11 @@
-"""The agent's table of nftables, as netlink messages.  Pure.
+"""Builders for the netlink messages that define the agent's nftables table.
 
     table ip mesos-py/AGENT {
         map ports {
             type inet_proto . inet_service : ipv4_addr . inet_service
             elements = { tcp . 31000 : 10.213.0.2 . 80 }
         }
-        chain prerouting {  # and the same at the hook output: connections of this machine
+        chain prerouting {  # repeated in the output hook, for connections from the host
             type nat hook prerouting priority dstnat
             fib daddr type local dnat ip to meta l4proto . th dport map @ports
         }
@@ -20,10 +20,9 @@
         }
     }
 
-One table for an agent, whose name has the agent's full id; one element for a port, found
-by hash however many there are.  The last rule is for a container that connects to a
-port of the machine that leads back to the bridge: the answer must pass here too.  Who
-routes packets to a container's address from outside, past the ports, is not let in.
+Each agent has one table, named after its full id, with one hashed map element per port. The
+second masquerade rule handles hairpin traffic from a container to a mapped host port, whose
+replies must also pass through NAT. The forward rule drops outside traffic that bypasses the map.
 """
 
 from __future__ import annotations
@@ -42,9 +41,9 @@ from pyroute2.nftables.expressions import genex
 from agent.isolation.network.requests import PortMapping
 
 MAP: Final = "ports"
-# What goes into one message: an attribute of netlink ends at 64 KB.
+# Elements per message, because a netlink attribute is limited to 64 KB.
 CHUNK: Final = 500
-# linux/netfilter/nfnetlink.h: the edges of what takes effect as one.
+# linux/netfilter/nfnetlink.h: delimiters of an atomic batch.
 _BATCH_BEGIN: Final = 0x10
 _BATCH_END: Final = 0x11
 
@@ -54,7 +53,7 @@ _DSTNAT, _FILTER, _SRCNAT = -100, 0, 100
 _DROP, _ACCEPT = 0, 1
 _REG_VERDICT: Final = 0
 _REG_1: Final = 1
-# Two registers of 4 bytes each, the first of which is where register 1 begins.
+# Two 4-byte registers that overlay the start of register 1.
 _REG32_00, _REG32_01 = 8, 9
 _EQ, _NEQ = 0, 1
 _META_IIFNAME, _META_OIFNAME, _META_L4PROTO = 6, 7, 16
@@ -65,14 +64,14 @@ _CT_STATE, _CT_STATUS = 0, 2
 _ESTABLISHED_OR_RELATED: Final = 1 << 1 | 1 << 2
 _IPS_DST_NAT: Final = 1 << 5
 _NAT_DST: Final = 1
-# The types of nft(8), which it shows the map by: six bits for each part of a pair.
+# Type codes that nft(8) uses to display the map, six bits per concatenated type.
 _INET_PROTO, _INET_SERVICE, _IPV4_ADDR = 12, 13, 7
 _PROTOCOLS: Final = {"tcp": socket.IPPROTO_TCP, "udp": socket.IPPROTO_UDP}
 _NAMES: Final = {number: name for name, number in _PROTOCOLS.items()}
 
 
 class Entry(NamedTuple):
-    """An element of the map."""
+    """One port mapping in the nftables map."""
 
     protocol: str
     host_port: int
@@ -90,7 +89,7 @@ def entries(mappings: Iterable[PortMapping], address: IPv4Address) -> list[Entry
 
 class _Rule(nft.nft_rule_msg):  # type: ignore[misc]
     class nft_expr(nft.nft_rule_msg.nft_expr):  # type: ignore[misc]  # noqa: N801
-        # That of pyroute2 takes the result, a number, for a set of flags.
+        # pyroute2 wrongly declares NFTA_FIB_RESULT as flags instead of an integer.
         class nft_fib(nft.nft_regs):  # type: ignore[misc]  # noqa: N801
             nla_map = (
                 ("NFTA_FIB_UNSPEC", "none"),
@@ -101,13 +100,13 @@ class _Rule(nft.nft_rule_msg):  # type: ignore[misc]
 
 
 def batch(messages: Sequence[Any]) -> list[Any]:
-    """All of them, or none."""
+    """Wrap messages in a batch that the kernel applies atomically."""
     return [_edge(_BATCH_BEGIN), *messages, _edge(_BATCH_END)]
 
 
 def new_table(table: str, bridge: str, network: IPv4Network, ports: Sequence[Entry]) -> list[Any]:
-    """The table with these elements, in place of whatever is there under its name."""
-    # To remove a table that is not there is an error: so it is made first.
+    """Build the messages that create or replace the table with these port mappings."""
+    # Deleting a missing table is an error, so create it first.
     made = [_table(table, nft.NFT_MSG_NEWTABLE), _table(table, nft.NFT_MSG_DELTABLE)]
     made.append(_table(table, nft.NFT_MSG_NEWTABLE))
     made.append(
@@ -160,7 +159,7 @@ def add(table: str, ports: Sequence[Entry]) -> list[Any]:
 
 
 def remove(table: str, ports: Sequence[Entry]) -> list[Any]:
-    """Fails as a whole if one of them is not there."""
+    """Build the messages that delete port mappings. The batch fails if one is missing."""
     elements = [
         {"attrs": [("NFTA_SET_ELEM_KEY", _data(_key(each.protocol, each.host_port)))]}
         for each in ports
@@ -169,7 +168,7 @@ def remove(table: str, ports: Sequence[Entry]) -> list[Any]:
 
 
 def all_elements(table: str) -> tuple[Any, int]:
-    """The request for what is in the map, and its type."""
+    """Build the request that lists the port map, and return it with its message type."""
     request = nft.nft_set_elem_list_msg()
     request["attrs"] = [
         ("NFTA_SET_ELEM_LIST_TABLE", table),
@@ -179,7 +178,7 @@ def all_elements(table: str) -> tuple[Any, int]:
 
 
 def read(answers: Iterable[Any]) -> list[Entry]:
-    """The elements in the answers to `all_elements`; those that are not ours are left out."""
+    """Parse the responses to `all_elements`, skipping unrecognized elements."""
     found = []
     for answer in answers:
         for element in answer.get_attr("NFTA_SET_ELEM_LIST_ELEMENTS") or ():
@@ -201,7 +200,7 @@ def _to_container() -> list[Any]:
         genex("fib", {"dreg": _REG_1, "result": _FIB_ADDRTYPE, "flags": _FIB_DADDR}),
         *_compare(_EQ, struct.pack("=I", _RTN_LOCAL)),
         genex("meta", {"dreg": _REG32_00, "key": _META_L4PROTO}),
-        # Of tcp and udp alike the port; of others something that is not in the map.
+        # The TCP or UDP destination port. Other protocols match nothing in the map.
         genex("payload", {"dreg": _REG32_01, "base": _TRANSPORT_HEADER, "offset": 2, "len": 2}),
         genex("lookup", {"set": MAP, "sreg": _REG_1, "dreg": _REG_1}),
         genex(
@@ -242,7 +241,7 @@ def _unasked(bridge: str) -> list[Any]:
 
 
 def _tracked(key: int, bits: int, how: int) -> list[Any]:
-    """None of the bits of the connection is set (_EQ), or one is (_NEQ)."""
+    """Match if none (_EQ) or any (_NEQ) of the conntrack `bits` is set."""
     return [
         genex("ct", {"dreg": _REG_1, "key": key}),
         *_masked(struct.pack("=I", bits)),

@@ -172,7 +172,7 @@ async def test_a_task_out_of_time_is_ended_and_its_executor_goes_on(master, agen
     master.run(for_executor("a", executor()), limited("b"))
     failed = await master.status("b", pb.TASK_FAILED)
     assert failed.reason == pb.TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
-    assert failed.message == "Task ran on room for short tasks of at most 0.2 s; its time is over"
+    assert failed.message == "Task exceeded the limit of 0.2 s for short tasks"
     master.run(for_executor("c", executor(), data=b"finish"))
     await master.status("c", pb.TASK_FINISHED)
     assert master.states("a") == ["RUNNING"]

@@ -126,8 +126,8 @@ async def test_what_cannot_be_had_fails_the_task_with_uri_and_cause(master, agen
     right = hashlib.sha256(b"content").hexdigest()
     cases = {
         "missing": (f"file://{tmp_path}/no", f"file://{tmp_path}/no: is not there"),
-        "not-found": (web.uri("/none"), "/none: the server answered 404 Not Found"),
-        "forbidden": (web.uri("/auth"), "/auth: the server answered 403 Forbidden"),
+        "not-found": (web.uri("/none"), "/none: the server returned 404 Not Found"),
+        "forbidden": (web.uri("/auth"), "/auth: the server returned 403 Forbidden"),
         "broken": (web.uri("/f"), "/f: broke off: "),
         "directory": (f"file://{tmp_path}", f"file://{tmp_path}: is a directory"),
         "refused": ("http://127.0.0.1:1/x", "http://127.0.0.1:1/x: "),
@@ -135,10 +135,10 @@ async def test_what_cannot_be_had_fails_the_task_with_uri_and_cause(master, agen
             web.uri("/sum") + f"#sha256={digits}",
             f"/sum: wrong checksum: sha256 is {right}, not {digits}",
         ),
-        "scheme": ("gopher://x/y", "cannot fetch gopher://x/y: has no known scheme"),
+        "scheme": ("gopher://x/y", "cannot fetch gopher://x/y: has unknown scheme"),
         "secret": (
             web.uri("/none", "joe:hunter2") + "?sig=hunter3",
-            f"cannot fetch {web.uri('/none')}?...: the server answered 404",
+            f"cannot fetch {web.uri('/none')}?...: the server returned 404",
         ),
     }
     for task_id, (uri, _) in cases.items():
@@ -328,7 +328,7 @@ async def test_fetching_has_the_rights_of_the_tasks_user_only(master, agent, web
         if directory != directory.parent and directory.stat().st_mode & 0o5 != 0o5:
             directory.chmod(0o755)
     master.run(fetching("t", URI(value=f"file://{secret}"), user="nobody"))
-    assert "may not be read (permission denied)" in (await failed(master, "t")).message
+    assert "cannot be read (permission denied)" in (await failed(master, "t")).message
     web.files["/p.tar.gz"] = tar_of(inner=b"")
     uris = [URI(value=web.uri("/p.tar.gz")), URI(value=web.uri("/p.tar.gz"), cache=True)]
     master.run(fetching("t2", *uris, user="nobody", script="stat -c %U inner p.tar.gz . stderr"))

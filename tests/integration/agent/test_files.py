@@ -222,7 +222,7 @@ async def test_planting_links_shows_nothing_and_changes_nothing(master, agent, r
         error = await reader.error("t", path)
         assert isinstance(error, Refused)
         assert "symbolic link" in error.message
-    assert "no regular file" in (await reader.error("t", "pipe")).message
+    assert "not a regular file" in (await reader.error("t", "pipe")).message
     for _ in range(100):
         for path in ("race", "swap/canary"):
             try:

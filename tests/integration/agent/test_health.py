@@ -107,7 +107,7 @@ async def test_a_task_becomes_healthy_once_its_server_answers(master, agent, unu
     probed.delay_seconds, probed.interval_seconds = 0, 0.1
     master.run(command("t", command=run, health_check=good, check=probed))
     status = await healthy(master, "t")
-    assert status.message.endswith("was answered 204")
+    assert status.message.endswith("returned 204")
 
     def answered() -> pb.TaskStatus | None:
         told = [s for s in master.updates("t") if s.check_status.http.HasField("status_code")]
@@ -163,7 +163,7 @@ async def test_a_probe_without_an_answer_ends_by_its_timeout(master, agent, sile
     )
     for name in ("http", "cmd", "deaf"):
         ended = await master.status(name, pb.TASK_KILLED)
-        assert "no answer within 0.2 s" in ended.message
+        assert "timed out after 0.2 s" in ended.message
     await healthy(master, "tcp")
     for name in ("cmd", "deaf"):
         await until_nothing_runs_of(name)

@@ -214,7 +214,7 @@ async def test_what_is_not_there_is_said_in_words(master, agent, client):
         ("none/latest/stdout", 404, "is not on this agent"),
         ("t/none/stdout", 404, "is not on this agent"),
         ("t/latest/stdout/x", 403, "links are not followed"),
-        ("t/latest/stdout?offset=x", 400, "is not a whole number"),
+        ("t/latest/stdout?offset=x", 400, "is not an integer"),
     ):
         got, body = await client.get(path)
         assert (got, text in body.decode()) == (status, True), body

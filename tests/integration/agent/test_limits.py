@@ -84,13 +84,13 @@ async def test_without_the_isolator_a_task_with_limits_is_refused_in_words(maste
     async with running_agent(master, tmp_path / "agent"):
         master.run(limited("t", "true", RLimit(type=RLimit.RLMT_CORE)))
         failed = await master.status("t", pb.TASK_FAILED)
-        assert failed.message == "this agent sets no rlimits (--isolation rlimits)"
+        assert failed.message == "rlimits are not enabled on this agent (--isolation rlimits)"
 
 
 async def test_ports_that_the_kernel_gives_to_anybody_are_warned_of_at_the_start(master, tmp_path):
     flags = ["--resources", "ports:[1024-65535]"]
     async with running_agent(master, tmp_path / "agent", *flags) as agent:
-        assert "offered ports are also given to any process" in agent.log.read_text()
+        assert "offered ports overlap the ephemeral port range" in agent.log.read_text()
 
 
 async def test_to_enforce_a_quota_that_nobody_measures_is_refused(master, tmp_path):

@@ -286,7 +286,7 @@ def test_a_port_in_use_is_said(tmp_path):
         (["--attributes", "a:{x,x}"], "twice"),
         (["--isolation", "posix,nonesuch"], "nonesuch"),
         (["--isolation", "posix,posix"], "twice"),
-        (["--ip", "not-an-ip"], "no IP address"),
+        (["--ip", "not-an-ip"], "not a valid IP address"),
         (["--port", "x"], "port"),
         (["--master", "zk://me:hunter2@h"], "must end with a path"),
         (["--executor-shutdown-grace-period", "-1s"], "executor-shutdown-grace-period"),

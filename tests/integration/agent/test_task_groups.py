@@ -275,7 +275,7 @@ def test_a_volume_that_is_in_the_way_of_another_fails_its_group(framework):
     other = command_task("other", "other", offer, STAY, cpus=0.3, mem=32)
     framework.driver.launch_group(offer, default_executor("pod"), [other, task], filters=0)
     status = framework.status("bad", TASK_FAILED)
-    text = "container.volumes[0].container_path: 'data': something else is there already"
+    text = "container.volumes[0].container_path: 'data': already exists"
     assert status.message == text
     framework.status("other", TASK_KILLED)
 

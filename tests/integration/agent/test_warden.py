@@ -107,7 +107,7 @@ def test_the_true_wait_status_is_told(warden, way, script, code, number):
         ("no-such-program", "cannot run 'no-such-program': No such file or directory (in PATH"),
         ("/etc/passwd", "cannot run '/etc/passwd': Permission denied"),
         ("/etc", "cannot run '/etc': Permission denied"),
-        ("./script", "the interpreter that it names is not"),
+        ("./script", "its interpreter does not"),
         ("./text", "Exec format error"),
     ],
 )
@@ -190,7 +190,7 @@ def test_a_link_planted_as_stdout_is_not_written_through(warden, tmp_path):
 @pytest.mark.parametrize("part", ["..", "a/b", ""])
 def test_a_sandbox_elsewhere_is_refused(warden, part):
     warden.start("t", sandbox=["agents", part])
-    assert "cannot make the sandbox" in warden.hear("failed", "t")
+    assert "cannot create the sandbox" in warden.hear("failed", "t")
 
 
 def test_a_request_that_makes_no_sense_fails_alone(warden):

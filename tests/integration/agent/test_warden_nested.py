@@ -57,7 +57,7 @@ def test_the_end_of_a_container_is_told_after_that_of_those_within_it(warden):
     for name in ("c1..a", "c1..b"):
         assert warden.heard("probed", name)
     warden.send(within("c1..c", "c1", "true"))
-    assert warden.hear("unprobed", "c1..c").startswith("its container has ended")
+    assert warden.hear("unprobed", "c1..c").startswith("the parent container has exited")
 
 
 def test_a_container_within_another_that_cannot_be_started_is_told_of(warden, tmp_path):

@@ -81,7 +81,7 @@ def test_a_killed_child_is_told_while_its_parent_lives(h, isolator):
     assert running.note("status") == "137"
     wait_for("the kernel's word", lambda: running.told)
     assert not running.told[0].fatal
-    assert "killed 1 process of the task, which goes on" in running.told[0].message
+    assert "killed 1 process of the task, which is still running" in running.told[0].message
     assert runs(running.pid)
     assert h.finish(isolator, running) is None
 

@@ -97,7 +97,7 @@ async def test_a_killed_child_is_told_while_the_task_goes_on(master, agent):
         lambda: next((s for s in master.updates("t") if s.reason == MEMORY), None)
     )
     assert told.state == pb.TASK_RUNNING
-    assert told.message.endswith("the kernel killed 1 process of the task, which goes on")
+    assert told.message.endswith("the kernel killed 1 process of the task, which is still running")
     (agent.sandbox("t") / "go").touch()
     finished = await master.status("t", pb.TASK_FINISHED)
     assert not finished.HasField("reason")

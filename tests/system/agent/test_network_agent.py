@@ -109,8 +109,8 @@ async def test_what_cannot_be_fails_the_task_with_field_and_value(here, master, 
     failed = await master.status("t", pb.TASK_FAILED)
     assert failed.reason == pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
     assert failed.message == (
-        "container.network_infos.port_mappings.host_port: 31050: is not among the ports that the "
-        "task was given: [31000-31000]"
+        "container.network_infos.port_mappings.host_port: 31050: is not among the ports allocated "
+        "to the task: [31000-31000]"
     )
 
 

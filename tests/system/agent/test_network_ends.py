@@ -200,7 +200,9 @@ def test_a_bridge_that_was_half_made_is_completed(here):
 def test_a_device_of_somebody_else_under_the_bridges_name_is_an_error_and_stays(here):
     add_device(BRIDGE)
     network = isolator()
-    with pytest.raises(Refused, match=f"the device {BRIDGE} is there already, and not ours"):
+    with pytest.raises(
+        Refused, match=f"the device {BRIDGE} already exists and is not this agent's"
+    ):
         network.prepare(container("c1"))
     network.cleanup("c1")
     network.close()
@@ -220,7 +222,7 @@ def test_a_range_that_the_machine_uses_itself_is_refused(here):
 def test_two_agents_of_one_machine_need_two_ranges(here):
     first, second = isolator("A1"), isolator("A2")
     with running(first, container("c1")):
-        with pytest.raises(InvalidValue, match="needs a range of its own"):
+        with pytest.raises(InvalidValue, match="needs its own range"):
             second.prepare(container("c2"))
         second.cleanup("c2")
     first.close()

@@ -167,7 +167,7 @@ async def test_cleanup_ends_the_containers_of_an_agent_that_is_gone(master, dock
     agent.process.wait()
     plain = AgentProcess(master.address, tmp_path / "agent")
     assert plain.process.wait(30) != 0
-    assert "containerizers: 'posix': must have docker" in plain.log.read_text()
+    assert "containerizers: 'posix': must include docker" in plain.log.read_text()
     ended = AgentProcess(master.address, tmp_path / "agent", *flags, "--recover", "cleanup")
     assert ended.process.wait(30) == 0
     assert not dockerd.ids()

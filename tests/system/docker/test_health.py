@@ -39,7 +39,7 @@ async def test_a_probe_that_hangs_is_killed_with_its_time(master, agent, dockerd
     check = health_command("sleep 1000", **{**SOON, "timeout_s": 0.3, "grace_s": 0})
     master.run(docker_task("t", "sleep 1000", health_check=check))
     ended = await master.status("t", pb.TASK_KILLED)
-    assert "no answer within 0.3 s" in ended.message
+    assert "timed out after 0.3 s" in ended.message
     await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 

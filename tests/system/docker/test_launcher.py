@@ -115,7 +115,10 @@ async def test_the_loss_of_a_child_to_memory_is_no_failure_of_its_parent(here):
     here.launcher.launch(container_spec(script))
     _, _, limitation = await here.heard.until("limited")
     assert not limitation.fatal
-    assert "a process of it, which goes on, at its limit of 64 MB" in limitation.message
+    assert (
+        "a process of the container, which is still running, at its limit of 64 MB"
+        in limitation.message
+    )
     assert await ended(here) == OK
     assert here.output() == "137\n"
     assert [event[0] for event in here.heard.events] == ["started", "limited", "ended"]
@@ -256,7 +259,9 @@ async def test_an_image_that_is_here_is_pulled_if_the_task_says_so(here, dockerd
 async def test_an_agent_may_pull_nothing(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", pull_policy="never") as here:
         here.launcher.launch(container_spec(container=container_info(image="other:1")))
-        assert await message(here) == "image 'other:1' is not on this agent, which pulls none"
+        assert (
+            await message(here) == "image 'other:1' is not on this agent, and pulling is disabled"
+        )
 
 
 # ---- Networks --------------------------------------------------------------------------------

@@ -162,7 +162,8 @@ class Unshown:
 
 
 @pytest.mark.parametrize(
-    ("volumes", "why"), [(None, "keeps no volumes"), (Unshown(), "UnicodeEncodeError")]
+    ("volumes", "why"),
+    [(None, "does not support persistent volumes"), (Unshown(), "UnicodeEncodeError")],
 )
 async def test_an_executor_is_not_sent_a_task_whose_volume_cannot_be_shown(
     shell, launcher, volumes, why

@@ -132,7 +132,7 @@ def test_another_programs_file_is_not_taken_for_ours(tmp_path):
 
 def test_a_later_format_is_refused_by_its_number(checkpoint):
     damage(checkpoint, "PRAGMA user_version = 99")
-    with pytest.raises(InvalidValue, match="format 99, and this version knows up to 3"):
+    with pytest.raises(InvalidValue, match="format 99, but this release supports up to 3"):
         Checkpoint(checkpoint.path.parent)
 
 

@@ -77,7 +77,7 @@ def test_a_probe_without_a_time_has_none_at_the_warden_either():
     [
         ((0, "fine\n", ""), True, 0, "the command exited with status 0"),
         ((256, "a\nno disk \x1b[1m\n\n", ""), False, 1, "exited with status 1: no disk  [1m"),
-        ((9, "", "it took too long"), False, None, "signal SIGKILL, since it took too long"),
+        ((9, "", "it timed out"), False, None, "signal SIGKILL, since it timed out"),
         ((None, "", "no such file"), False, None, "it could not be run: no such file"),
     ],
 )

@@ -56,8 +56,8 @@ class Scene:
     [
         (Ran(0, "fine"), True, 0, "the command exited with status 0"),
         (Ran(7, "x\nno disk\n"), False, 7, "the command exited with status 7: no disk"),
-        (Ran(None, "no answer"), None, None, "dockerd does not say how it ended: no answer"),
-        (None, None, None, "the container does not run"),
+        (Ran(None, "no answer"), None, None, "dockerd reported no exit code: no answer"),
+        (None, None, None, "the container is not running"),
     ],
 )
 async def test_what_came_of_it(ran, good, value, text):

@@ -192,7 +192,7 @@ async def test_a_user_who_cannot_be_looked_up_in_time_says_nothing_of_the_task(s
     scene.run()
     for number in range(1, 4):
         scene.probe(number, timeout_s=0.001)
-        text = "its user 'root' is being looked up for long already"
+        text = "lookup of user 'root' timed out"
         assert await scene.answered() == Outcome(None, None, text)
         scene.groups.stop_probe(scene.world.container("ex"), scene.kind)
     assert scene.sent == []

@@ -17,10 +17,10 @@ def test_known_ones_are_taken(names):
 @pytest.mark.parametrize(
     ("names", "reason"),
     [
-        (("posix", "rkt"), "'rkt': is not known; known are: posix, docker"),
-        (("posix", "posix"), "names one twice"),
-        (("docker",), "must have posix"),
-        ((), "must have posix"),
+        (("posix", "rkt"), "'rkt': is not known; choose from: posix, docker"),
+        (("posix", "posix"), "contains a duplicate"),
+        (("docker",), "must include posix"),
+        ((), "must include posix"),
     ],
 )
 def test_others_are_refused(names, reason):
@@ -40,5 +40,5 @@ def test_saved_containers_go_to_whom_their_type_says():
     both = ("posix", "docker")
     assert containerizers.split([docker, plain], both) == ([docker], [plain])
     assert containerizers.split([plain], ("posix",)) == ([], [plain])
-    with pytest.raises(InvalidValue, match="must have docker"):
+    with pytest.raises(InvalidValue, match="must include docker"):
         containerizers.split([docker, plain], ("posix",))

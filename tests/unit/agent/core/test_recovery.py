@@ -305,7 +305,7 @@ def test_a_damaged_framework_costs_no_task(world):
 
 
 def test_without_the_agents_own_record_nothing_is_done(world):
-    with pytest.raises(InvalidValue, match="agent's own record"):
+    with pytest.raises(InvalidValue, match="agent record"):
         world.restart(damaged=[(Kind.AGENT, AGENT_KEY)])
 
 
@@ -331,7 +331,7 @@ def test_after_a_reboot_what_ran_is_gone_and_says_why(aware):
     last = world.last("t")
     assert world.states("t") == ["GONE" if aware else "LOST"]
     assert last.reason == pb.TaskStatus.REASON_AGENT_RESTARTED
-    assert "started anew" in last.message
+    assert "was rebooted" in last.message
     assert not keys(world, CONTAINER)
 
 

@@ -158,9 +158,9 @@ def test_what_a_file_is_is_told_by_its_name(name, kind):
     [
         ("/etc/passwd", "absolute name"),
         ("//x", "absolute name"),
-        ("../canary", "leads upwards"),
-        ("a/../../canary", "leads upwards"),
-        ("a/..", "leads upwards"),
+        ("../canary", "contains '..'"),
+        ("a/../../canary", "contains '..'"),
+        ("a/..", "contains '..'"),
         ("/".join(["d"] * 70), "directories deep"),
     ],
 )
@@ -206,7 +206,7 @@ def test_a_link_in_the_place_of_a_file_is_replaced_not_followed(sandbox):
 def test_a_hard_link_is_made_to_regular_files_only(sandbox):
     (sandbox.path / "planted").symlink_to(sandbox.canary)
     data = tar(member("x", tarfile.LNKTYPE, linkname="planted"), member("x"))
-    sandbox.refused(data, "a.tar", "no regular file")
+    sandbox.refused(data, "a.tar", "not a regular file")
 
 
 @pytest.mark.parametrize("kind", [tarfile.CHRTYPE, tarfile.BLKTYPE, tarfile.FIFOTYPE])
@@ -241,7 +241,7 @@ def test_bombs_are_stopped_at_the_limit(sandbox):
     "suffix", ["tar", "tar.gz", "tar.xz", "tar.bz2", "tar.zst", "zip", "gz", "zst"]
 )
 def test_what_is_no_archive_is_called_that(sandbox, suffix):
-    sandbox.refused(b"<html>not found</html>" * 50, f"a.{suffix}", "is damaged or no ")
+    sandbox.refused(b"<html>not found</html>" * 50, f"a.{suffix}", "is not a valid ")
 
 
 @pytest.mark.parametrize("compression", ["gz", "bz2", "xz", "zst"])
@@ -249,7 +249,7 @@ def test_a_part_of_an_archive_is_called_damaged(sandbox, compression):
     content = os.urandom(100_000)
     data = COMPRESSORS[compression](tar(member("a"), content=content))
     for part in (data[: len(data) // 2], data[:-5]):
-        sandbox.refused(part, f"a.tar.{compression}", "is damaged or no ")
+        sandbox.refused(part, f"a.tar.{compression}", "is not a valid ")
 
 
 def test_names_that_are_no_text_are_kept(sandbox):

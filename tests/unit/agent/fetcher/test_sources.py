@@ -35,7 +35,11 @@ def test_what_is_no_file_is_said(tmp_path, what):
         os.mkfifo(path)
     with pytest.raises((OSError, SourceError)) as caught:
         open_uri(f"file://{path}")
-    said = {"missing": "is not there", "directory": "is a directory", "pipe": "is no regular file"}
+    said = {
+        "missing": "does not exist",
+        "directory": "is a directory",
+        "pipe": "is not a regular file",
+    }
     assert why(caught.value) == said[what]
 
 
@@ -75,7 +79,7 @@ def test_every_scheme_is_one_of_fsspec():
 @pytest.mark.parametrize(
     ("error", "text"),
     [
-        (PermissionError(), "may not be read (permission denied)"),
+        (PermissionError(), "cannot be read (permission denied)"),
         (OSError(errno.EIO, "Input/output error"), "Input/output error"),
         (RuntimeError("two\nlines"), "RuntimeError: two lines"),
         (RuntimeError(), "RuntimeError"),

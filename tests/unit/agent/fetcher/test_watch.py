@@ -114,7 +114,7 @@ def test_the_last_word_decides():
 def test_a_process_without_a_last_word_broke():
     world = World()
     world.hear(0.0, what="start")
-    with pytest.raises(Failed, match=r"ended unexpectedly \(status -9\)"):
+    with pytest.raises(Failed, match=r"exited unexpectedly \(status -9\)"):
         world.watch.settle("", -9)
     with pytest.raises(Failed, match="ImportError: x"):
         World().watch.settle("ImportError: x", 1)

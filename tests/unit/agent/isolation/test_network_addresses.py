@@ -19,17 +19,17 @@ def test_a_range_is_a_network():
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("", "is no range"),
-        ("10.0.0.0.0/24", "is no range"),
+        ("", "is not a valid range"),
+        ("10.0.0.0.0/24", "is not a valid range"),
         ("10.0.0.1/24", "has host bits set"),
-        ("fd00::/64", "is no range"),
+        ("fd00::/64", "is not a valid range"),
         ("10.0.0.0/30", "must be a /12 to /29"),
         ("10.0.0.0", "must be a /12 to /29"),
         ("10.0.0.0/8", "must be a /12 to /29"),
-        ("127.0.0.0/16", "no container can have"),
-        ("224.0.0.0/16", "no container can have"),
-        ("169.254.0.0/16", "no container can have"),
-        ("240.0.0.0/16", "no container can have"),
+        ("127.0.0.0/16", "special-purpose addresses"),
+        ("224.0.0.0/16", "special-purpose addresses"),
+        ("169.254.0.0/16", "special-purpose addresses"),
+        ("240.0.0.0/16", "special-purpose addresses"),
     ],
 )
 def test_what_is_no_range_is_refused_with_a_reason(text, reason):

@@ -57,7 +57,7 @@ def test_the_network_none_is_nothing_but_loopback():
 def test_an_unknown_network_is_refused_with_those_that_there_are():
     error = refusal(network("weave"))
     assert (error.field, error.value) == ("container.network_infos.name", "weave")
-    assert error.reason == "is no network of this agent; there are: host, mesos-py, none"
+    assert error.reason == "is not a known network; choose from: host, mesos-py, none"
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_an_unknown_network_is_refused_with_those_that_there_are():
             "mesos-py, none",
             "in one network only",
         ),
-        (network(groups=["web"]), ".groups", "web", "no groups here"),
+        (network(groups=["web"]), ".groups", "web", "groups are not supported"),
         (
             network(ip_addresses=[pb.NetworkInfo.IPAddress(ip_address="10.1.1.1")]),
             ".ip_addresses",

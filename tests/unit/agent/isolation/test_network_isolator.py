@@ -25,8 +25,8 @@ def test_without_the_rights_it_says_what_is_missing(monkeypatch):
     with pytest.raises(Refused) as caught:
         NetworkIsolator(facts())
     assert caught.value.message == (
-        "this machine cannot give containers networks of their own: unshare: Operation not "
-        "permitted; the agent needs root's rights for it"
+        "this host does not support container networks: unshare: Operation not "
+        "permitted; the agent must run as root"
     )
 
 

@@ -88,7 +88,7 @@ def test_a_wrong_limit_is_refused_by_name_and_value(limit, value, reason):
 @pytest.mark.parametrize(("kind", "shown"), [(RLimit.UNKNOWN, "UNKNOWN"), (99, "99")])
 def test_a_limit_that_nobody_knows_is_refused(kind, shown):
     error = refusal(info((kind, 1, 1)))
-    assert (error.value, error.reason) == (shown, "is no limit that is known here")
+    assert (error.value, error.reason) == (shown, "is not a known rlimit")
 
 
 def test_a_limit_that_is_given_twice_is_refused():

@@ -52,7 +52,7 @@ def test_a_path_is_no_name_to_take(root, tmp_path):
     victim.mkdir(parents=True)
     (tmp_path / "link").symlink_to("elsewhere")
     for name in ("link/victim", "..", ""):
-        with pytest.raises(ValueError, match="no name beneath"):
+        with pytest.raises(ValueError, match="not a valid path component"):
             erase(root, name)
     assert victim.is_dir()
 

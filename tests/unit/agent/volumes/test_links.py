@@ -59,7 +59,7 @@ def test_what_a_task_has_put_there_is_neither_followed_nor_removed(links, here, 
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     (here / "deep").symlink_to(elsewhere)
-    with pytest.raises(InvalidValue, match="leads over a link or a file"):
+    with pytest.raises(InvalidValue, match="traverses a link or a file"):
         links.show_beneath([USE], PARTS)
     (elsewhere / "data").symlink_to(links._store.path_of(USE.key))
     links.hide_beneath([USE], PARTS)
@@ -72,7 +72,7 @@ def test_a_link_that_leads_elsewhere_by_now_stays(links, here, tmp_path):
     (here / "deep/data").symlink_to(tmp_path)
     links.hide_beneath([USE], PARTS)
     assert (here / "deep/data").is_symlink()
-    with pytest.raises(InvalidValue, match="something else is there already"):
+    with pytest.raises(InvalidValue, match="already exists"):
         links.show_beneath([USE], PARTS)
 
 

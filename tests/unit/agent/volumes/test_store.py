@@ -74,7 +74,7 @@ def test_links_are_not_followed_to_where_a_volume_would_be(store, tmp_path):
     (tmp_path / "elsewhere").mkdir()
     (tmp_path / "volumes/roles").mkdir(parents=True)
     (tmp_path / "volumes/roles/ads").symlink_to(tmp_path / "elsewhere")
-    with pytest.raises(Unavailable, match="cannot be made"):
+    with pytest.raises(Unavailable, match="cannot be created"):
         store.create([KEY])
     assert list((tmp_path / "elsewhere").iterdir()) == []
 
@@ -145,7 +145,7 @@ def test_of_what_is_not_brought_to_the_platter_nothing_is_left(store, place, mon
     store.create([KEY])
     with monkeypatch.context() as patched:
         patched.setattr(os, "fsync", first_alone)
-        with pytest.raises(Unavailable, match=r"cannot be put aside: Input/output error"):
+        with pytest.raises(Unavailable, match=r"cannot be destroyed: Input/output error"):
             store.destroy([KEY], 1)
     assert place.exists()
 
@@ -210,7 +210,7 @@ def test_a_volume_without_its_directory_keeps_the_agent_from_starting(store, pla
     with pytest.raises(InvalidValue, match=r"1 missing.*mount or restore") as error:
         store.recover({KEY, BELOW}, 1)
     assert str(place) in error.value.message
-    assert "make an empty directory there" in error.value.message
+    assert "create an empty directory" in error.value.message
 
 
 def test_an_operator_may_go_on_without_what_was_in_it(store, place):
@@ -325,7 +325,7 @@ def test_what_fails_after_it_was_put_aside_is_put_back(store, place, monkeypatch
 
     monkeypatch.setattr(os, "rename", watched)
     monkeypatch.setattr(os, "fsync", failing)
-    with pytest.raises(Unavailable, match="cannot be put aside: Input/output error"):
+    with pytest.raises(Unavailable, match="cannot be destroyed: Input/output error"):
         store.destroy([KEY], 1)
     assert (place / "kept").read_text() == "x"
 

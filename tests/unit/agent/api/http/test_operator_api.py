@@ -156,7 +156,7 @@ async def test_containers_of_their_own_are_not_launched(scene):
     member = {"container_id": {"value": "c9"}, "command": {"value": "true"}}
     status, body = await scene.ask({"type": "LAUNCH_CONTAINER", "launch_container": member})
     assert status == 501
-    assert b"give a parent" in body
+    assert b"set a parent" in body
 
 
 def within(name, *above, outermost="c1", **more):

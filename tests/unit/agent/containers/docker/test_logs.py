@@ -37,7 +37,7 @@ def test_frames_are_found_however_they_are_cut(texts, cuts):
     [b"hello world", frame(3, b"t x"), b"\x01\0\0\0\xff\xff\xff\xff", frame(1, b"no-space")],
 )
 def test_what_is_no_frame_is_an_error(data):
-    with pytest.raises(ValueError, match=r"no frame|without its time"):
+    with pytest.raises(ValueError, match=r"invalid Docker log frame|without a timestamp"):
         Frames().feed(data)
 
 

@@ -105,18 +105,18 @@ def test_what_is_the_agents_to_decide_is_refused_with_why(key):
 
 
 def test_unknown_ones_are_refused_by_name():
-    assert refusal("no-such") == "is no parameter that this agent knows"
-    assert refusal("") == "is no parameter that this agent knows"
+    assert refusal("no-such") == "is not a known parameter"
+    assert refusal("") == "is not a known parameter"
 
 
 @pytest.mark.parametrize(
     ("key", "value", "reason"),
     [
         ("env", "A", "must be NAME=VALUE"),
-        ("label", "mesos_py.agent_id=A2", "none that begins with mesos_py."),
+        ("label", "mesos_py.agent_id=A2", "does not begin with mesos_py."),
         ("add-host", "h", "must be NAME:VALUE"),
         ("init", "maybe", "must be true or false"),
-        ("pids-limit", "1.5", "must be a whole number"),
+        ("pids-limit", "1.5", "must be an integer"),
         ("shm-size", "big", "is not a size"),
         ("dns", "", "must not be empty"),
         ("dns", "a\0b", "has a null character"),
@@ -132,5 +132,5 @@ def test_malformed_values_are_refused_with_why(key, value, reason):
 
 
 def test_two_mounts_at_one_place_are_refused():
-    with pytest.raises(InvalidValue, match="is mounted already"):
+    with pytest.raises(InvalidValue, match="is already mounted"):
         applied(("volume", "/a:/b"), ("volume", "/c:/b"))

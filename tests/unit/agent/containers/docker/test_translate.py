@@ -155,8 +155,8 @@ def test_rlimits_are_ulimits():
 @pytest.mark.parametrize(
     ("rlimit", "reason"),
     [
-        ({"type": pb.RLimitInfo.RLimit.RLMT_AS}, ".type: is no limit that docker can set"),
-        ({"type": 99}, ".type: is no limit that docker can set"),
+        ({"type": pb.RLimitInfo.RLimit.RLMT_AS}, ".type: is not supported by Docker"),
+        ({"type": 99}, ".type: is not supported by Docker"),
         (
             {"type": pb.RLimitInfo.RLimit.RLMT_CPU, "soft": 1},
             ": must have both soft and hard, or neither",
@@ -192,14 +192,14 @@ def test_two_slashes_at_the_beginning_are_one():
     spec = container_spec()
     keys = [VolumeKey("ads", name) for name in ("v1", "v2")]
     spec.volumes = [VolumeUse(keys[0], "/d"), VolumeUse(keys[1], "//d")]
-    with pytest.raises(InvalidValue, match="is mounted already"):
+    with pytest.raises(InvalidValue, match="is already mounted"):
         request(spec)
 
 
 def test_a_persistent_volume_is_not_mounted_over_another():
     spec = container_spec()
     spec.volumes = [VolumeUse(VolumeKey("ads", name), "data") for name in ("v1", "v2")]
-    with pytest.raises(InvalidValue, match="is mounted already"):
+    with pytest.raises(InvalidValue, match="is already mounted"):
         request(spec)
 
 
@@ -227,14 +227,14 @@ def test_volumes_are_mounts_and_relative_paths_are_the_sandboxes():
             {"host_path": "/x", "container_path": "a/../../b", "mode": 1},
             "container_path: must be a path in the container",
         ),
-        ({"container_path": "/y", "mode": 1}, "host_path: must be a path of the host"),
+        ({"container_path": "/y", "mode": 1}, "host_path: must be a host path"),
         (
             {"host_path": "../up", "container_path": "/y", "mode": 1},
             "host_path: must be an absolute path, or one beneath the sandbox",
         ),
         (
             {"host_path": "/x", "container_path": "/mnt/mesos/sandbox", "mode": 1},
-            "container_path: is mounted already",
+            "container_path: is already mounted",
         ),
     ],
 )
@@ -264,7 +264,7 @@ def test_the_network_is_the_one_that_is_asked_for(network, mode):
 
 def test_a_network_of_dockers_is_named_by_network_infos():
     container = container_info(Docker.USER)
-    text = "container.network_infos: must name one network of docker's for USER"
+    text = "container.network_infos: must name exactly one Docker network for USER"
     assert refusal(container) == text
     container.network_infos.add(name="blue")
     assert of_container(container).host["network_mode"] == "blue"
@@ -275,9 +275,7 @@ def test_a_network_of_dockers_is_named_by_network_infos():
 def test_a_name_is_of_no_use_for_other_networks():
     container = container_info(Docker.BRIDGE)
     container.network_infos.add(name="blue")
-    assert refusal(container) == (
-        "container.network_infos.name: is for the network USER, not BRIDGE"
-    )
+    assert refusal(container) == ("container.network_infos.name: requires network USER, not BRIDGE")
 
 
 def test_a_host_name_needs_a_network_of_its_own():
@@ -306,14 +304,14 @@ def test_ports_are_mapped_exactly_as_offered():
 @pytest.mark.parametrize(
     ("container", "refused"),
     [
-        (mapped((31010, 80, "")), "[0].host_port: is not among the ports that the task was given"),
-        (mapped((0, 80, "")), "[0].host_port: is not among the ports that the task was given"),
-        (mapped((31000, 0, "")), "[0].container_port: is no port"),
-        (mapped((31000, 65536, "")), "[0].container_port: is no port"),
+        (mapped((31010, 80, "")), "[0].host_port: is not among the ports allocated to the task"),
+        (mapped((0, 80, "")), "[0].host_port: is not among the ports allocated to the task"),
+        (mapped((31000, 0, "")), "[0].container_port: is not a valid port"),
+        (mapped((31000, 65536, "")), "[0].container_port: is not a valid port"),
         (mapped((31000, 80, "icmp")), "[0].protocol: must be tcp, udp or sctp"),
         (mapped((31000, 80, ""), (31000, 81, "tcp")), "[1].host_port: is mapped twice"),
-        (mapped((31000, 80, ""), network=Docker.HOST), ": are for the networks BRIDGE and USER"),
-        (mapped((31000, 80, ""), network=Docker.NONE), ": are for the networks BRIDGE and USER"),
+        (mapped((31000, 80, ""), network=Docker.HOST), ": require network BRIDGE or USER"),
+        (mapped((31000, 80, ""), network=Docker.NONE), ": require network BRIDGE or USER"),
     ],
 )
 def test_ports_that_were_not_offered_are_refused(container, refused):
@@ -332,7 +330,7 @@ def test_port_mappings_in_the_wrong_place_are_not_left_out():
 def test_privileged_is_for_agents_that_allow_it():
     container = container_info(privileged=True)
     assert refusal(container) == (
-        "container.docker.privileged: this agent runs no privileged containers"
+        "container.docker.privileged: this agent does not allow privileged containers"
     )
     assert of_container(container, privileged=True).host["privileged"] is True
 

@@ -74,7 +74,7 @@ async def test_a_session_looks_into_the_other_container(scene):
     assert not session.closed.done()
     scene.ended("s", status=9)
     assert session.closed.done()
-    with pytest.raises(NotFound, match="has ended already"):
+    with pytest.raises(NotFound, match="has already exited"):
         scene.nested.session(scene.id("s"))
 
 
@@ -106,7 +106,7 @@ async def test_a_session_with_a_terminal_is_started_with_that(scene):
 async def test_what_is_no_session_is_none(scene):
     await scene.launch("a")
     for names in ((), ("a",)):
-        with pytest.raises(InvalidValue, match="is no session"):
+        with pytest.raises(InvalidValue, match="is not a session"):
             scene.nested.session(scene.id(*names))
     for unknown in (scene.id("b"), pb.ContainerID(value="c9")):
         with pytest.raises(NotFound):
@@ -173,7 +173,7 @@ async def test_what_it_would_be_in_must_be_there(scene):
         await scene.nested.launch(waits, WANTED)
     scene.world.core.state.containers["docker"] = scene.world.core.state.containers["c1"]
     docker = pb.ContainerID(value="a", parent=pb.ContainerID(value="docker"))
-    with pytest.raises(InvalidValue, match="is dockerd's"):
+    with pytest.raises(InvalidValue, match="is a Docker container"):
         await scene.nested.launch(docker, WANTED)
     assert scene.host.sent == []
 
@@ -208,9 +208,13 @@ async def test_whoever_asks_can_name_no_directory_but_its_own(tmp_path: Path):
     (sandbox / "containers").mkdir(parents=True)
     (sandbox / "containers" / ("a" * 198)).symlink_to(victim.parent)
     for name in ("a" * 198 + "/victim", "..", "a.b"):
-        with pytest.raises(InvalidValue, match=r"^container_id.value: .*must be of letters"):
+        with pytest.raises(
+            InvalidValue, match=r"^container_id.value: .*must consist of 1 to 242 letters"
+        ):
             await scene.nested.remove(scene.id(name))
-        with pytest.raises(InvalidValue, match=r"^container_id.value: .*must be of letters"):
+        with pytest.raises(
+            InvalidValue, match=r"^container_id.value: .*must consist of 1 to 242 letters"
+        ):
             await scene.launch(name)
     assert victim.is_dir()
 
@@ -231,7 +235,9 @@ async def test_it_runs_as_the_user_of_what_it_is_in_unless_any_is_allowed(monkey
         assert await scene.launch(f"as-{user}", wanted=replace(WANTED, user=user))
         assert scene.host.request()[1]["owner"] == (7, 7)
     for names in (("other",), ("as-al", "other")):
-        with pytest.raises(InvalidValue, match=r"^command.user: 'bob': must be that of the"):
+        with pytest.raises(
+            InvalidValue, match=r"^command.user: 'bob': must be the parent container's"
+        ):
             await scene.launch(*names, wanted=replace(WANTED, user="bob"))
     scene = NestedScene(allowed=Allowed.ANY_USER)
     known_users(monkeypatch, scene)
@@ -241,13 +247,13 @@ async def test_it_runs_as_the_user_of_what_it_is_in_unless_any_is_allowed(monkey
 
 async def test_it_can_be_forbidden():
     scene = NestedScene(allowed=Allowed.OFF)
-    with pytest.raises(Refused, match=r"launches no containers within others"):
+    with pytest.raises(Refused, match=r"nested containers are disabled"):
         await scene.launch("a")
     assert scene.host.sent == []
 
 
 async def test_nothing_is_launched_in_place_of_a_task(scene):
-    with pytest.raises(InvalidValue, match=r"^container_id.parent: '': must be there"):
+    with pytest.raises(InvalidValue, match=r"^container_id.parent: '': is required"):
         await scene.launch()
     assert scene.host.sent == []
 
@@ -326,7 +332,7 @@ async def test_the_end_of_the_outermost_is_that_of_all(scene):
     scene.outermost_ended(15)
     outermost, ended, unknown = await asyncio.gather(*waiting)
     assert (outermost, ended) == (Exit(15), Exit(9))
-    assert (unknown.status, unknown.unknown) == (None, "it ended with its container")
+    assert (unknown.status, unknown.unknown) == (None, "its parent container exited")
     assert scene.host.signals() == [(scene.mark("b"), KILL)]
     # What the warden says afterwards is heard and changes nothing.
     scene.ended("b")
@@ -353,7 +359,7 @@ async def test_the_containers_of_tasks_are_ended_by_kill_and_term_alone(scene):
     for method in (scene.nested.kill, scene.nested.wait, scene.nested.remove):
         with pytest.raises(NotFound):
             await method(pb.ContainerID(value="c9"))
-    with pytest.raises(InvalidValue, match="is that of a task or an executor"):
+    with pytest.raises(InvalidValue, match="belongs to a task or an executor"):
         await scene.nested.remove(scene.id())
 
 
@@ -364,7 +370,7 @@ async def test_removed_it_is_forgotten_with_its_directory(tmp_path: Path):
     directory = tmp_path.joinpath(*scene.host.request()[1]["sandbox"])
     directory.mkdir(parents=True)
     (directory / "stdout").write_text("out")
-    with pytest.raises(Conflict, match=r"c1.m': has not ended yet"):
+    with pytest.raises(Conflict, match=r"c1.m': is still running"):
         await scene.nested.remove(scene.id("m"))
     scene.ended("m")
     scene.ended("m", "z")
@@ -418,7 +424,7 @@ async def test_there_are_bounds(scene, monkeypatch):
     monkeypatch.setattr(manager, "MAX_ENDED", 2)
     for name in ("a", "b"):
         await scene.launch(name)
-    with pytest.raises(InvalidValue, match="2 containers run within it"):
+    with pytest.raises(InvalidValue, match="limit of 2 running nested containers"):
         await scene.launch("c")
     for name in ("b", "a"):
         scene.ended(name)
@@ -431,7 +437,7 @@ async def test_there_are_bounds(scene, monkeypatch):
 
 async def test_a_warden_that_is_too_old_is_not_asked(scene):
     scene.host.within.possible = False
-    with pytest.raises(InvalidValue, match=r"cannot be launched: .* an earlier version of it"):
+    with pytest.raises(InvalidValue, match=r"cannot be launched: .* an earlier version without"):
         await scene.launch("a")
     assert scene.host.sent == []
 
@@ -445,6 +451,6 @@ async def test_with_its_warden_it_is_lost(scene):
     taken = []
     scene.host.within.lost(lambda mark, pid: taken.append((mark, pid)))
     assert taken == [(scene.mark("a"), 1000), (scene.mark("b"), 0)]
-    with pytest.raises(InvalidValue, match="cannot be launched: the process that had started it"):
+    with pytest.raises(InvalidValue, match="cannot be launched: the warden exited"):
         await launching
     assert (await over(scene, "a")).status is None

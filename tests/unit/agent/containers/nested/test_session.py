@@ -254,7 +254,7 @@ async def test_pipes_have_no_size(scene):
 async def test_one_writes_at_a_time(scene):
     with (
         scene.session.writing(),
-        pytest.raises(Conflict, match="somebody else"),
+        pytest.raises(Conflict, match="another client"),
         scene.session.writing(),
     ):
         pass

@@ -118,7 +118,7 @@ async def test_what_is_given_up_before_the_warden_was_asked_is_not_asked_for(sce
 async def test_as_long_as_something_may_come_of_it_its_id_is_taken(scene, at_once):
     with pytest.raises(Unavailable):
         await scene.launch("a")
-    with pytest.raises(Conflict, match=r"c1\.a': the last one of this id is still being given up"):
+    with pytest.raises(Conflict, match=r"c1\.a': a timed-out launch with this id is still being"):
         await scene.launch("a")
     with pytest.raises(InvalidValue, match="has not started yet"):
         await scene.launch("a", "b")

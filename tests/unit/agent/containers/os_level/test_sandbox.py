@@ -74,7 +74,7 @@ def test_a_hard_link_to_somebody_elses_file_is_not_given_away_as_stdout(root, tm
     before = canary.stat()
     with sandbox.closing(make(root)) as fd:
         (tmp_path.joinpath(*PARTS) / "stdout").hardlink_to(canary)
-        with pytest.raises(PermissionError, match="is a link to somebody else's file"):
+        with pytest.raises(PermissionError, match="is a hard link to another user's file"):
             sandbox.open_output(fd, "stdout", os.getuid() + 1, os.getgid())
         # One that is a link to another of the same user does no harm.
         os.close(sandbox.open_output(fd, "stdout", before.st_uid, before.st_gid))
@@ -118,7 +118,7 @@ def test_only_regular_files_are_read(root, tmp_path):
         (place / "dir").mkdir()
         os.mkfifo(place / "pipe")
         for name in ("dir", "pipe"):
-            with pytest.raises(OSError, match="no regular file"):
+            with pytest.raises(OSError, match="not a regular file"):
                 sandbox.open_file(fd, [name])
 
 
@@ -126,7 +126,7 @@ def test_only_regular_files_are_read(root, tmp_path):
 def test_a_hard_link_to_somebody_elses_file_is_not_read(root, tmp_path, canary):
     with sandbox.closing(sandbox.create(root, PARTS, 65534, 65534)) as fd:
         os.link(canary, tmp_path / "agents/A/runs/c1/linked")
-        with pytest.raises(OSError, match="somebody else's"):
+        with pytest.raises(OSError, match="another user's"):
             sandbox.open_file(fd, ["linked"])
 
 

@@ -43,5 +43,5 @@ def test_root_may_become_another_user_with_that_users_groups():
 
 def test_without_roots_rights_another_user_is_refused(monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 12345)
-    with pytest.raises(Refused, match="without root's rights"):
+    with pytest.raises(Refused, match="this agent is not root"):
         Users().find("root")

@@ -75,7 +75,7 @@ def test_what_may_lead_elsewhere_is_refused_by_field_and_value(opened, path, why
 
 @pytest.mark.parametrize("path", ["stdout", "./stderr", "tasks", "tasks/t", "containers/c"])
 def test_no_link_takes_the_place_of_what_the_agent_puts_there(opened, place, path):
-    with pytest.raises(InvalidValue, match="of its own"):
+    with pytest.raises(InvalidValue, match="reserved for the agent"):
         volume_links.link_volume(opened, path, "/v", *ME)
     assert not list(place.iterdir())
 
@@ -102,7 +102,7 @@ def test_what_is_there_already_is_left_as_it_is(opened, place, outside, kind):
     else:
         there.symlink_to(outside if kind == "link" else outside / "nothing")
     before = there.lstat()
-    with pytest.raises(InvalidValue, match="container_path: 'data': something else is there"):
+    with pytest.raises(InvalidValue, match="container_path: 'data': already exists"):
         volume_links.link_volume(opened, "data", "/volumes/1", *ME)
     assert there.lstat() == before
     assert not list(outside.iterdir())
@@ -115,9 +115,9 @@ def test_nothing_is_made_over_a_link_that_a_task_has_planted(opened, place, outs
         (place / "data").write_text("mine")
     else:
         (place / "data").symlink_to(outside if kind == "link" else outside / "nothing")
-    with pytest.raises(InvalidValue, match=f"{path}.*leads over a link or a file"):
+    with pytest.raises(InvalidValue, match=f"{path}.*traverses a link or a file"):
         volume_links.link_volume(opened, path, "/volumes/1", *ME)
-    with pytest.raises(InvalidValue, match=f"{path}.*leads over a link or a file"):
+    with pytest.raises(InvalidValue, match=f"{path}.*traverses a link or a file"):
         volume_links.make_source(opened, path, *ME)
     assert not list(outside.iterdir())
 
@@ -172,7 +172,7 @@ def test_a_volume_that_is_what_it_leads_to_is_refused(opened, place):
 def test_a_volume_whose_path_a_task_has_made_a_link_is_refused(opened, place, outside):
     (place / "a").symlink_to(outside)
     own = volume_links.Place(opened, str(place), *ME)
-    with pytest.raises(InvalidValue, match=r"volumes\[3\]\.path: 'a/b': leads over a link"):
+    with pytest.raises(InvalidValue, match=r"volumes\[3\]\.path: 'a/b': traverses a link"):
         volume_links.show([volume("data", "a/b")], own)
     assert not list(outside.iterdir())
 

@@ -205,7 +205,7 @@ def test_there_is_an_end_to_what_is_reserved_whatever_the_master_says(world, mon
     before = has(world)
     (said,) = apply(world, reserve(amount(by("ads", "p2"), mem=1)), 2)
     assert said.latest_status.state == pb.OPERATION_DROPPED
-    assert "what is reserved here would be" in said.latest_status.message
+    assert "this agent's reservations would be" in said.latest_status.message
     assert has(world) == before
     assert not apply(world, unreserve(amount(by("ads", "p1"), mem=1)), 3)
     assert not apply(world, reserve(amount(by("ads", "p2"), mem=1)), 4)
@@ -220,7 +220,7 @@ def test_there_is_an_end_to_operations_that_nobody_acknowledges(world, monkeypat
     world.effects.clear()
     (said,) = apply(world, reserve(amount(ADS, mem=1), "op3"), 3)
     assert said.latest_status.state == pb.OPERATION_DROPPED
-    assert "2 operations here were not acknowledged" in said.latest_status.message
+    assert "2 operations on this agent were not acknowledged" in said.latest_status.message
     assert not apply(world, reserve(amount(ADS, mem=1)), 4)
     acknowledge(world, 1)
     (done,) = apply(world, reserve(amount(ADS, mem=1), "op5"), 5)
@@ -264,7 +264,7 @@ def test_more_than_before_is_welcome(world, monkeypatch):
 def test_a_damaged_record_of_what_is_reserved_keeps_the_agent_from_starting(world):
     """To go on without it would give away what is somebody's."""
     apply(world, reserve(TWO))
-    with pytest.raises(InvalidValue, match=r"what is reserved.*cannot be read"):
+    with pytest.raises(InvalidValue, match=r"reservations record.*cannot be read"):
         world.restart(damaged={(Kind.RESERVED, RESERVED_KEY)})
 
 

@@ -47,7 +47,7 @@ def test_what_a_task_of_a_group_can_have(volume, field, of_parent):
     [
         ({}, "volumes[0]: 'neither': must have either"),
         ({"host_path": "data", "source": sandbox_path()}, "volumes[0]: 'both': must have either"),
-        ({"image": pb.Image()}, "volumes[0].image: 'shown': this agent mounts nothing"),
+        ({"image": pb.Image()}, "volumes[0].image: 'shown': mounts are only supported in"),
         ({"host_path": "/data"}, "volumes[0].host_path: '/data': must be a path beneath"),
         ({"host_path": "../data"}, "volumes[0].host_path: '../data': must not contain '..'"),
         ({"host_path": ""}, "volumes[0].host_path: '': must be a path beneath"),
@@ -63,11 +63,11 @@ def test_what_a_task_of_a_group_can_have(volume, field, of_parent):
         ),
         (
             {"host_path": "data", "container_path": "stdout"},
-            "volumes[0].container_path: 'stdout': is where the agent has something",
+            "volumes[0].container_path: 'stdout': is reserved for the agent",
         ),
         (
             {"host_path": "data", "container_path": "stderr.1"},
-            "volumes[0].container_path: 'stderr.1': is where the agent has something",
+            "volumes[0].container_path: 'stderr.1': is reserved for the agent",
         ),
         ({"source": sandbox_path(path="/x")}, "volumes[0].source.sandbox_path.path: '/x': must"),
         ({"source": sandbox_path(path="a/..")}, "volumes[0].source.sandbox_path.path: 'a/..'"),

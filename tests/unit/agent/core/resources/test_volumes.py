@@ -286,7 +286,7 @@ def test_a_task_goes_on_over_a_restart_wherever_it_sees_its_volume(world):
 def test_a_damaged_record_of_what_was_put_aside_keeps_the_agent_from_starting(world):
     """What was in a volume would be erased, or given to the next."""
     world.apply(create(made()))
-    with pytest.raises(InvalidValue, match=r"what was done to volumes.*cannot be read"):
+    with pytest.raises(InvalidValue, match=r"volumes record.*cannot be read"):
         world.restart(damaged={(Kind.VOLUMES, VOLUMES_KEY)})
 
 
@@ -299,4 +299,4 @@ def test_a_core_that_keeps_no_volumes_says_so(monkeypatch):
     monkeypatch.setattr(agent_core, "agent_info", agent_with_disk)
     world = VolumeWorld(AgentWorld().directories)
     (said,) = world.apply(create(made()))
-    assert "keeps no volumes" in said.message
+    assert "does not support persistent volumes" in said.message

@@ -123,8 +123,8 @@ def test_our_own_executor_makes_the_links_of_its_tasks_itself(world):
     ("use", "why"),
     [
         ({"path": "/data"}, "not an absolute one"),
-        ({"path": "stdout"}, "something of its own"),
-        ({"read_only": True}, "can be kept in docker containers only"),
+        ({"path": "stdout"}, "reserved for the agent"),
+        ({"read_only": True}, "is supported in Docker containers only"),
     ],
 )
 @pytest.mark.parametrize("whose", ["command", "task", "executor"])
@@ -151,7 +151,7 @@ def test_in_a_docker_container_a_volume_can_be_anywhere_and_be_read_only(with_do
 def test_a_docker_container_that_runs_gets_no_further_volumes(with_docker):
     with_docker.run(using(for_executor("t1", docker(executor_info())), made()))
     assert with_docker.specs() == []
-    assert "its executor can have it" in with_docker.last("t1").message
+    assert "attach it to the executor" in with_docker.last("t1").message
 
 
 def test_a_drain_ends_an_executor_whose_last_task_could_not_see_its_volume(world):

@@ -241,7 +241,7 @@ def test_a_probe_that_does_not_answer_is_stopped_and_has_failed():
     world.advance(2 + 3)
     assert world.stopped_probes() == [(world.container("t"), "health")]
     assert world.last("t").healthy is False
-    assert "no answer within 3 s" in world.last("t").message
+    assert "timed out after 3 s" in world.last("t").message
     world.acknowledge_all("t")
     world.probed("t", True, number=1)  # too late
     assert healths(world) == [False]

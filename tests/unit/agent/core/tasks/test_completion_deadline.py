@@ -57,9 +57,7 @@ def test_a_task_on_room_for_short_tasks_hears_that():
     world.advance(1.5)
     world.report("ex", status("a", pb.TASK_FAILED, uuid(9)))
     world.acknowledge_all("a")
-    assert world.last("a").message == (
-        "Task ran on room for short tasks of at most 1.5 s; its time is over"
-    )
+    assert world.last("a").message == ("Task exceeded the limit of 1.5 s for short tasks")
 
 
 def test_a_task_that_finishes_just_then_has_finished():
@@ -141,6 +139,4 @@ def test_a_command_on_room_for_short_tasks_hears_that():
     world.advance(1)
     world.ended("t", 9)
     world.acknowledge_all("t")
-    assert world.last("t").message == (
-        "Task ran on room for short tasks of at most 1 s; its time is over"
-    )
+    assert world.last("t").message == ("Task exceeded the limit of 1 s for short tasks")

@@ -49,7 +49,7 @@ def test_an_agent_without_one_says_so():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     assert world.last("b").state == pb.TASK_ERROR
-    assert "no executor of its own" in world.last("a").message
+    assert "no default executor" in world.last("a").message
 
 
 def test_it_ends_with_its_last_task_and_takes_no_group_any_more(world):
@@ -104,19 +104,19 @@ def test_each_task_has_a_directory_in_its_sandbox(world):
         (
             {"container": pb.ContainerInfo(volumes=[pb.Volume(container_path="v")])},
             "container.volumes[0]: 'neither': must have either a host_path or a source "
-            "(asked by task 'b')",
+            "(requested by task 'b')",
         ),
         (
             {"container": pb.ContainerInfo(network_infos=[pb.NetworkInfo(name="n")])},
-            "nothing of their own but a sandbox (asked by task 'b'): network_infos",
+            "setting for a task in a group (requested by task 'b'): network_infos",
         ),
         (
             {"container": pb.ContainerInfo(linux_info=pb.LinuxInfo(share_pid_namespace=False))},
-            "share all that their executor has (asked by task 'b'): linux_info.share_pid_namespace",
+            "their executor's isolation (requested by task 'b'): linux_info.share_pid_namespace",
         ),
         (
             {"container": pb.ContainerInfo(linux_info=pb.LinuxInfo(shm_size=1))},
-            "share all that their executor has (asked by task 'b'): linux_info.shm_size",
+            "their executor's isolation (requested by task 'b'): linux_info.shm_size",
         ),
     ],
 )
@@ -178,8 +178,8 @@ def test_an_executor_that_an_older_agent_has_started_is_given_nobody_with_volume
         failed = (pb.TASK_FAILED, pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED)
         assert (last.state, last.reason) == failed
         assert last.message == (
-            "executor 'ex' is of an agent before an upgrade, and shows no volumes"
-            " (asked by task 'c'): another executor does"
+            "executor 'ex' was started before an upgrade and does not support volumes"
+            " (requested by task 'c'): use a new executor"
         )
     world.run_group(*group("d"), new=())
     assert world.told_types("ex")[-1] == "LAUNCH_GROUP"

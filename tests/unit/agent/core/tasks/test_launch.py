@@ -148,15 +148,15 @@ BOTH.command.value = "x"
         (command(".."), "must not be"),
         (pb.TaskInfo(task_id=pb.TaskID(value="t")), "either a command or an executor"),
         (BOTH, "either a command or an executor"),
-        (command("t", command=pb.CommandInfo(shell=False)), "must name what to run"),
-        (command("t", command=pb.CommandInfo(user="x")), "given to the shell"),
+        (command("t", command=pb.CommandInfo(shell=False)), "must name the executable"),
+        (command("t", command=pb.CommandInfo(user="x")), "required for a shell command"),
         (command("t", "a\0b"), "null character"),
-        (_variable(""), "is no name"),
-        (_variable("A=B"), "is no name"),
+        (_variable(""), "is not a valid variable name"),
+        (_variable("A=B"), "is not a valid variable name"),
         (_variable("A", "x\0"), "null character"),
         (_variable("A", type=SECRET, secret=REFERENCE), "secret references"),
         (for_executor("t", executor_info("a/b")), "slash"),
-        (for_executor("t", pb.ExecutorInfo(executor_id=pb.ExecutorID(value="e"))), "must be there"),
+        (for_executor("t", pb.ExecutorInfo(executor_id=pb.ExecutorID(value="e"))), "is required"),
     ],
 )
 def test_a_task_that_makes_no_sense_is_an_error_and_starts_nothing(task, words):
@@ -186,7 +186,7 @@ DOCKER = pb.ContainerInfo(
             command("t", container=pb.ContainerInfo(volumes=[pb.Volume(host_path="/v")])),
             "container.volumes[0].host_path: '/v': must be a path beneath the sandbox",
         ),
-        (command("t", container=pb.ContainerInfo(hostname="h")), "host names"),
+        (command("t", container=pb.ContainerInfo(hostname="h")), "hostnames"),
         (command("t", container=pb.ContainerInfo(rlimit_info=pb.RLimitInfo())), "rlimits"),
         (command("t", container=in_network(name="mesos-py")), "networks"),
         (command("t", container=in_network(groups=["g"])), "networks"),
@@ -232,7 +232,7 @@ def test_docker_containers_are_for_agents_that_run_them():
     world.run(for_executor("v", executor_info(container=DOCKER)))
     assert [spec.container for spec in world.specs()] == [DOCKER] * 3
     world.run(command("w", command=own))
-    assert "must name what to run" in world.last("w").message
+    assert "must name the executable" in world.last("w").message
 
 
 def test_a_container_that_asks_for_nothing_special_is_none():

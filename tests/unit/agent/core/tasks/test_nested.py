@@ -34,7 +34,9 @@ def test_what_would_be_another_name_or_a_path_is_no_id(name):
         ("parent.value", chain("c1", name, "b")),
         ("parent.parent.value", chain(name, "a", "b")),
     ):
-        with pytest.raises(InvalidValue, match="must be of letters, digits") as caught:
+        with pytest.raises(
+            InvalidValue, match="must consist of 1 to 242 letters, digits"
+        ) as caught:
             names_of("id", given)
         assert caught.value.field == f"id.{place}"
 
@@ -109,7 +111,7 @@ def test_resources_limits_and_uris_are_refused_by_name():
     with pytest.raises(InvalidValue, match=r"^command.uris: 'x'"):
         nested.wanted(fetching, nothing)
     for missing in (None, pb.CommandInfo()):
-        with pytest.raises(InvalidValue, match=r"^command.*: must be there"):
+        with pytest.raises(InvalidValue, match=r"^command.*: is required"):
             nested.wanted(missing, nothing)
 
 

@@ -31,14 +31,14 @@ def task(container: str, *, executor: bool = False) -> pb.TaskInfo:
         (
             '{"type":"MESOS","volumes":[{"container_path":"/v","mode":"RW",'
             '"image":{"type":"DOCKER","docker":{"name":"b"}}}]}',
-            "container.volumes[0].image: '/v': this agent mounts nothing",
+            "container.volumes[0].image: '/v': mounts are only supported in",
         ),
         ('{"type":"DOCKER","docker":{"image":"b","volume_driver":"rexray"}}', "'rexray'"),
         (
             '{"type":"MESOS","volumes":[{"container_path":"v","host_path":"/h","mode":"RW"}]}',
             "container.volumes[0].host_path: '/h': must be a path beneath the sandbox",
         ),
-        ('{"type":"MESOS","hostname":"h"}', "host names"),
+        ('{"type":"MESOS","hostname":"h"}', "hostnames"),
     ],
 )
 def test_what_is_not_there_is_named(container, why, executor):

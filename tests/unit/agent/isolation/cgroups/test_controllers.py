@@ -257,7 +257,7 @@ def test_a_victim_that_was_within_its_limit_is_told_so(tree, version):
     put(memory, "c1", "memory.events", "low 0\nhigh 0\nmax 0\noom 0\noom_kill 1\n")
     told = memory.limitation("c1", 1, fatal=False)
     assert told.message.startswith("Out of memory on the agent: the kernel killed 1 process (")
-    assert told.message.endswith("of the task, which goes on")
+    assert told.message.endswith("of the task, which is still running")
 
 
 def test_v1_counts_what_happened_in_groups_of_the_tasks_own(tree):
@@ -319,7 +319,7 @@ def test_whole_cores_are_taken_from_the_others_and_given_back(tree, version):
 def test_one_core_always_stays_shared(tree, version):
     cpuset = made(tree, Cpuset, version)
     cpuset.prepare(container("c1", "cpus:2", whole_cores="yes"))
-    with pytest.raises(InsufficientResources, match="2 whole cores wanted, 1 there"):
+    with pytest.raises(InsufficientResources, match="2 whole cores requested, 1 available"):
         cpuset.prepare(container("c2", "cpus:2", whole_cores="yes"))
     cpuset.prepare(container("c3", "cpus:1", whole_cores="1"))
 
@@ -327,8 +327,8 @@ def test_one_core_always_stays_shared(tree, version):
 @pytest.mark.parametrize(
     ("resources", "value", "why"),
     [
-        ("cpus:1.5", "true", "whole number of cpus, not 1.5"),
-        ("mem:64", "true", "whole number of cpus, not 0"),
+        ("cpus:1.5", "true", "integer number of cpus, not 1.5"),
+        ("mem:64", "true", "integer number of cpus, not 0"),
         ("cpus:1", "perhaps", "must be true or false"),
     ],
 )

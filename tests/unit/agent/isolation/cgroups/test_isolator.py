@@ -89,7 +89,7 @@ def test_what_hangs_is_said_to_hang_and_ends_later(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     tree.immortal.add(7)
-    with pytest.raises(Unavailable, match="do not end: 7"):
+    with pytest.raises(Unavailable, match="did not exit: 7"):
         made.end("c1")
     tree.immortal.clear()
     assert made.end("c1") is None
@@ -115,7 +115,7 @@ def test_a_kernel_that_does_not_count_its_victims_is_refused(tree):
     layout = tree.v1()
     layout.make()
     Path(layout.places["memory"].agent.file("memory.oom_control")).write_text("under_oom 0\n")
-    with pytest.raises(InvalidValue, match="does not count processes killed for memory"):
+    with pytest.raises(InvalidValue, match="does not count OOM kills"):
         CgroupIsolator(facts(), layout=layout)
 
 
@@ -198,7 +198,9 @@ def test_a_killed_child_is_told_once_while_its_parent_lives(tree, version):
     assert made._look("c1", False) == 0.5  # the container may be about to end
     assert not told
     assert made._look("c1", False) is None
-    assert [(each.fatal, "which goes on" in each.message) for each in told] == [(False, True)]
+    assert [(each.fatal, "which is still running" in each.message) for each in told] == [
+        (False, True)
+    ]
     assert made.end("c1") is None  # no news
     kernel_kills(tree, version, 2)
     again = made.end("c1")

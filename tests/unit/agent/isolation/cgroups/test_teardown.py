@@ -71,7 +71,7 @@ def test_nothing_is_frozen_where_nobody_is_or_nothing_ever_was(tree):
 def test_what_does_not_die_is_an_error_that_names_it(tree):
     group = group_of(tree, 7)
     tree.immortal.add(7)
-    with pytest.raises(Unavailable, match=r"1 processes of .*/c1 do not end: 7"):
+    with pytest.raises(Unavailable, match=r"1 processes of .*/c1 did not exit: 7"):
         ending(tree, within_s=0).end(group)
 
 
