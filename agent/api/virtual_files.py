@@ -146,6 +146,3 @@ def _group(gid: int) -> str:
         return grp.getgrgid(gid).gr_name
     except KeyError:
         return str(gid)
-
-
-__all__ = ["OWN_LOG", "VirtualFiles"]

@@ -156,6 +156,3 @@ class GroupProbes:
         return description.environment_of(
             task.info, {**given, **of_isolators}, info, self._s.info.ip
         )
-
-
-__all__ = ["MAX_LOOKUPS", "GroupProbes"]

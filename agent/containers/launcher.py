@@ -14,10 +14,11 @@ state of each container. If both died, containers are watched through pidfds.
 from __future__ import annotations
 
 import asyncio
+import enum
 import signal
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -29,7 +30,6 @@ from agent.containers.os_level.processes import become_subreaper, start_ticks
 from agent.containers.os_level.spawn import StartRequest
 from agent.containers.os_level.users import User, Users
 from agent.containers.os_level.volume_links import Place
-from agent.containers.records import Held, Phase
 from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import Strays, just_started
 from agent.containers.recovery.reconcile import LOST_AT_START, UNSEEN
@@ -59,6 +59,27 @@ STOPPED = "stopped before it was started"
 RESTART_PAUSE_S = 1.0
 QUICK_RESTARTS = 3
 RESTARTS_WINDOW_S = 60.0
+
+
+class Phase(enum.Enum):
+    PREPARING = enum.auto()
+    STARTING = enum.auto()
+    RUNNING = enum.auto()
+    # The warden has reported the exit, but isolators may still hold processes.
+    ENDING = enum.auto()
+
+
+@dataclass(slots=True, eq=False)
+class Held:
+    container_id: str
+    sandbox: tuple[str, ...]
+    phase: Phase = Phase.PREPARING
+    pid: int = 0
+    start_ticks: int = 0
+    # The start request, kept until the warden replies.
+    request: StartRequest | None = None
+    # The last requested signal.
+    signal: Signal | None = None
 
 
 class Launcher:

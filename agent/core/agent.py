@@ -9,7 +9,6 @@ from __future__ import annotations
 from agent.core import draining, recovery, registration
 from agent.core.recovery import Record, Restored, SavedContainer
 from agent.core.resources import operations
-from agent.core.resources.volumes import NOWHERE, Directories
 from agent.core.state.agent_state import AgentState, Ids, Settings
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import (
@@ -24,7 +23,7 @@ from agent.core.state.effects import (
 from agent.core.state.journal import Change, Kind
 from agent.core.state.records import Exit, KillCause, Place, Reason
 from agent.core.state.status_streams import Ack
-from agent.core.state.volume_mounts import VolumeKey, keys_of
+from agent.core.state.volume_mounts import NOWHERE, Directories, VolumeKey, keys_of
 from agent.core.tasks import (
     check_results,
     check_schedule,

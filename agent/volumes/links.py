@@ -51,6 +51,3 @@ class VolumeLinks:
                 with closing(open_directory(root, (*sandbox, *above))) as parent:
                     if leads_to(parent, name, self._store.path_of(use.key)):
                         os.unlink(name, dir_fd=parent)
-
-
-__all__ = ["VolumeLinks"]

@@ -420,6 +420,3 @@ def _missing(places: list[str]) -> InvalidValue:
         "empty directory for each to continue without the data"
     )
     return InvalidValue("volumes", f"{len(places)} missing", text)
-
-
-__all__ = ["VolumeStore", "path_of"]

@@ -216,6 +216,3 @@ def _with_mesos_names(given: Response) -> Response:
         if each.HasField("resource_statistics"):
             each.resource_statistics.CopyFrom(as_mesos(each.resource_statistics))
     return response
-
-
-__all__ = ["PATH", "OperatorApi", "check", "written"]

@@ -283,6 +283,3 @@ def _form(headers: Mapping[str, str]) -> _Form:
         )
     media = accepted_media(headers, "Message-Accept")
     return _Form(media, {"Content-Type": RECORDIO, "Message-Content-Type": media.value})
-
-
-__all__ = ["STREAMED", "Records", "Sessions", "within_time"]

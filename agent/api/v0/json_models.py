@@ -181,15 +181,3 @@ def usage(given: Container, source: str, as_json: AsJson) -> Shape:
     if given.HasField("resource_statistics"):
         shape["statistics"] = as_json(as_mesos(given.resource_statistics))
     return shape
-
-
-__all__ = [
-    "agent",
-    "container",
-    "executor",
-    "framework",
-    "queued",
-    "task",
-    "usage",
-    "version",
-]

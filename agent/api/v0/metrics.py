@@ -117,6 +117,3 @@ def _tasks(s: AgentState) -> dict[str, float]:
     for name in _SO_FAR:
         found[f"tasks_{name.lower()}"] = s.tally.ended[pb.TaskState.Value(f"TASK_{name}")]
     return found
-
-
-__all__ = ["Recovery", "snapshot"]

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from agent.containers.nested.nested_processes import Within
-from agent.containers.nested.removal import discard
 from agent.containers.nested.session import Session
+from agent.containers.os_level import sandbox
 from agent.containers.os_level.spawn import StartRequest
 from agent.containers.os_level.users import User, Users
 from agent.core.state.agent_state import AgentState
@@ -24,6 +24,8 @@ from agent.core.state.records import Executor, Exit
 from agent.core.tasks import nested
 from agent.core.tasks.nested import Allowed, Names, Outer, Wanted
 from agent.isolation.runner import Isolating
+from agent.sandboxes.collector import TRASH
+from agent.sandboxes.tree_removal import Trash
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
@@ -501,4 +503,20 @@ def _failed(names: Names, why: str) -> InvalidValue:
     return InvalidValue(_FIELD, nested.text_of(names), f"cannot be launched: {why}")
 
 
-__all__ = ["MAX_ENDED", "MAX_RUNNING", "START_LIMIT_S", "Nested"]
+def discard(work_dir: str, parts: tuple[str, ...]) -> None:
+    """Delete a nested container's directory if it exists. Blocks; raises OSError."""
+    with sandbox.opened(work_dir) as root:
+        try:
+            above = sandbox.open_directory(root, parts[:-1])
+        except FileNotFoundError:
+            return
+        with sandbox.closing(above):
+            trash = Trash(root, TRASH)
+            try:
+                trash.take(above, parts[-1])
+                if problems := trash.empty_taken():
+                    raise problems[0]
+            except FileNotFoundError:
+                pass
+            finally:
+                trash.close()

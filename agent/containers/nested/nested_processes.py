@@ -98,6 +98,3 @@ class Within:
     def _refuse(self, running: _Running, why: str) -> None:
         if not running.started.done():
             running.started.set_exception(Refused(why))
-
-
-__all__ = ["Ended", "Stdio", "Within"]

@@ -289,6 +289,3 @@ def _read(fd: int, most: int) -> bytes | None:
 def _resize(fd: int, size: Size) -> None:
     rows, columns = size
     fcntl.ioctl(fd, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
-
-
-__all__ = ["MAX_LISTENERS", "PIECE_BYTES", "Kind", "Listener", "Session"]

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.containers.os_level.sandbox import closing
-from agent.core.resources.sandbox_paths import MAX_DEPTH, Link, names_beneath, names_of_link
+from agent.core.resources.sandbox_paths import Link, names_beneath, names_of_link
 from mesos_py.errors import InvalidValue
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -150,15 +150,3 @@ def leads_to(parent: int, name: str, target: str) -> bool:
     except OSError:
         return False
     return found == target or os.path.realpath(found) == os.path.realpath(target)
-
-
-__all__ = [
-    "MAX_DEPTH",
-    "Place",
-    "leads_to",
-    "link_volume",
-    "make_source",
-    "names_beneath",
-    "names_of_link",
-    "show",
-]

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
-from agent.containers.recovery import pidfd_watcher as adrift
+from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import Attached, left_word
 from agent.core.recovery import SavedContainer
 from agent.core.state.volume_mounts import without_volumes
@@ -57,7 +57,7 @@ def read(work_dir: str) -> Knowledge:
 class Alive:
     pid: int
     # Set if the container has no warden.
-    adrift: adrift.Found | None = None
+    adrift: pidfd_watcher.Found | None = None
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,7 @@ def _outcome(
         return Told(known.results[each.container_id])
     if each.pid is None and not has_begun(each.sandbox):
         return Failed(NEVER_STARTED)
-    found = adrift.find(each.container_id, each.pid, each.start_ticks)
+    found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
     if found is not None:
         return Alive(found.pid, found)
     return Failed(LOST_AT_START) if each.pid is None else EndedUnseen()

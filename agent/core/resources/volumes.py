@@ -6,10 +6,10 @@ its volume is checkpointed, and moved to the trash before the removal is checkpo
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+from collections.abc import Collection, Iterable
 
 from agent.core.resources.sandbox_paths import names_of_link
+from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import EraseVolumes
 from agent.core.state.volume_mounts import (
     PATH_FIELD,
@@ -19,42 +19,10 @@ from agent.core.state.volume_mounts import (
     uses_in,
     volumes_in,
 )
-from mesos_py.errors import Conflict, InvalidValue, MesosPyError, Unavailable
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import Conversion, with_volumes_as
 from mesos_py.v1 import types_pb2 as pb
-
-if TYPE_CHECKING:
-    from agent.core.state.agent_state import AgentState
-
-
-class Directories(Protocol):
-    """Storage for persistent volume data. Both operations are atomic and durable."""
-
-    def create(self, volumes: Sequence[VolumeKey]) -> None:
-        """Create empty volume directories. Raises MesosPyError, also if one already has data."""
-        ...
-
-    def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
-        """Move volume directories to the trash. Raises MesosPyError.
-
-        An EraseVolumes effect for `generation` deletes them. If the agent restarts before that
-        generation is checkpointed, they are restored.
-        """
-        ...
-
-
-class _Nowhere:
-    """Volume storage that rejects every operation."""
-
-    def create(self, volumes: Sequence[VolumeKey]) -> None:
-        raise Unavailable("this agent does not support persistent volumes")
-
-    def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
-        raise Unavailable("this agent does not support persistent volumes")
-
-
-NOWHERE: Final = _Nowhere()
 
 
 def carry_out(s: AgentState, change: Conversion) -> None:
@@ -149,14 +117,3 @@ def _require_links(uses: Iterable[VolumeUse]) -> None:
         if each.read_only:
             reason = "is supported in Docker containers only: a symlink cannot be read-only"
             raise InvalidValue("resources.disk.volume.mode", "RO", reason)
-
-
-__all__ = [
-    "NOWHERE",
-    "Directories",
-    "asked",
-    "carry_out",
-    "doubt",
-    "require_visible",
-    "unknown",
-]

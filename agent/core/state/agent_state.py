@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from agent.core.resources.operations import Operations
-from agent.core.resources.volumes import NOWHERE, Directories
 from agent.core.state.effects import (
     ContainerSpec,
     Drop,
@@ -26,6 +24,7 @@ from agent.core.state.effects import (
 )
 from agent.core.state.history import Past, Tally, note_end, note_status
 from agent.core.state.journal import Journal, Kind
+from agent.core.state.operation_updates import Operations
 from agent.core.state.records import (
     Cause,
     Executor,
@@ -38,9 +37,9 @@ from agent.core.state.records import (
     Task,
 )
 from agent.core.state.status_streams import UpdateStreams
-from agent.core.state.timers import Timers
-from agent.core.state.volume_mounts import VolumeKey, uses_in
+from agent.core.state.volume_mounts import NOWHERE, Directories, VolumeKey, uses_in
 from mesos_py.base.clock import Now
+from mesos_py.base.timers import Timers
 from mesos_py.model.task_states import is_terminal, may_follow
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import reserved_part
@@ -107,7 +106,7 @@ class AgentState:
         # None unless the agent is draining.
         self.drain: pb.DrainConfig | None = None
         self.effects: list[Effect] = []
-        self.timers = Timers()
+        self.timers: Timers[tuple[str, ...]] = Timers()
         self.journal = Journal()
         # When the checkpoint became unwritable, or None if it is writable.
         self.blocked_since_s: float | None = None

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 
 from agent.core.state.effects import TaskKey
 from agent.core.state.journal import Journal
-from agent.core.state.timers import Timers
 from mesos_py.base.clock import Now
+from mesos_py.base.timers import Timers
 from mesos_py.model.task_states import is_terminal
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -77,7 +77,7 @@ class UpdateStreams:
         self._send = send
         self._journal = journal
         self._streams: dict[TaskKey, Stream] = {}
-        self._timers = Timers()
+        self._timers: Timers[tuple[str, str, str]] = Timers()
         self._paused = True
         # Send time and size of the latest resend batch.
         self._slice_s = 0.0
@@ -128,7 +128,7 @@ class UpdateStreams:
             news_s = now.monotonic_s + NEWS_RETRY_S
             if news_s < stream.due_s:
                 stream.due_s = news_s
-                self._timers.set(key, news_s)
+                self._timers.set(("retry", *key), news_s)
 
     def restore(
         self,
@@ -165,7 +165,7 @@ class UpdateStreams:
         if stream.queue and not self._paused:
             self._send_head(key, stream, FIRST_RETRY_S, now.monotonic_s)
         else:
-            self._timers.cancel(key)
+            self._timers.cancel(("retry", *key))
         return Ack.NEXT
 
     def pause(self) -> None:
@@ -197,7 +197,7 @@ class UpdateStreams:
             elif self._slice_s < stream.due_s:
                 self._in_slice += 1
                 stream.due_s = self._slice_s
-                self._timers.set(key, stream.due_s)
+                self._timers.set(("retry", *key), stream.due_s)
 
     def drop_framework(self, framework_id: str) -> list[pb.TaskStatus]:
         """Close a removed framework's streams and return their pending terminal updates."""
@@ -218,7 +218,7 @@ class UpdateStreams:
         if self._paused:
             return
         for due in self._timers.due(now.monotonic_s):
-            key = (due[0], due[1])
+            key = due[1:]
             stream = self._streams[key]
             interval_s = max(FIRST_RETRY_S, min(MAX_RETRY_S, stream.interval_s * 2))
             self._send_head(key, stream, interval_s, now.monotonic_s)
@@ -226,7 +226,7 @@ class UpdateStreams:
     def _send_head(self, key: TaskKey, stream: Stream, interval_s: float, now_s: float) -> None:
         stream.interval_s = interval_s
         stream.due_s = now_s + interval_s
-        self._timers.set(key, stream.due_s)
+        self._timers.set(("retry", *key), stream.due_s)
         call = agent_pb2.Call(type=agent_pb2.Call.UPDATE)
         # Fill in place, because constructor arguments are copied.
         update = call.update
@@ -237,5 +237,5 @@ class UpdateStreams:
 
     def _close(self, key: TaskKey) -> None:
         stream = self._streams.pop(key)
-        self._timers.cancel(key)
+        self._timers.cancel(("retry", *key))
         self._journal.no_updates(key, [*(number for number, _ in stream.passed), *stream.numbers])

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple, Protocol
 
+from mesos_py.errors import Unavailable
 from mesos_py.resources import Resources, reservation_keys
 from mesos_py.resources.vector import EMPTY
 from mesos_py.v1 import types_pb2 as pb
@@ -63,13 +64,30 @@ def without_volumes(resources: Resources) -> Resources:
     return resources.only(lambda name: not reservation_keys.is_volume(name)).plain
 
 
-__all__ = [
-    "PATH_FIELD",
-    "VolumeKey",
-    "VolumeUse",
-    "keys_of",
-    "uses_in",
-    "uses_of",
-    "volumes_in",
-    "without_volumes",
-]
+class Directories(Protocol):
+    """Storage for persistent volume data. Both operations are atomic and durable."""
+
+    def create(self, volumes: Sequence[VolumeKey]) -> None:
+        """Create empty volume directories. Raises MesosPyError, also if one already has data."""
+        ...
+
+    def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
+        """Move volume directories to the trash. Raises MesosPyError.
+
+        An EraseVolumes effect for `generation` deletes them. If the agent restarts before that
+        generation is checkpointed, they are restored.
+        """
+        ...
+
+
+class _Nowhere:
+    """Volume storage that rejects every operation."""
+
+    def create(self, volumes: Sequence[VolumeKey]) -> None:
+        raise Unavailable("this agent does not support persistent volumes")
+
+    def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
+        raise Unavailable("this agent does not support persistent volumes")
+
+
+NOWHERE: Final = _Nowhere()

@@ -35,8 +35,7 @@ from agent.isolation.base import (
     Recovered,
     Usage,
 )
-from agent.isolation.network import addresses, links, names, namespaces, rules
-from agent.isolation.network import requests as asked
+from agent.isolation.network import addresses, links, names, namespaces, requests, rules
 from agent.isolation.network.nat import Nat, forget
 from agent.isolation.network.requests import Asked, Kind, PortMapping
 from agent.isolation.network.rules import Entry
@@ -108,7 +107,7 @@ class NetworkIsolator(Isolator):
     # --- Container lifecycle ---------------------------------------------------------------------
 
     def prepare(self, container: Container) -> Preparation:
-        wanted = asked.parse(container.info)
+        wanted = requests.parse(container.info)
         if wanted.kind is Kind.HOST:
             return NOTHING
         member = self._members[container.container_id] = _Member(wanted)
@@ -146,7 +145,7 @@ class NetworkIsolator(Isolator):
         if member is None or member.address is None:
             return
         self._map(member, _still_mapped(member.asked, resources, member.address))
-        self._limit(container_id, member, asked.rates_of(member.asked, resources))
+        self._limit(container_id, member, requests.rates_of(member.asked, resources))
 
     def usage(self, container_id: str) -> Usage:
         member = self._members.get(container_id)
@@ -229,7 +228,7 @@ class NetworkIsolator(Isolator):
             wanted,
             address,
             entries=tuple(entries),
-            rates=asked.rates_of(wanted, container.resources),
+            rates=requests.rates_of(wanted, container.resources),
             shaped=True,
         )
 
@@ -248,8 +247,8 @@ class NetworkIsolator(Isolator):
 
     def _connect(self, container: Container, member: _Member) -> None:
         agent_id, container_id = self.facts.agent_id, container.container_id
-        mappings = asked.mappings_of(member.asked, container.resources)
-        rates = asked.rates_of(member.asked, container.resources)
+        mappings = requests.mappings_of(member.asked, container.resources)
+        rates = requests.rates_of(member.asked, container.resources)
         self._check_unused(mappings)
         pool = self._shared.pool
         with self._lock:
@@ -373,14 +372,14 @@ def _still_mapped(wanted: Asked, resources: Resources, address: IPv4Address) -> 
         given = resources.ranges.get("ports", ())
         kept = (m for m in wanted.mappings if ranges.contains(given, ((m.host_port, m.host_port),)))
         wanted = dataclasses.replace(wanted, mappings=tuple(kept))
-    return rules.entries(asked.mappings_of(wanted, resources), address)
+    return rules.entries(requests.mappings_of(wanted, resources), address)
 
 
 def _asked_before(container: Recovered) -> Asked:
     """Parse a running container's network request, using defaults if it is now invalid."""
     try:
-        wanted = asked.parse(container.info)
-        asked.rates_of(wanted, container.resources)
+        wanted = requests.parse(container.info)
+        requests.rates_of(wanted, container.resources)
     except InvalidValue as error:
         log.warning(
             "recovered container has an unsupported network request",

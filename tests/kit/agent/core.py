@@ -16,7 +16,6 @@ from typing import Any, TypeVar
 
 from agent.core.agent import AgentCore
 from agent.core.recovery import Record, Restored
-from agent.core.resources.volumes import NOWHERE, Directories
 from agent.core.state.agent_state import Settings
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import (
@@ -35,6 +34,7 @@ from agent.core.state.effects import (
 )
 from agent.core.state.journal import Kind, RecordKey
 from agent.core.state.records import Exit
+from agent.core.state.volume_mounts import NOWHERE, Directories
 from mesos_py.base.clock import ManualClock
 from mesos_py.model.task_states import short_name
 from mesos_py.resources import Resources

@@ -3,9 +3,10 @@
 import pytest
 
 from agent.core.resources import operations
-from agent.core.resources.operations import MAX_REMEMBERED
+from agent.core.state import operation_updates
 from agent.core.state.effects import SendMaster
 from agent.core.state.journal import RESERVED_KEY, Kind
+from agent.core.state.operation_updates import MAX_REMEMBERED
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.reservation_keys import key_of
@@ -213,7 +214,7 @@ def test_there_is_an_end_to_what_is_reserved_whatever_the_master_says(world, mon
 
 def test_there_is_an_end_to_operations_that_nobody_acknowledges(world, monkeypatch):
     (first,) = apply(world, reserve(amount(ADS, mem=1), "op1"), 1)
-    monkeypatch.setattr(operations, "MAX_WAITING_BYTES", 2 * first.ByteSize())
+    monkeypatch.setattr(operation_updates, "MAX_WAITING_BYTES", 2 * first.ByteSize())
     apply(world, reserve(amount(ADS, mem=1), "op2"), 2)
     world.restart()
     world.register()

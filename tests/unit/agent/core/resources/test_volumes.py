@@ -3,7 +3,7 @@
 import pytest
 
 from agent.core.recovery import require_compatible
-from agent.core.resources import operations
+from agent.core.state import operation_updates
 from agent.core.state.effects import EraseVolumes, UpdateContainer
 from agent.core.state.journal import RESERVED_KEY, VOLUMES_KEY, Kind
 from agent.core.state.volume_mounts import VolumeKey
@@ -239,7 +239,7 @@ def test_what_was_not_done_is_said_once_more_at_the_next_registration(world, dir
 
 
 def test_what_is_said_of_it_is_bounded(monkeypatch, world, directories):
-    monkeypatch.setattr(operations, "MAX_REMEMBERED", 2)
+    monkeypatch.setattr(operation_updates, "MAX_REMEMBERED", 2)
     directories.full = True
     world.apply(*(create(made(f"v{number}"), f"op{number}") for number in range(3)))
     told = world.core.register_call("v", 1).register.not_done
