@@ -21,33 +21,33 @@ from agent.api.files import FileService
 from agent.api.http.flags import executor_ip
 from agent.api.http.server import AgentHttp
 from agent.api.master_link import MasterLink
-from agent.api.metrics import PREFIX, Told, observe, used_by
+from agent.api.metrics import PREFIX, StartupInfo, serve_operator_api, usage_reader
 from agent.api.shell import Shell
-from agent.api.v0.metrics import Recovery
+from agent.api.v0.metrics import RecoveryStats
 from agent.checkpoint import cleanup
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, boot_id
-from agent.checks.wiring import prober_of
+from agent.checks.wiring import create_prober
 from agent.containers import containerizers
 from agent.containers.launcher import Launcher
-from agent.containers.nested.manager import Nested
+from agent.containers.nested.manager import NestedContainers
 from agent.containers.os_level.users import Users
 from agent.containers.router import Router
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.agent import AgentCore
 from agent.core.recovery import SavedContainer, require_compatible
 from agent.core.state.agent_state import Settings
-from agent.core.tasks.nested import Allowed
+from agent.core.tasks.nested import NestedPolicy
 from agent.default_executor.program import command_line, python_path
 from agent.fetcher.fetcher import Fetcher
 from agent.flags import AgentFlags
 from agent.ids import RandomIds
 from agent.isolation import base as isolation
-from agent.isolation.runner import Isolating
-from agent.resources import offered, parse_attributes, parse_domain, warn_of_taken_ports
-from agent.sandboxes.manager import SandboxKeeper
+from agent.isolation.runner import IsolatorRunner
+from agent.resources import offered, parse_attributes, parse_domain, warn_of_ephemeral_ports
+from agent.sandboxes.manager import SandboxManager
 from agent.volumes.eraser import Eraser
 from agent.volumes.links import VolumeLinks
-from agent.volumes.manager import VolumeKeeper
+from agent.volumes.manager import VolumeManager
 from agent.volumes.store import VolumeStore
 from mesos_py.base.address import Address
 from mesos_py.base.atomic_files import DirectoryLock, write_atomically
@@ -70,8 +70,8 @@ if TYPE_CHECKING:
 log = logs.get("agent")
 
 # Shutdown timeouts for the last status acknowledgements and for sending UNREGISTER.
-LAST_ACKS_S: Final = 2.0
-LAST_WORDS_S: Final = 3.0
+FINAL_ACK_TIMEOUT_S: Final = 2.0
+UNREGISTER_TIMEOUT_S: Final = 3.0
 
 
 class AgentDaemon:
@@ -85,16 +85,16 @@ class AgentDaemon:
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._failure: MesosPyError | None = None
         self._created = SystemClock().now()
-        self._recovery = Recovery()
-        self._asked = 0
+        self._recovery = RecoveryStats()
+        self._stop_requests = 0
         # Whether to leave tasks running on exit.
-        self._leaving = False
+        self._keep_tasks = False
         # Whether all tasks have exited and the agent id should be discarded.
-        self._over = False
+        self._discard_identity = False
         self._started = False
         self._agent_id = ""
         # Whether the agent has registered, and written its port file, since it started.
-        self._shown = False
+        self._announced = False
         self._registered = asyncio.Event()
         self._resources = Resources()
         self._clean_up = contextlib.AsyncExitStack()
@@ -109,7 +109,7 @@ class AgentDaemon:
         Raises Conflict, PortInUse or InvalidValue, after releasing everything acquired so far.
         """
         flags = self.flags
-        told_ip = _told_ip(flags)
+        advertised_ip = _advertised_ip(flags)
         attributes = parse_attributes(flags.attributes)
         domain = parse_domain(flags.domain) if flags.domain is not None else None
         isolation.resolve(flags.isolation)
@@ -123,14 +123,14 @@ class AgentDaemon:
             stack.callback(DirectoryLock(self.work_dir).release)
             self._resources = offered(flags.resources, self.work_dir, flags.default_role)
             self._checkpoint = Checkpoint(self.work_dir)
-            stack.callback(self._end_checkpoint)
-            warn_of_taken_ports(self._resources)
+            stack.callback(self._close_checkpoint)
+            warn_of_ephemeral_ports(self._resources)
             server = rpc.new_server()
             stack.push_async_callback(server.stop, 0.2)
             self.port = rpc.bind(server, flags.ip, flags.port)
             info = pb.AgentInfo(
                 hostname=flags.hostname or socket.gethostname(),
-                ip=told_ip,
+                ip=advertised_ip,
                 port=flags.advertise_port or self.port,
                 resources=self._resources.to_proto(),
                 attributes=attributes,
@@ -159,17 +159,17 @@ class AgentDaemon:
         on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
         stack.push_async_callback(executor_server.close)
         metrics = Metrics(prefix=PREFIX)
-        keeper = await self._keeper(stack, metrics)
-        http = await self._http(stack, keeper, metrics)
+        sandboxes = await self._sandbox_manager(stack, metrics)
+        http = await self._http(stack, sandboxes, metrics)
         info.http_port = flags.advertise_http_port or http.port
         work_dir = str(self.work_dir)
         http_endpoint = str(Address(executor_ip(flags.ip, flags.advertise_ip), http.port))
         settings = self._settings(executor_server.endpoint, http_endpoint, _files_url(info))
         core, saved, volumes = self._core(settings, info, metrics)
-        shell = self._shell = Shell(core, SystemClock(), metrics, self._checkpoint, self, keeper)
+        shell = self._shell = Shell(core, SystemClock(), metrics, self._checkpoint, self, sandboxes)
         stack.callback(shell.close)
         files = FileService(
-            work_dir, lambda: self._agent_id, core.find_task, keeper.removals, keeper.cuts
+            work_dir, lambda: self._agent_id, core.find_task, sandboxes.removals, sandboxes.cuts
         )
         stack.callback(files.close)
         executors = ExecutorStreams(shell)
@@ -183,9 +183,9 @@ class AgentDaemon:
             dataclasses.asdict(flags), settings, shell, fetcher, metrics
         )
         if self._agent_id:
-            launcher.isolating = Isolating(self._isolators())
-        stack.push_async_callback(self._end_launcher, launcher)
-        prober = prober_of(stack, core, shell, launcher, self._docker)
+            launcher.isolator_runner = IsolatorRunner(self._isolators())
+        stack.push_async_callback(self._close_launcher, launcher)
+        prober = create_prober(stack, core, shell, launcher, self._docker)
         router = Router(launcher, self._docker)
         nested = self._nested(shell, launcher)
         shell.wire(link, router, executors, files, prober, nested, volumes)
@@ -194,42 +194,46 @@ class AgentDaemon:
             # A recovering agent has other tasks to manage, so it starts even without dockerd.
             await self._docker.start(required=not self._agent_id)
         await launcher.start(others)
-        keeper.keep(core.state.containers)
+        sandboxes.start(core.state.containers)
         await executor_server.start(ExecutorService(executors))
         if self._docker is not None and self._agent_id:
             self._docker.recover(self._agent_id, docker_saved)
-        shell.executors_welcome()
+        shell.accept_executors()
         http.executors.open(executors)
-        used = used_by(launcher, self._docker)
-        observe(stack, server, core, used, metrics, http, self._told(), nested=nested)
+        used = usage_reader(launcher, self._docker)
+        serve_operator_api(
+            stack, server, core, used, metrics, http, self._startup_info(), nested=nested
+        )
         agent_pb2_grpc.add_AgentFilesServicer_to_server(files, server)
         await server.start()
         self._started = True
         linking = asyncio.create_task(link.run())
         linking.add_done_callback(self._link_ended)
-        stack.push_async_callback(_cancelled, linking)
+        stack.push_async_callback(_cancel_and_wait, linking)
         listening = Listening(flags.ip, self.port, http.port)
         check = warn_if_unreachable(info, listening, detector, self._registered)
-        stack.push_async_callback(_cancelled, asyncio.create_task(check))
+        stack.push_async_callback(_cancel_and_wait, asyncio.create_task(check))
 
-    def _nested(self, shell: Shell, launcher: Launcher) -> Nested:
-        allowed = Allowed(self.flags.nested_containers)
-        state, end = shell.core.state, shell.container_unwanted
-        return Nested(state, launcher, end, self._is_docker, allowed)
+    def _nested(self, shell: Shell, launcher: Launcher) -> NestedContainers:
+        allowed = NestedPolicy(self.flags.nested_containers)
+        state, end = shell.core.state, shell.kill_requested
+        return NestedContainers(state, launcher, end, self._is_docker, allowed)
 
     def _is_docker(self, container_id: str) -> bool:
         return self._docker is not None and container_id in self._docker
 
-    async def _keeper(self, stack: contextlib.AsyncExitStack, metrics: Metrics) -> SandboxKeeper:
+    async def _sandbox_manager(
+        self, stack: contextlib.AsyncExitStack, metrics: Metrics
+    ) -> SandboxManager:
         limits = self.flags.sandbox_limits()
-        keeper = SandboxKeeper(self.work_dir, limits, lambda: self._agent_id, metrics)
-        stack.push_async_callback(keeper.close)
-        return keeper
+        sandboxes = SandboxManager(self.work_dir, limits, lambda: self._agent_id, metrics)
+        stack.push_async_callback(sandboxes.close)
+        return sandboxes
 
     async def _http(
-        self, stack: contextlib.AsyncExitStack, keeper: SandboxKeeper, metrics: Metrics
+        self, stack: contextlib.AsyncExitStack, sandboxes: SandboxManager, metrics: Metrics
     ) -> AgentHttp:
-        http = AgentHttp(self.work_dir, keeper.files, self.flags)
+        http = AgentHttp(self.work_dir, sandboxes.files, self.flags)
         stack.push_async_callback(http.close)
         hostname = self.flags.hostname or ""
         local = self.flags.ip == LOOPBACK and is_local_agent(hostname)
@@ -237,9 +241,9 @@ class AgentDaemon:
         http.count(metrics)
         return http
 
-    def _told(self) -> Told:
+    def _startup_info(self) -> StartupInfo:
         flags = self.flags
-        return Told(
+        return StartupInfo(
             mesos_compat.as_texts(flags),
             self._created,
             self._recovery,
@@ -269,18 +273,18 @@ class AgentDaemon:
 
     def _core(
         self, settings: Settings, info: pb.AgentInfo, metrics: Metrics
-    ) -> tuple[AgentCore, list[SavedContainer], VolumeKeeper]:
+    ) -> tuple[AgentCore, list[SavedContainer], VolumeManager]:
         """Restore the core. Return it with the containers to recover and the volume manager."""
         store = VolumeStore(settings.work_dir)
         core = AgentCore(settings, info, RandomIds(), store)
-        saved = self._restored(core, info, store)
+        saved = self._restore(core, info, store)
         eraser = Eraser(store, metrics)
         if store.used:
             # Finish deletions that the previous run left incomplete.
             eraser.erase()
-        return core, saved, VolumeKeeper(VolumeLinks(settings.work_dir), eraser)
+        return core, saved, VolumeManager(VolumeLinks(settings.work_dir), eraser)
 
-    def _restored(
+    def _restore(
         self, core: AgentCore, info: pb.AgentInfo, store: VolumeStore
     ) -> list[SavedContainer]:
         now = SystemClock().now()
@@ -302,22 +306,22 @@ class AgentDaemon:
         log.info("recovered", agent=self._agent_id, containers=len(saved), rebooted=not same_boot)
         return saved
 
-    async def _end_launcher(self, launcher: Launcher) -> None:
-        if not self._started and not self._asked and self.flags.tasks_on_exit == "keep":
-            self._leaving = True  # a failed start must not kill running tasks
+    async def _close_launcher(self, launcher: Launcher) -> None:
+        if not self._started and not self._stop_requests and self.flags.tasks_on_exit == "keep":
+            self._keep_tasks = True  # a failed start must not kill running tasks
         if self._docker is not None:
-            await (self._docker.leave() if self._leaving else self._docker.close())
-        if self._leaving:
-            await launcher.leave()
+            await (self._docker.detach() if self._keep_tasks else self._docker.close())
+        if self._keep_tasks:
+            await launcher.detach()
             return
         await launcher.close()
-        if self._asked:
+        if self._stop_requests:
             # No tasks remain to recover.
-            self._over = True
+            self._discard_identity = True
 
-    def _end_checkpoint(self) -> None:
+    def _close_checkpoint(self) -> None:
         """Close the checkpoint, discarding the agent id after a full shutdown."""
-        if not self._over:
+        if not self._discard_identity:
             self._checkpoint.close()
             return
         try:
@@ -330,7 +334,7 @@ class AgentDaemon:
     # --- ShellEvents -----------------------------------------------------------------------------
 
     def registered(self, agent_id: str) -> None:
-        if self._shown or not agent_id:
+        if self._announced or not agent_id:
             return
         try:
             if not self._agent_id:
@@ -339,10 +343,10 @@ class AgentDaemon:
                 assert self._launcher is not None
                 for each in made:
                     each.recover(())
-                self._launcher.isolating = Isolating(made)
+                self._launcher.isolator_runner = IsolatorRunner(made)
                 if self._docker is not None:
                     self._docker.recover(agent_id, ())
-            self._shown = True
+            self._announced = True
             self._registered.set()
             if self.flags.port_file is not None:
                 write_atomically(self.flags.port_file, f"{self.port}\n")
@@ -361,13 +365,13 @@ class AgentDaemon:
         )
         return [factory(facts) for factory in isolation.resolve(self.flags.isolation)]
 
-    def must_end(self, reason: str, wanted: bool) -> None:
-        if not wanted:
+    def must_exit(self, reason: str, requested: bool) -> None:
+        if not requested:
             self._fail(Refused(reason))
         elif not self.ended.done():
             self.ended.set_result(None)
 
-    def sent_away(self, reason: str) -> None:
+    def shut_down_by_master(self, reason: str) -> None:
         """Exit with an error because the master shut this agent down.
 
         The id stays in the checkpoint, so that a supervisor's restart does not rejoin the cluster
@@ -377,7 +381,7 @@ class AgentDaemon:
             text = f"the master shut down this agent: {reason}; its tasks have ended"
             self._failure = Refused(f"{text} (run `--recover cleanup` to start as a new agent)")
             log.error("agent must exit", error=self._failure)
-        self._leaving = True
+        self._keep_tasks = True
         if not self.ended.done():
             self.ended.set_result(None)
 
@@ -397,42 +401,42 @@ class AgentDaemon:
 
     def end(self) -> None:
         """Exit, keeping or killing the tasks according to `--tasks-on-exit`."""
-        if self.flags.tasks_on_exit == "end" or self._asked:
+        if self.flags.tasks_on_exit == "end" or self._stop_requests:
             self.stop()
             return
-        self._leaving = True
+        self._keep_tasks = True
         log.info("agent exiting; tasks keep running")
         if not self.ended.done():
             self.ended.set_result(None)
 
     def stop(self) -> None:
         """Kill all tasks gracefully, then exit. A second call skips the grace period."""
-        self._asked += 1
+        self._stop_requests += 1
         if self._shell is None:
             if not self.ended.done():
                 self.ended.set_result(None)
             return
-        log.info("agent stopping", at_once=self._asked > 1)
-        self._shell.stop(at_once=self._asked > 1)
+        log.info("agent stopping", at_once=self._stop_requests > 1)
+        self._shell.stop(at_once=self._stop_requests > 1)
 
     async def close(self) -> None:
         """Unregister after a graceful stop and release all resources. Raise any fatal error."""
-        if self._leaving:
+        if self._keep_tasks:
             if self._shell is not None:
                 self._shell.close()
-        elif self._shell is not None and self._link is not None and self._asked == 1:
-            await self._shell.all_acknowledged(LAST_ACKS_S)
+        elif self._shell is not None and self._link is not None and self._stop_requests == 1:
+            await self._shell.all_acknowledged(FINAL_ACK_TIMEOUT_S)
             leaving = agent_pb2.Call.Unregister(message="the agent was stopped")
             last = agent_pb2.Call(type=agent_pb2.Call.UNREGISTER, unregister=leaving)
-            await self._link.finish(last, LAST_WORDS_S)
-        if self.flags.port_file is not None and self._shown:
+            await self._link.finish(last, UNREGISTER_TIMEOUT_S)
+        if self.flags.port_file is not None and self._announced:
             self.flags.port_file.unlink(missing_ok=True)
         await self._clean_up.aclose()
         if self._failure is not None:
             raise self._failure
 
 
-async def _cancelled(task: asyncio.Task[None]) -> None:
+async def _cancel_and_wait(task: asyncio.Task[None]) -> None:
     task.cancel()
     await asyncio.wait([task])
 
@@ -447,7 +451,7 @@ def _backoff(flags: AgentFlags) -> Backoff:
     return Backoff(first_s, max(first_s, cap_s), random.random)
 
 
-def _told_ip(flags: AgentFlags) -> str | None:
+def _advertised_ip(flags: AgentFlags) -> str | None:
     """Return the IP address to advertise, or None to use the hostname.
 
     Raises InvalidValue for an invalid `--ip` or `--advertise-ip`.

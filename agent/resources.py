@@ -26,9 +26,9 @@ DEFAULT_PORTS: Final = ((31000, 32000),)
 MAX_TEXT: Final = 100_000
 
 
-def usable_mb(total_mb: int, kept_mb: int) -> int:
-    """Return what is left after setting aside `kept_mb`, or at most half, for the system."""
-    return total_mb - kept_mb if total_mb >= 2 * kept_mb else total_mb // 2
+def usable_mb(total_mb: int, system_mb: int) -> int:
+    """Return what is left after setting aside `system_mb`, or at most half, for the system."""
+    return total_mb - system_mb if total_mb >= 2 * system_mb else total_mb // 2
 
 
 def detect(work_dir: Path) -> Resources:
@@ -83,19 +83,19 @@ def _check(merged: Resources) -> None:
             spans = ranges.union(spans, some)
 
 
-def taken_ports(offered: Ranges, kernels_own: str, reserved: str) -> Ranges:
+def ephemeral_overlap(offered: Ranges, port_range: str, reserved: str) -> Ranges:
     """Return the offered ports that the kernel may also assign as ephemeral ports.
 
     The strings are the values of net.ipv4.ip_local_port_range ("32768 60999") and of
     ip_local_reserved_ports ("8080,31000-31999"), which the kernel skips.
     """
-    first, last = (int(word) for word in kernels_own.split())
-    spared = []
+    first, last = (int(bound) for bound in port_range.split())
+    excluded = []
     for item in filter(None, reserved.strip().split(",")):
         begin, _, end = item.partition("-")
-        spared.append((int(begin), int(end or begin)))
-    given = ranges.difference(((first, last),), ranges.normalised(spared))
-    return ranges.difference(offered, ranges.difference(offered, given))
+        excluded.append((int(begin), int(end or begin)))
+    ephemeral = ranges.difference(((first, last),), ranges.normalised(excluded))
+    return ranges.difference(offered, ranges.difference(offered, ephemeral))
 
 
 # ---- Attributes ---------------------------------------------------------------------
@@ -160,7 +160,7 @@ def parse_domain(text: str) -> pb.DomainInfo:
     return domain
 
 
-def warn_of_taken_ports(resources: Resources) -> None:
+def warn_of_ephemeral_ports(resources: Resources) -> None:
     """Log a warning if the offered ports overlap the kernel's ephemeral port range."""
     settings = Path("/proc/sys/net/ipv4")
     try:
@@ -168,7 +168,7 @@ def warn_of_taken_ports(resources: Resources) -> None:
         reserved = (settings / "ip_local_reserved_ports").read_text()
     except OSError:
         return
-    taken = taken_ports(resources.plain.ranges.get("ports", ()), own, reserved)
+    taken = ephemeral_overlap(resources.plain.ranges.get("ports", ()), own, reserved)
     if taken:
         log.warning(
             "offered ports overlap the ephemeral port range and may be in use; offer others, or "

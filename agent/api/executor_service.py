@@ -52,14 +52,14 @@ class ExecutorService(ExecutorServiceServicer):
         subscribe, *more = first.calls
         key = (subscribe.framework_id.value, subscribe.executor_id.value)
         stream = new_stream()
-        refusal = self._opened(key, subscribe, stream)
+        refusal = self._subscribe(key, subscribe, stream)
         if refusal is not None:
             log.warning("executor refused", framework=key[0], executor=key[1], reason=refusal)
             error = Event(type=Event.ERROR, error=Event.Error(message=refusal))
             await context.write(executor_pb2.Events(events=[error]))
             return
         log.info("executor subscribed", framework=key[0], executor=key[1])
-        self._take(key, more, stream)
+        self._handle_calls(key, more, stream)
         reading = asyncio.create_task(self._read(key, context, stream))
         try:
             async for batch in stream.batches():
@@ -71,7 +71,7 @@ class ExecutorService(ExecutorServiceServicer):
             await asyncio.gather(reading, return_exceptions=True)
             self._streams.lost(key, stream)
 
-    def _opened(self, key: ExecutorKey, call: Call, stream: Stream) -> str | None:
+    def _subscribe(self, key: ExecutorKey, call: Call, stream: Stream) -> str | None:
         """Validate SUBSCRIBE and register the stream. Return the rejection reason, if any."""
         if call.type != Call.SUBSCRIBE:
             return "the first call of a stream must be SUBSCRIBE"
@@ -84,22 +84,22 @@ class ExecutorService(ExecutorServiceServicer):
     async def _read(self, key: ExecutorKey, context: Context, stream: Outbox[Event]) -> None:
         try:
             while not _is_end(calls := await context.read()):
-                self._take(key, calls.calls, stream)
+                self._handle_calls(key, calls.calls, stream)
         finally:
             stream.close("the executor closed its stream")
 
-    def _take(self, key: ExecutorKey, calls: Any, stream: Outbox[Event]) -> None:
+    def _handle_calls(self, key: ExecutorKey, calls: Any, stream: Outbox[Event]) -> None:
         for call in calls:
             if stream.closed is not None:
                 break
-            refusal = self._taken(key, call)
+            refusal = self._handle_call(key, call)
             if refusal is not None:
                 log.warning("call refused", framework=key[0], executor=key[1], reason=refusal)
                 stream.put(Event(type=Event.ERROR, error=Event.Error(message=refusal)))
                 stream.close(refusal)
-        self._events.executors_told()
+        self._events.flush_executor_events()
 
-    def _taken(self, key: ExecutorKey, call: Call) -> str | None:
+    def _handle_call(self, key: ExecutorKey, call: Call) -> str | None:
         if (call.framework_id.value, call.executor_id.value) != key:
             return f"call from executor {call.executor_id.value!r} does not match the subscription"
         if call.type == Call.UPDATE:
@@ -125,7 +125,7 @@ class ExecutorServer:
     def __init__(self, work_dir: Path) -> None:
         self._work_dir = work_dir
         self._server: grpc.aio.Server | None = None
-        self._elsewhere: Path | None = None
+        self._temp_dir: Path | None = None
         self.path = self._choose_path()
 
     @property
@@ -139,14 +139,14 @@ class ExecutorServer:
             return path
         # The path must be stable across restarts so that executors can reconnect.
         digest = hashlib.sha256(bytes(self._work_dir)).hexdigest()[:14]
-        places = [Path(base, f"mesos-py-{digest}") for base in (tempfile.gettempdir(), "/tmp")]
-        short = [each for each in places if len(bytes(each / SOCKET_NAME)) < MAX_SOCKET_PATH]
-        directory = self._elsewhere = short[0]
+        candidates = [Path(base, f"mesos-py-{digest}") for base in (tempfile.gettempdir(), "/tmp")]
+        short = [each for each in candidates if len(bytes(each / SOCKET_NAME)) < MAX_SOCKET_PATH]
+        directory = self._temp_dir = short[0]
         # Executors of other users need to reach the socket, but not to list the directory.
         try:
             directory.mkdir(mode=0o700, exist_ok=True)
-            there = directory.lstat()
-            if not stat.S_ISDIR(there.st_mode) or there.st_uid != os.getuid():
+            status = directory.lstat()
+            if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid():
                 raise InvalidValue(
                     "work-dir",
                     str(self._work_dir),
@@ -173,6 +173,6 @@ class ExecutorServer:
             await self._server.stop(0.2)
         with contextlib.suppress(OSError):
             self.path.unlink(missing_ok=True)
-        if self._elsewhere is not None:
+        if self._temp_dir is not None:
             with contextlib.suppress(OSError):
-                self._elsewhere.rmdir()
+                self._temp_dir.rmdir()

@@ -9,7 +9,7 @@ import asyncio
 from typing import Final, Protocol
 
 from agent.core.state.effects import ExecutorKey
-from agent.core.tasks.executors import Standing
+from agent.core.tasks.executors import SubscriptionStatus
 from mesos_py.transport.outbox import Outbox
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -32,7 +32,7 @@ class Stream(Protocol):
 class ExecutorEvents(Protocol):
     """Handler for executor calls. Its methods are called on the event loop."""
 
-    def executor_standing(self, key: ExecutorKey) -> Standing:
+    def executor_status(self, key: ExecutorKey) -> SubscriptionStatus:
         """Return whether the executor is known and subscribed."""
         ...
 
@@ -46,7 +46,7 @@ class ExecutorEvents(Protocol):
 
     def executor_disconnected(self, key: ExecutorKey) -> None: ...
 
-    def executors_told(self) -> None:
+    def flush_executor_events(self) -> None:
         """Run the effects of the calls handled since the last flush."""
         ...
 
@@ -88,7 +88,7 @@ class ExecutorStreams:
             return refusal
         if before is not None:
             before.close("the executor reconnected", drain=False)
-        self.events.executors_told()
+        self.events.flush_executor_events()
         return None
 
     def lost(self, key: ExecutorKey, stream: Stream) -> None:
@@ -97,7 +97,7 @@ class ExecutorStreams:
         if self._streams.get(key) is stream:
             del self._streams[key]
             self.events.executor_disconnected(key)
-            self.events.executors_told()
+            self.events.flush_executor_events()
 
 
 def new_stream() -> Outbox[Event]:

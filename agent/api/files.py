@@ -19,13 +19,13 @@ from typing import Any, Final
 
 import grpc.aio
 
-from agent.api.inotify import Changes
+from agent.api.inotify import FileWatcher
 from agent.api.output import OutputReader
-from agent.api.threaded_open import opened
+from agent.api.threaded_open import open_in_thread
 from agent.containers.os_level import sandbox
 from agent.core.state.effects import TaskKey
-from agent.core.state.records import Place
-from agent.sandboxes.logfile import Cuts, LogFile
+from agent.core.state.records import SandboxLocation
+from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
@@ -39,12 +39,12 @@ log = logs.get("agent.files")
 CHUNK_BYTES: Final = 256 * 1024
 MAX_PATH: Final = 4096
 # Poll interval for followed files, in case inotify reports no change.
-LOOK_AGAIN_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 # Poll interval while the file does not exist and so cannot be watched.
-NOT_YET_S: Final = 0.1
+OPEN_RETRY_S: Final = 0.1
 # A follow request can overtake the launch, which uses another connection. Limit the wait by polls
 # rather than by time, so that a paused host does not use it up.
-ON_ITS_WAY_LOOKS: Final = 20
+UNKNOWN_TASK_POLLS: Final = 20
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -60,13 +60,13 @@ class FileService(AgentFilesServicer):
         self,
         work_dir: str,
         agent_id: Callable[[], str],
-        find: Callable[[TaskKey], Place | None],
+        find: Callable[[TaskKey], SandboxLocation | None],
         removals: Removals,
-        cuts: Callable[[str, str, int], Cuts],
+        cuts: Callable[[str, str, int], RotationState],
     ) -> None:
         self._work_dir = work_dir
         self._removals = removals
-        self._cuts = cuts
+        self._rotation = cuts
         self._agent_id = agent_id
         self._find = find
         self._followers: dict[TaskKey, set[asyncio.Event]] = {}
@@ -113,11 +113,11 @@ class FileService(AgentFilesServicer):
         check_id("task_id", key[1])
         parts = checked_path(request.path)
         if not request.follow:
-            file = await opened(partial(self._open, key, self._find(key), parts))
+            file = await open_in_thread(partial(self._open, key, self._find(key), parts))
             try:
                 first, _, end = await asyncio.to_thread(file.bounds)
-                at = _start(first, end, request.offset)
-                async for chunk in _to_the_end(file, at, end, request.length):
+                at = _resolve_offset(first, end, request.offset)
+                async for chunk in _read_chunks(file, at, end, request.length):
                     yield chunk
             finally:
                 file.close()
@@ -140,14 +140,14 @@ class FileService(AgentFilesServicer):
         request: agent_pb2.ReadLogRequest,
         changed: asyncio.Event,
     ) -> AsyncIterator[agent_pb2.LogChunk]:
-        file = await self._opened_in_time(key, parts, changed)
+        file = await self._open_when_ready(key, parts, changed)
         try:
             with contextlib.ExitStack() as stack:
                 # Fall back to polling if inotify watches are exhausted.
                 with contextlib.suppress(OSError):
-                    stack.enter_context(Changes(changed)).watch(file.fd)
+                    stack.enter_context(FileWatcher(changed)).watch(file.fd)
                 first, _, end = await asyncio.to_thread(file.bounds)
-                at = _start(first, end, request.offset)
+                at = _resolve_offset(first, end, request.offset)
                 left = request.length
                 while True:
                     changed.clear()
@@ -156,7 +156,7 @@ class FileService(AgentFilesServicer):
                     _, cut, end = await asyncio.to_thread(file.bounds)
                     if end < at:
                         at = cut  # the file was truncated
-                    async for chunk in _to_the_end(file, at, end, left):
+                    async for chunk in _read_chunks(file, at, end, left):
                         at = chunk.offset + len(chunk.data)
                         yield chunk
                         if left:
@@ -165,82 +165,82 @@ class FileService(AgentFilesServicer):
                                 return
                     if ended:
                         return
-                    await _changed(changed, LOOK_AGAIN_S)
+                    await _wait_for_change(changed, POLL_INTERVAL_S)
         finally:
             file.close()
 
-    async def _opened_in_time(
+    async def _open_when_ready(
         self, key: TaskKey, parts: list[str], changed: asyncio.Event
     ) -> LogFile:
         """Open the file, waiting for it to appear while the task is running or may yet arrive."""
-        looks = 0
+        polls = 0
         while True:
             changed.clear()
-            place = self._find(key)
-            looks += 1
+            location = self._find(key)
+            polls += 1
             try:
-                return await opened(partial(self._open, key, place, parts))
+                return await open_in_thread(partial(self._open, key, location, parts))
             except NotFound:
-                if place is None and looks < ON_ITS_WAY_LOOKS:
+                if location is None and polls < UNKNOWN_TASK_POLLS:
                     pass
-                elif place is None or place.ended:
+                elif location is None or location.ended:
                     raise
-            await _changed(changed, NOT_YET_S)
+            await _wait_for_change(changed, OPEN_RETRY_S)
 
     def _ended(self, key: TaskKey) -> bool:
-        place = self._find(key)
-        return place is None or place.ended
+        location = self._find(key)
+        return location is None or location.ended
 
-    def _open(self, key: TaskKey, place: Place | None, parts: list[str]) -> LogFile:
+    def _open(self, key: TaskKey, location: SandboxLocation | None, parts: list[str]) -> LogFile:
         """Open a file in the task's sandbox. Blocks; raises MesosPyError for a bad path."""
-        where = place.sandbox if place is not None else self._usual_place(key)
-        with sandbox.opened(self._work_dir) as root:
+        where = location.sandbox if location is not None else self._default_sandbox(key)
+        with sandbox.open_root(self._work_dir) as root:
             try:
                 directory = sandbox.open_directory(root, where)
             except FileNotFoundError:
-                raise NotFound("task", key[1], self._why_missing(key, place)) from None
+                raise NotFound("task", key[1], self._why_missing(key, location)) from None
             with sandbox.closing(directory):
-                if place is None or not place.inner:
-                    return _opened(directory, parts, partial(self._cuts, where[-1]))
-                return self._open_inner(directory, place, parts)
+                if location is None or not location.inner:
+                    return _open_log(directory, parts, partial(self._rotation, where[-1]))
+                return self._open_inner(directory, location, parts)
 
-    def _open_inner(self, directory: int, place: Place, parts: list[str]) -> LogFile:
+    def _open_inner(self, directory: int, location: SandboxLocation, parts: list[str]) -> LogFile:
         try:
-            own = sandbox.open_directory(directory, place.inner)
+            own = sandbox.open_directory(directory, location.inner)
         except OSError:
             text = "does not exist: the task directory has not been created"
             raise NotFound("file", "/".join(parts), text) from None
         with sandbox.closing(own):
-            name = f"{place.sandbox[-1]}/{place.inner[-1]}"
-            return _opened(own, parts, partial(self._cuts, name))
+            name = f"{location.sandbox[-1]}/{location.inner[-1]}"
+            return _open_log(own, parts, partial(self._rotation, name))
 
-    def _usual_place(self, key: TaskKey) -> tuple[str, ...]:
+    def _default_sandbox(self, key: TaskKey) -> tuple[str, ...]:
         """Return the path of the latest sandbox of a command task with this id."""
-        place = ("agents", self._agent_id(), "frameworks", key[0], "executors", key[1], "runs")
+        location = ("agents", self._agent_id(), "frameworks", key[0], "executors", key[1], "runs")
         try:
-            latest = Path(self._work_dir, *place, sandbox.LATEST).readlink()
+            latest = Path(self._work_dir, *location, sandbox.LATEST).readlink()
         except OSError:
-            return (*place, sandbox.LATEST)
-        return (*place, latest.name)
+            return (*location, sandbox.LATEST)
+        return (*location, latest.name)
 
-    def _why_missing(self, key: TaskKey, place: Place | None) -> str:
-        if place is None:
+    def _why_missing(self, key: TaskKey, location: SandboxLocation | None) -> str:
+        if location is None:
             removal = self._removals.of_executor(*key)
         else:
-            removal = self._removals.of_container(place.sandbox[-1])
+            removal = self._removals.of_container(location.sandbox[-1])
         if removal is not None:
-            return f"its sandbox was removed at {_moment(removal.at_wall_s)}"
-        if place is None:
+            return f"its sandbox was removed at {_format_timestamp(removal.at_wall_s)}"
+        if location is None:
             return "has no sandbox on this agent"
-        if not place.started:
+        if not location.started:
             return "it was not started, so it has no sandbox"
         # The mtime of the nearest remaining ancestor approximates the removal time.
-        for length in range(len(place.sandbox) - 1, -1, -1):
+        for length in range(len(location.sandbox) - 1, -1, -1):
             try:
-                above = Path(self._work_dir, *place.sandbox[:length]).stat()
+                above = Path(self._work_dir, *location.sandbox[:length]).stat()
             except OSError:
                 continue
-            return f"its sandbox was removed at {_moment(above.st_mtime)}"
+            return f"its sandbox was removed at {_format_timestamp(above.st_mtime)}"
         return "its sandbox was removed"
 
 
@@ -258,7 +258,9 @@ def checked_path(text: str) -> list[str]:
         ) from None
 
 
-def _opened(directory: int, parts: list[str], cuts: Callable[[str, int], Cuts]) -> LogFile:
+def _open_log(
+    directory: int, parts: list[str], cuts: Callable[[str, int], RotationState]
+) -> LogFile:
     path = "/".join(parts)
     try:
         return LogFile(directory, parts, cuts)
@@ -285,16 +287,16 @@ def _is_link(directory: int, parts: list[str]) -> bool:
     return False
 
 
-def _moment(wall_s: float) -> str:
+def _format_timestamp(wall_s: float) -> str:
     return datetime.fromtimestamp(wall_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def _start(first: int, end: int, offset: int) -> int:
+def _resolve_offset(first: int, end: int, offset: int) -> int:
     """Resolve a read offset. Negative values are relative to the end of the log."""
     return offset if offset >= 0 else max(first, end + offset)
 
 
-async def _to_the_end(
+async def _read_chunks(
     file: LogFile, at: int, end: int, length: int
 ) -> AsyncIterator[agent_pb2.LogChunk]:
     """Yield chunks starting at offset `at`, up to `length` bytes in total (0 for no limit).
@@ -311,7 +313,7 @@ async def _to_the_end(
         left -= len(data)
 
 
-async def _changed(changed: asyncio.Event, timeout_s: float) -> None:
+async def _wait_for_change(changed: asyncio.Event, timeout_s: float) -> None:
     try:
         async with asyncio.timeout(timeout_s):
             await changed.wait()

@@ -23,7 +23,7 @@ class Location(NamedTuple):
     parts: tuple[str, ...]
 
 
-def location_of(raw_path: str) -> Location:
+def parse_location(raw_path: str) -> Location:
     """Parse a percent-encoded path of the form /files/FRAMEWORK/EXECUTOR/RUN[/NAME...].
 
     Components are decoded separately, so %2f never acts as a separator. A trailing slash is
@@ -56,7 +56,7 @@ def _decoded(name: str) -> str:
     return unquote_to_bytes(name).decode("utf-8", "surrogateescape")
 
 
-def offset_of(text: str | None) -> int:
+def parse_offset(text: str | None) -> int:
     """Parse a byte offset, which counts from the end if negative. Raises InvalidValue."""
     if text is None:
         return 0

@@ -23,7 +23,7 @@ _CHANGES: Final = (
 )
 
 
-class Changes:
+class FileWatcher:
     """Context manager that sets the `seen` event when a watched file or directory changes.
 
     Requires a running event loop. Raises OSError if an inotify limit is reached.
@@ -42,7 +42,7 @@ class Changes:
         if self._libc.inotify_add_watch(self._fd, path, _CHANGES) < 0:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
-    def __enter__(self) -> Changes:
+    def __enter__(self) -> FileWatcher:
         asyncio.get_running_loop().add_reader(self._fd, self._readable)
         return self
 

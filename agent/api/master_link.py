@@ -33,7 +33,7 @@ _MAX_QUEUED: Final = 200_000
 _MAX_QUEUED_BYTES: Final = 256 * 1024 * 1024
 # REGISTER is a snapshot. Exits that occur before the reply must be queued and sent after it, or the
 # master would never release their resources.
-_ENDS: Final = frozenset({Call.UPDATE, Call.EXECUTOR_EXITED})
+_QUEUED_WHILE_REGISTERING: Final = frozenset({Call.UPDATE, Call.EXECUTOR_EXITED})
 # Maximum number of consecutive leader redirects to follow without backoff.
 _MAX_HINTS: Final = 3
 
@@ -52,7 +52,7 @@ class LinkEvents(Protocol):
         """
         ...
 
-    def master_said(self, events: Sequence[Event], epoch: int) -> None:
+    def on_master_events(self, events: Sequence[Event], epoch: int) -> None:
         """Handle a batch of events from the leader of `epoch`. REFUSED and PING are left out."""
         ...
 
@@ -60,7 +60,7 @@ class LinkEvents(Protocol):
         """Handle the loss of a registered connection."""
         ...
 
-    def refused_for_good(self, reason: str, *, shut_down: bool) -> None:
+    def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
         """Handle a permanent rejection. If `shut_down` is set, all tasks must be killed."""
         ...
 
@@ -80,7 +80,7 @@ class MasterLink:
         self._events = events
         self._backoff = backoff
         self._timeouts = timeouts
-        self._patience = Patience(timeouts.connect_s, timeouts.agent_silence_s)
+        self._connect_timeout = Patience(timeouts.connect_s, timeouts.agent_silence_s)
         # Identifies this process, so that the master can detect stale streams.
         self._instance = instance
         self._attempts = 0
@@ -94,11 +94,13 @@ class MasterLink:
         self._epoch = 0
         self._hints = 0
         self._finished = asyncio.Event()
-        self._ending = False
+        self._closing = False
 
     def send(self, call: Call) -> bool:
         """Queue a call for the master. Return False if it was dropped for lack of a connection."""
-        if self._conversation is None or not (self._registered or call.type in _ENDS):
+        if self._conversation is None or not (
+            self._registered or call.type in _QUEUED_WHILE_REGISTERING
+        ):
             return False
         size = _CALL_BYTES
         if call.type == Call.EXECUTOR_MESSAGE:
@@ -116,22 +118,22 @@ class MasterLink:
             self._conversation.wake()
         return True
 
-    async def finish(self, last: Call, within_s: float) -> None:
+    async def finish(self, last: Call, timeout_s: float) -> None:
         """Send `last` after the queued calls, close the link and wait for `run` to return."""
-        self._ending = True
+        self._closing = True
         if not self.send(last) or self._conversation is None:
             return
-        self._conversation.finish(within_s)
+        self._conversation.finish(timeout_s)
         await self._finished.wait()
 
     async def run(self) -> None:
         """Connect to the leader and reconnect after failures, until `finish` is called."""
         try:
-            while not self._ending:
+            while not self._closing:
                 # Only a master can change reservations, so this holds until we connect.
                 await self._events.may_register()
                 address = await self._detector.leader()
-                pause_s = self._judge(address, await self._serve(address))
+                pause_s = self._reconnect_delay(address, await self._serve(address))
                 await rest(self._detector, address, pause_s, self._backoff)
         finally:
             self._finished.set()
@@ -150,9 +152,9 @@ class MasterLink:
             AgentServiceStub(channel).Connect,
             str(address),
             opening=agent_pb2.Calls(calls=[opening]),
-            take=self._take,
+            take=self._next_batch,
             receive=self._receive,
-            answer_s=self._patience.now_s,
+            answer_s=self._connect_timeout.now_s,
         )
         watching = asyncio.create_task(self._watch_leader(conversation, address))
         try:
@@ -161,7 +163,7 @@ class MasterLink:
             watching.cancel()
             self._conversation = None
             if conversation.unanswered and rpc.is_up(channel):
-                self._patience.exhausted()
+                self._connect_timeout.exhausted()
             self._queue.clear()
             self._queued_bytes = 0
             if self._registered:
@@ -169,7 +171,7 @@ class MasterLink:
                 self._events.link_lost()
             await channel.close()
 
-    def _take(self) -> agent_pb2.Calls | None:
+    def _next_batch(self) -> agent_pb2.Calls | None:
         if not self._queue or not self._registered:
             return None
         batch: list[Call] = []
@@ -190,7 +192,7 @@ class MasterLink:
             conversation.cut(Refused(f"{self._address} sent {text}"))
             return
         if not self._registered:
-            refusal = self._answered(message, conversation)
+            refusal = self._handle_register_reply(message, conversation)
             if refusal is not None:
                 conversation.cut(refusal)
                 return
@@ -203,9 +205,9 @@ class MasterLink:
             else:
                 events.append(event)
         if events:
-            self._events.master_said(events, message.epoch)
+            self._events.on_master_events(events, message.epoch)
 
-    def _answered(
+    def _handle_register_reply(
         self,
         message: agent_pb2.Events,
         conversation: Conversation[agent_pb2.Calls, agent_pb2.Events],
@@ -215,14 +217,14 @@ class MasterLink:
         if first.type == Event.REFUSED:
             refused = first.refused
             if refused.final:
-                self._ending = True
-                self._events.refused_for_good(refused.message, shut_down=refused.shut_down)
+                self._closing = True
+                self._events.refused_permanently(refused.message, shut_down=refused.shut_down)
             return Refused(f"the master refused this agent: {refused.message}")
         if first.type != Event.REGISTERED:
             return Refused(f"{self._address} answered {first.type} to REGISTER")
         self._registered = True
         conversation.wake()
-        self._patience.answered()
+        self._connect_timeout.answered()
         self._registered_s = asyncio.get_running_loop().time()
         self._hints = 0
         # Any message from the master resets the ping timeout.
@@ -241,11 +243,11 @@ class MasterLink:
 
     # ---- Between streams ----------------------------------------------------------
 
-    def _judge(self, address: Address, error: MesosPyError | None) -> float:
+    def _reconnect_delay(self, address: Address, error: MesosPyError | None) -> float:
         """Handle a closed stream and return the delay in seconds before reconnecting."""
-        if self._ending:
+        if self._closing:
             return 0.0
-        if isinstance(error, NotLeader) and self._follow(address, error):
+        if isinstance(error, NotLeader) and self._follow_redirect(address, error):
             return 0.0
         self._detector.failed(address)
         lasted_s = asyncio.get_running_loop().time() - self._registered_s
@@ -261,7 +263,7 @@ class MasterLink:
         )
         return pause_s
 
-    def _follow(self, address: Address, error: NotLeader) -> bool:
+    def _follow_redirect(self, address: Address, error: NotLeader) -> bool:
         self._hints += 1
         with contextlib.suppress(InvalidValue):
             leader = parse_address(error.leader or "", "leader")

@@ -11,11 +11,11 @@ import grpc.aio
 
 from agent.api.http.server import AgentHttp
 from agent.api.operator import AgentOperator
-from agent.api.v0.metrics import Recovery, snapshot
-from agent.api.v0.pages import About, Pages
+from agent.api.v0.metrics import RecoveryStats, snapshot
+from agent.api.v0.pages import Pages, ProcessInfo
 from agent.api.virtual_files import VirtualFiles
 from agent.containers.launcher import Launcher
-from agent.containers.nested.manager import Nested
+from agent.containers.nested.manager import NestedContainers
 from agent.core.agent import AgentCore
 from agent.usage.collector import UsageCollector, UsageOf
 from agent.usage.exporter import families
@@ -33,25 +33,25 @@ PREFIX: Final = "mesos_py_agent_"
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class StartupInfo:
     """Start-up details that the agent exposes to operators."""
 
     flags: dict[str, str]
     started: Now
-    recovery: Recovery
+    recovery: RecoveryStats
     fetcher_cache_bytes: int
 
 
-def observe(
+def serve_operator_api(
     stack: contextlib.AsyncExitStack,
     server: grpc.aio.Server,
     core: AgentCore,
     usage_of: UsageOf,
     metrics: Metrics,
     http: AgentHttp,
-    told: Told,
+    startup: StartupInfo,
     *,
-    nested: Nested,
+    nested: NestedContainers,
 ) -> None:
     """Serve the operator API (gRPC and HTTP) and metrics until `stack` is closed."""
     clock = SystemClock()
@@ -60,35 +60,35 @@ def observe(
     stack.push_async_callback(usage.close)
     _watch(core, metrics)
 
-    def numbers() -> dict[str, float]:
+    def read_metrics() -> dict[str, float]:
         return snapshot(
             state,
             {name.removeprefix(PREFIX): value for name, value in metrics.snapshot().items()},
-            uptime_s=clock.now().monotonic_s - told.started.monotonic_s,
-            recovery=told.recovery,
-            cache_bytes=told.fetcher_cache_bytes,
+            uptime_s=clock.now().monotonic_s - startup.started.monotonic_s,
+            recovery=startup.recovery,
+            cache_bytes=startup.fetcher_cache_bytes,
         )
 
     files = VirtualFiles(state.settings.work_dir, lambda: state.agent_id, http.sandboxes.open)
     operator = AgentOperator(
-        state, usage, lambda: metrics.snapshot() | numbers(), told.flags, files, nested
+        state, usage, lambda: metrics.snapshot() | read_metrics(), startup.flags, files, nested
     )
     stack.callback(operator.close)
     agent_operator_pb2_grpc.add_AgentOperatorServiceServicer_to_server(operator, server)
-    about = About(MESOS_VERSION, told.started.wall_s, told.flags, files.own_log())
+    about = ProcessInfo(MESOS_VERSION, startup.started.wall_s, startup.flags, files.own_log())
     http.metrics = lambda: render(metrics, usage)
     http.operator.open(operator)
-    http.older.open(Pages(state, about, usage.collect, as_object), numbers)
+    http.v0.open(Pages(state, about, usage.collect, as_object), read_metrics)
     http.files.open(files, state)
 
 
-def used_by(launcher: Launcher, docker: DockerLauncher | None) -> UsageOf:
+def usage_reader(launcher: Launcher, docker: DockerLauncher | None) -> UsageOf:
     """Return a function that reads a container's usage from dockerd or the current isolators."""
 
     def used(container_id: str) -> Coroutine[Any, Any, Mapping[str, float]]:
         if docker is not None and container_id in docker:
             return docker.usage(container_id)
-        return launcher.isolating.used(container_id)
+        return launcher.isolator_runner.read_usage(container_id)
 
     return used
 

@@ -11,11 +11,11 @@ from typing import Any, Final, TypeAlias
 import grpc.aio
 
 from agent.api.virtual_files import VirtualFiles
-from agent.containers.nested.manager import Nested
+from agent.containers.nested.manager import NestedContainers
 from agent.core import operator_views
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Signal
-from agent.core.tasks.nested import Wanted, wanted
+from agent.core.tasks.nested import NestedSpec, parse_spec
 from agent.usage.collector import UsageCollector
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -44,15 +44,15 @@ class AgentOperator(AgentOperatorServiceServicer):
         self,
         state: AgentState,
         usage: UsageCollector,
-        numbers: Callable[[], Mapping[str, float]],
+        metric_values: Callable[[], Mapping[str, float]],
         flags: Mapping[str, str],
         files: VirtualFiles,
-        nested: Nested,
+        nested: NestedContainers,
     ) -> None:
-        """Create the service. `numbers` supplies GET_METRICS and `flags` supplies GET_FLAGS."""
+        """Create the service. `metric_values` feeds GET_METRICS and `flags` feeds GET_FLAGS."""
         self._s = state
         self._usage = usage
-        self._numbers = numbers
+        self._read_metrics = metric_values
         self._flags = flags
         self._files = files
         self.nested = nested
@@ -86,8 +86,8 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.GET_HEALTH, get_health=Response.GetHealth(healthy=True))
 
     def get_flags(self, _: Call) -> Response:
-        told = [pb.Flag(name=name, value=self._flags[name]) for name in sorted(self._flags)]
-        return Response(type=Response.GET_FLAGS, get_flags=Response.GetFlags(flags=told))
+        entries = [pb.Flag(name=name, value=self._flags[name]) for name in sorted(self._flags)]
+        return Response(type=Response.GET_FLAGS, get_flags=Response.GetFlags(flags=entries))
 
     def get_version(self, _: Call) -> Response:
         version = pb.VersionInfo(
@@ -99,8 +99,10 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.GET_VERSION, get_version=found)
 
     def get_metrics(self, _: Call) -> Response:
-        numbers = self._numbers()
-        metrics = [pb.Metric(name=name, value=numbers[name]) for name in sorted(numbers)]
+        metric_values = self._read_metrics()
+        metrics = [
+            pb.Metric(name=name, value=metric_values[name]) for name in sorted(metric_values)
+        ]
         found = Response.GetMetrics(metrics=metrics)
         return Response(type=Response.GET_METRICS, get_metrics=found)
 
@@ -109,8 +111,8 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.GET_LOGGING_LEVEL, get_logging_level=found)
 
     def set_logging_level(self, call: Call) -> Response:
-        asked = call.set_logging_level
-        self._verbosity.set(asked.level, asked.duration.nanoseconds / _NS)
+        payload = call.set_logging_level
+        self._verbosity.set(payload.level, payload.duration.nanoseconds / _NS)
         return Response(type=Response.DONE)
 
     def get_agent(self, _: Call) -> Response:
@@ -140,7 +142,7 @@ class AgentOperator(AgentOperatorServiceServicer):
     async def get_containers(self, call: Call) -> Response:
         found = Response.GetContainers(containers=await self._usage.collect())
         if call.get_containers.show_nested:
-            found.containers.extend(self.nested.shown())
+            found.containers.extend(self.nested.list_running())
         return Response(type=Response.GET_CONTAINERS, get_containers=found)
 
     def get_operations(self, _: Call) -> Response:
@@ -158,18 +160,18 @@ class AgentOperator(AgentOperatorServiceServicer):
     # --- Nested containers -----------------------------------------------------------------------
 
     async def launch_nested_container(self, call: Call) -> Response:
-        asked = call.launch_nested_container
-        command = asked.command if asked.HasField("command") else None
-        return await self._launch(asked.container_id, wanted(command, asked.container))
+        payload = call.launch_nested_container
+        command = payload.command if payload.HasField("command") else None
+        return await self._launch(payload.container_id, parse_spec(command, payload.container))
 
     async def launch_container(self, call: Call) -> Response:
-        asked = call.launch_container
-        command = asked.command if asked.HasField("command") else None
-        what = wanted(command, asked.container, asked.resources, asked.limits)
-        return await self._launch(asked.container_id, what)
+        payload = call.launch_container
+        command = payload.command if payload.HasField("command") else None
+        spec = parse_spec(command, payload.container, payload.resources, payload.limits)
+        return await self._launch(payload.container_id, spec)
 
-    async def _launch(self, container_id: pb.ContainerID, what: Wanted) -> Response:
-        launched = await self.nested.launch(container_id, what)
+    async def _launch(self, container_id: pb.ContainerID, spec: NestedSpec) -> Response:
+        launched = await self.nested.launch(container_id, spec)
         return Response(type=Response.DONE if launched else Response.DONE_BEFORE)
 
     async def wait_nested_container(self, call: Call) -> Response:
@@ -188,9 +190,9 @@ class AgentOperator(AgentOperatorServiceServicer):
     def kill_container(self, call: Call) -> Response:
         return self._kill(call.kill_container)
 
-    def _kill(self, asked: Call.KillNestedContainer | Call.KillContainer) -> Response:
-        number = asked.signal if asked.HasField("signal") else int(Signal.KILL)
-        self.nested.kill(asked.container_id, number)
+    def _kill(self, payload: Call.KillNestedContainer | Call.KillContainer) -> Response:
+        number = payload.signal if payload.HasField("signal") else int(Signal.KILL)
+        self.nested.kill(payload.container_id, number)
         return Response(type=Response.DONE)
 
     async def remove_nested_container(self, call: Call) -> Response:
@@ -209,9 +211,9 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.LIST_FILES, list_files=found)
 
     async def read_file(self, call: Call) -> Response:
-        asked = call.read_file
-        length = asked.length if asked.HasField("length") else None
-        size, data = await self._files.read(asked.path, asked.offset, length)
+        payload = call.read_file
+        length = payload.length if payload.HasField("length") else None
+        size, data = await self._files.read(payload.path, payload.offset, length)
         found = Response.ReadFile(size=size, data=data)
         return Response(type=Response.READ_FILE, read_file=found)
 

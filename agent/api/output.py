@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from agent.core.state.effects import TaskKey
-from agent.core.state.records import Place
+from agent.core.state.records import SandboxLocation
 from agent.sandboxes.logfile import LogFile, part_name
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
@@ -39,11 +39,11 @@ class _Cursor(NamedTuple):
     name: str
     offset: int
     # Looked up before reading: whatever an ended task wrote is in the file by then.
-    place: Place | None
+    location: SandboxLocation | None
 
     @property
     def ended(self) -> bool:
-        return self.place is None or self.place.ended
+        return self.location is None or self.location.ended
 
 
 class OutputReader:
@@ -52,8 +52,8 @@ class OutputReader:
     def __init__(
         self,
         work_dir: str,
-        find: Callable[[TaskKey], Place | None],
-        open_log: Callable[[TaskKey, Place | None, list[str]], LogFile],
+        find: Callable[[TaskKey], SandboxLocation | None],
+        open_log: Callable[[TaskKey, SandboxLocation | None, list[str]], LogFile],
     ) -> None:
         self._work_dir = work_dir
         self._find = find
@@ -122,7 +122,7 @@ class OutputReader:
         if self._unchanged(cursor):
             return OutputResponse.Chunk(offset=cursor.offset, last=True) if cursor.ended else None
         try:
-            file = self._open_log(cursor.key, cursor.place, [cursor.name])
+            file = self._open_log(cursor.key, cursor.location, [cursor.name])
         except MesosPyError as error:
             if not cursor.ended:
                 return None
@@ -143,11 +143,11 @@ class OutputReader:
 
     def _unchanged(self, cursor: _Cursor) -> bool:
         """Check cheaply for the common case: a small, unrotated log that was read in full."""
-        place = cursor.place
+        location = cursor.location
         # A task can replace an inner directory with a symlink, so it needs the careful path.
-        if place is None or place.inner or cursor.offset > _SMALL_BYTES:
+        if location is None or location.inner or cursor.offset > _SMALL_BYTES:
             return False
-        path = "/".join((self._work_dir, *place.sandbox, cursor.name))
+        path = "/".join((self._work_dir, *location.sandbox, cursor.name))
         try:
             size = os.lstat(path).st_size
         except OSError:

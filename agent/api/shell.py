@@ -14,8 +14,8 @@ from agent.api.files import FileService
 from agent.api.master_link import MasterLink
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable
 from agent.checks.prober import Prober
-from agent.containers.nested.manager import Nested
-from agent.containers.router import Containers
+from agent.containers.nested.manager import NestedContainers
+from agent.containers.router import Containerizer
 from agent.core.agent import AgentCore
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import (
@@ -28,9 +28,9 @@ from agent.core.state.effects import (
     KillContainer,
     LaunchContainer,
     LinkVolumes,
+    MasterShutdown,
     SendExecutor,
     SendMaster,
-    SentAway,
     Signal,
     StartProbe,
     Stop,
@@ -39,11 +39,11 @@ from agent.core.state.effects import (
     UnlinkVolumes,
     UpdateContainer,
 )
-from agent.core.state.journal import LASTING, Change
+from agent.core.state.journal import DURABLE_KINDS, Change
 from agent.core.state.records import Exit
-from agent.core.tasks.executors import Standing
+from agent.core.tasks.executors import SubscriptionStatus
 from agent.isolation.base import Limitation
-from agent.volumes.manager import VolumeKeeper
+from agent.volumes.manager import VolumeManager
 from mesos_py.base.clock import Clock, Now
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
@@ -57,7 +57,7 @@ T = TypeVar("T")
 log = logs.get("agent")
 
 # Retry interval after a failed checkpoint write.
-WRITE_AGAIN_S: Final = 1.0
+WRITE_RETRY_S: Final = 1.0
 
 
 class ShellEvents(Protocol):
@@ -67,11 +67,11 @@ class ShellEvents(Protocol):
         """Handle registration or re-registration with a master."""
         ...
 
-    def must_end(self, reason: str, wanted: bool) -> None:
-        """Exit after a requested shutdown has finished (`wanted`), or after a fatal error."""
+    def must_exit(self, reason: str, requested: bool) -> None:
+        """Exit after a requested shutdown has finished (`requested`), or after a fatal error."""
         ...
 
-    def sent_away(self, reason: str) -> None:
+    def shut_down_by_master(self, reason: str) -> None:
         """Exit because the master shut this agent down. All its tasks have already exited."""
         ...
 
@@ -106,28 +106,28 @@ class Shell:
         self._blocked = False
         # Cleared while a reservation or volume change is unwritten. Registering then would report
         # state to the master that a restart could lose.
-        self._lasting_written = asyncio.Event()
-        self._lasting_written.set()
+        self._durable_written = asyncio.Event()
+        self._durable_written.set()
         self._closed = False
         self._events = events
         self._metrics = metrics
         self._sandboxes = sandboxes
         self._timer: asyncio.TimerHandle | None = None
         self._retry: asyncio.TimerHandle | None = None
-        self._settled: asyncio.Event | None = None
-        self._do: dict[type[Any], Callable[[Any], object]] = {}
-        self._nested: Nested | None = None
-        self._volumes: VolumeKeeper | None = None
+        self._all_acked: asyncio.Event | None = None
+        self._handlers: dict[type[Any], Callable[[Any], object]] = {}
+        self._nested: NestedContainers | None = None
+        self._volumes: VolumeManager | None = None
 
     def wire(
         self,
         link: MasterLink,
-        launcher: Containers,
+        launcher: Containerizer,
         executors: ExecutorStreams,
         files: FileService,
         prober: Prober,
-        nested: Nested | None = None,
-        volumes: VolumeKeeper | None = None,
+        nested: NestedContainers | None = None,
+        volumes: VolumeManager | None = None,
     ) -> None:
         """Attach the components that run effects. Must be called before any event is handled.
 
@@ -137,7 +137,7 @@ class Shell:
         self._nested = nested
         self._volumes = volumes
         self._send_executor = executors.send
-        self._do = {
+        self._handlers = {
             SendMaster: lambda effect: link.send(effect.call),
             SendExecutor: lambda effect: executors.send(effect.key, effect.event),
             LinkVolumes: self._link,
@@ -152,8 +152,8 @@ class Shell:
             StopProbe: prober.stop,
             TaskEnded: lambda effect: files.task_ended(effect.key),
             Drop: self._dropped,
-            SentAway: lambda effect: self._events.sent_away(effect.reason),
-            Stop: lambda effect: self._events.must_end(effect.reason, effect.wanted),
+            MasterShutdown: lambda effect: self._events.shut_down_by_master(effect.reason),
+            Stop: lambda effect: self._events.must_exit(effect.reason, effect.requested),
         }
 
     def close(self) -> None:
@@ -169,21 +169,21 @@ class Shell:
         now = self._clock.now()
         if at_once:
             self.core.on_stop_at_once(now)
-            if self._settled is not None:
-                self._settled.set()
+            if self._all_acked is not None:
+                self._all_acked.set()
         else:
             self.core.on_stop(now)
-        self._act()
+        self._run_effects()
 
-    async def all_acknowledged(self, within_s: float) -> bool:
+    async def all_acknowledged(self, timeout_s: float) -> bool:
         """Wait until all status updates are acknowledged. Return False if offline or timed out."""
         if not self.core.state.registered:
             return False
-        self._settled = asyncio.Event()
-        self._act()
+        self._all_acked = asyncio.Event()
+        self._run_effects()
         try:
-            async with asyncio.timeout(within_s):
-                await self._settled.wait()
+            async with asyncio.timeout(timeout_s):
+                await self._all_acked.wait()
         except TimeoutError:
             return False
         return True
@@ -191,41 +191,41 @@ class Shell:
     # --- LinkEvents ------------------------------------------------------------------------------
 
     async def may_register(self) -> None:
-        await self._lasting_written.wait()
+        await self._durable_written.wait()
 
     def register_call(self) -> agent_pb2.Call:
         return self.core.register_call(VERSION, PROTOCOL_VERSION)
 
-    def master_said(self, events: Sequence[agent_pb2.Event], epoch: int = 0) -> None:
+    def on_master_events(self, events: Sequence[agent_pb2.Event], epoch: int = 0) -> None:
         now = self._clock.now()
         self.core.on_epoch(epoch)
         for event in events:
             self._guarded("master event", self.core.on_master_event, event, now)
             if event.type == agent_pb2.Event.SHUTDOWN:
-                self._log_sent_away(event.shutdown.message)
+                self._log_master_shutdown(event.shutdown.message)
             elif event.type == agent_pb2.Event.REGISTERED:
                 self._events.registered(self.core.state.agent_id)
-        self._act()
+        self._run_effects()
 
     def link_lost(self) -> None:
         self.core.on_disconnected()
-        self._act()
+        self._run_effects()
 
-    def refused_for_good(self, reason: str, *, shut_down: bool) -> None:
+    def refused_permanently(self, reason: str, *, shut_down: bool) -> None:
         if shut_down:
-            self._log_sent_away(reason)
-            self.core.on_sent_away(reason, self._now())
-            self._act()
+            self._log_master_shutdown(reason)
+            self.core.on_master_shutdown(reason, self._now())
+            self._run_effects()
         else:
-            self._events.must_end(f"the master permanently refused this agent: {reason}", False)
+            self._events.must_exit(f"the master permanently refused this agent: {reason}", False)
 
-    def _log_sent_away(self, reason: str) -> None:
+    def _log_master_shutdown(self, reason: str) -> None:
         log.error("the master shut down this agent; killing its tasks", reason=reason)
 
     # --- ExecutorEvents --------------------------------------------------------------------------
 
-    def executor_standing(self, key: ExecutorKey) -> Standing:
-        return self.core.executor_standing(key)
+    def executor_status(self, key: ExecutorKey) -> SubscriptionStatus:
+        return self.core.executor_status(key)
 
     def executor_subscribed(
         self, key: ExecutorKey, call: executor_pb2.Call.Subscribe
@@ -245,13 +245,13 @@ class Shell:
     def executor_disconnected(self, key: ExecutorKey) -> None:
         self.core.on_executor_disconnected(key, self._now())
 
-    def executors_welcome(self) -> None:
+    def accept_executors(self) -> None:
         """Notify the core that the executor endpoints now accept connections."""
-        self.core.on_executors_welcome(self._now())
-        self._act()
+        self.core.on_accepting_executors(self._now())
+        self._run_effects()
 
-    def executors_told(self) -> None:
-        self._act()
+    def flush_executor_events(self) -> None:
+        self._run_effects()
 
     # --- ContainerEvents -------------------------------------------------------------------------
 
@@ -265,18 +265,18 @@ class Shell:
     def container_failed(self, container_id: str, message: str) -> None:
         sandbox = self._sandbox_of(container_id)
         self._guarded("failure", self.core.on_container_failed, container_id, message, self._now())
-        self._over(container_id, Exit(None, message))
+        self._notify_nested(container_id, Exit(None, message))
         self._sandboxes.ended(sandbox)
 
     def container_ended(self, container_id: str, exit: Exit) -> None:
         sandbox = self._sandbox_of(container_id)
         self._guarded("end", self.core.on_container_ended, container_id, exit, self._now())
-        self._over(container_id, exit)
+        self._notify_nested(container_id, exit)
         self._sandboxes.ended(sandbox)
 
-    def _over(self, container_id: str, exit: Exit) -> None:
+    def _notify_nested(self, container_id: str, exit: Exit) -> None:
         if self._nested is not None:
-            self._guarded("end", self._nested.outermost_over, container_id, exit)
+            self._guarded("end", self._nested.on_root_exited, container_id, exit)
 
     def _sandbox_of(self, container_id: str) -> tuple[str, ...]:
         executor = self.core.state.containers.get(container_id)
@@ -298,28 +298,28 @@ class Shell:
             "probe", self.core.on_probe_ended, container_id, kind, number, outcome, self._now()
         )
 
-    def containers_told(self) -> None:
-        self._act()
+    def flush_container_events(self) -> None:
+        self._run_effects()
 
-    def container_unwanted(self, container_id: str, signal: Signal) -> None:
+    def kill_requested(self, container_id: str, signal: Signal) -> None:
         """Kill a container at an operator's request."""
-        self.core.on_container_unwanted(container_id, signal, self._now())
-        self._act()
+        self.core.on_kill_requested(container_id, signal, self._now())
+        self._run_effects()
 
     # --- Effects ---------------------------------------------------------------------------------
 
     def _now(self) -> Now:
         return self._clock.now()
 
-    def _act(self) -> None:
+    def _run_effects(self) -> None:
         """Run the core's pending effects and schedule its next timer."""
         while effects := self._take_effects():
             for effect in effects:
-                self._carry_out(effect)
+                self._run_effect(effect)
         self._launcher.flush()
-        self._arm()
-        if self._settled is not None and not self.core.unacknowledged:
-            self._settled.set()
+        self._arm_timer()
+        if self._all_acked is not None and not self.core.unacknowledged:
+            self._all_acked.set()
 
     def _take_effects(self) -> list[Effect]:
         """Checkpoint pending changes and return the effects that are now safe to run."""
@@ -329,12 +329,14 @@ class Shell:
             try:
                 self._checkpoint.write(self._unwritten)
             except CheckpointUnwritable as error:
-                if any(kind in LASTING for kind, _, data in self._unwritten if data is not None):
-                    self._lasting_written.clear()
-                self._write_again(error)
-                return self._kills()
+                if any(
+                    kind in DURABLE_KINDS for kind, _, data in self._unwritten if data is not None
+                ):
+                    self._durable_written.clear()
+                self._schedule_retry(error)
+                return self._take_kills()
             self._unwritten.clear()
-            self._lasting_written.set()
+            self._durable_written.set()
             if self._blocked:
                 self._blocked = False
                 log.info("checkpoint can be written again")
@@ -342,7 +344,7 @@ class Shell:
         effects, self._held = self._held, []
         return effects
 
-    def _write_again(self, error: CheckpointUnwritable) -> None:
+    def _schedule_retry(self, error: CheckpointUnwritable) -> None:
         """Schedule a retry of a failed checkpoint write. Effects are held until it succeeds."""
         if self._retry is None and not self._closed:
             log.error("checkpoint cannot be written; the agent waits", error=error)
@@ -351,39 +353,39 @@ class Shell:
                 self._blocked = True
                 self.core.on_checkpoint(writable=False, now=self._now())
             loop = asyncio.get_running_loop()
-            self._retry = loop.call_later(WRITE_AGAIN_S, self._try_again)
+            self._retry = loop.call_later(WRITE_RETRY_S, self._retry_write)
 
-    def _kills(self) -> list[Effect]:
+    def _take_kills(self) -> list[Effect]:
         """Take the held kill and stop effects, which need no checkpoint and may free disk space."""
         launches = {e.spec.container_id for e in self._held if isinstance(e, LaunchContainer)}
         kills: list[Effect] = []
         waiting: list[Effect] = []
         for effect in self._held:
-            may = isinstance(effect, Stop | SentAway) or (
+            safe = isinstance(effect, Stop | MasterShutdown) or (
                 isinstance(effect, KillContainer | StopProbe)
                 and effect.container_id not in launches
             )
-            (kills if may else waiting).append(effect)
+            (kills if safe else waiting).append(effect)
         self._held = waiting
         return kills
 
-    def _try_again(self) -> None:
+    def _retry_write(self) -> None:
         self._retry = None
-        self._act()
+        self._run_effects()
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _run_effect(self, effect: Effect) -> None:
         try:
-            self._do[type(effect)](effect)
+            self._handlers[type(effect)](effect)
         except Exception as error:
             # One failed effect must not block the others.
             log.exception("effect failed", effect=type(effect).__name__, error=error)
             self._metrics.drop("effect failed")
 
-    def _guarded(self, what: str, method: Callable[..., T], *arguments: object) -> T | str:
+    def _guarded(self, source: str, method: Callable[..., T], *arguments: object) -> T | str:
         try:
             return method(*arguments)
         except Exception as error:
-            log.exception("input failed", what=what, error=error)
+            log.exception("input failed", what=source, error=error)
             self._metrics.drop("input failed")
             return INTERNAL
 
@@ -391,7 +393,7 @@ class Shell:
         try:
             if self._volumes is None:
                 raise Unavailable("this agent does not support persistent volumes")
-            self._volumes.links.show_beneath(effect.volumes, effect.sandbox)
+            self._volumes.links.link_beneath(effect.volumes, effect.sandbox)
         except MesosPyError as error:
             self.core.on_volumes_not_linked(effect, error.message, self._now())
         except Exception as error:
@@ -404,7 +406,7 @@ class Shell:
 
     def _unlink(self, effect: UnlinkVolumes) -> None:
         if self._volumes is not None:
-            self._volumes.links.hide_beneath(effect.volumes, effect.sandbox)
+            self._volumes.links.unlink_beneath(effect.volumes, effect.sandbox)
 
     def _erase(self, effect: EraseVolumes) -> None:
         if self._volumes is not None:
@@ -414,7 +416,7 @@ class Shell:
         self._metrics.drop(drop.reason)
         log.warning("ignored", reason=drop.reason, **drop.fields)
 
-    def _arm(self) -> None:
+    def _arm_timer(self) -> None:
         at_s = self.core.next_deadline_s() if not self._closed else None
         if self._timer is not None:
             if at_s == self._timer.when():
@@ -429,4 +431,4 @@ class Shell:
         self._timer = None
         # If a handler raises, the remaining timers stay due and are rescheduled below.
         self._guarded("timer", self.core.on_time, self._now())
-        self._act()
+        self._run_effects()

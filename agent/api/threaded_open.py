@@ -14,12 +14,12 @@ class Closable(Protocol):
 C = TypeVar("C", bound=Closable)
 
 
-async def opened(open_it: Callable[[], C]) -> C:
-    """Call `open_it` in a thread and return the opened object.
+async def open_in_thread(opener: Callable[[], C]) -> C:
+    """Call `opener` in a thread and return the opened object.
 
     If the caller is cancelled, the object is closed so that its descriptor does not leak.
     """
-    opening = asyncio.ensure_future(asyncio.to_thread(open_it))
+    opening = asyncio.ensure_future(asyncio.to_thread(opener))
     try:
         return await asyncio.shield(opening)
     except asyncio.CancelledError:

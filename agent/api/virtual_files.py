@@ -16,10 +16,10 @@ import pwd
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from agent.api.http.sandboxes import MAX_ENTRIES, InTheWay, Opened
+from agent.api.http.sandboxes import MAX_ENTRIES, OpenFile, PathBlocked
 from agent.api.http_paths import Location
-from agent.api.threaded_open import opened
-from agent.api.virtual_paths import located, virtual_of
+from agent.api.threaded_open import open_in_thread
+from agent.api.virtual_paths import resolve_virtual_path, virtual_sandbox_path
 from agent.core.state.agent_state import AgentState
 from mesos_py.errors import InvalidValue, NotFound, Refused, Unavailable
 from mesos_py.http.file_queries import part_of
@@ -31,7 +31,7 @@ OWN_LOG: Final = "/slave/log"
 _NS: Final = 10**9
 
 
-class _NoFile(InvalidValue):
+class _SpecialFile(InvalidValue):
     """The path names a FIFO, socket or other special file, which cannot be served."""
 
 
@@ -42,7 +42,7 @@ class VirtualFiles:
         self,
         work_dir: str,
         agent_id: Callable[[], str],
-        open_sandbox: Callable[[Location], Opened],
+        open_sandbox: Callable[[Location], OpenFile],
         own_log: OwnLog | None = None,
     ) -> None:
         """Create the reader. `open_sandbox` is a blocking function that opens a sandbox path."""
@@ -51,15 +51,15 @@ class VirtualFiles:
         self._open_sandbox = open_sandbox
         self._own_log = own_log if own_log is not None else OwnLog(OWN_LOG)
 
-    async def opened(self, path: str) -> Opened:
+    async def open_path(self, path: str) -> OpenFile:
         """Open a virtual path. The caller must close the result."""
-        return await opened(lambda: self._open(path))
+        return await open_in_thread(lambda: self._open(path))
 
     async def entries(self, path: str) -> list[pb.FileInfo]:
         """List a directory, sorted by name. Return an empty list for a file."""
         try:
-            found = await self.opened(path)
-        except _NoFile:
+            found = await self.open_path(path)
+        except _SpecialFile:
             return []
         with contextlib.closing(found):
             if not found.is_directory:
@@ -68,7 +68,7 @@ class VirtualFiles:
 
     async def read(self, path: str, offset: int | None, length: int | None) -> tuple[int, bytes]:
         """Return the file's size and its data from `offset` (no data if `offset` is None)."""
-        found = await self.opened(path)
+        found = await self.open_path(path)
         with contextlib.closing(found):
             if found.is_directory:
                 raise InvalidValue("path", path, "is a directory, which cannot be read")
@@ -81,29 +81,29 @@ class VirtualFiles:
         own_log = self.own_log()
         if own_log is not None:
             made[OWN_LOG] = own_log
-        for executor in (*s.past, *s.executors.values()):
+        for executor in (*s.completed_executors, *s.executors.values()):
             real = posixpath.join(s.settings.work_dir, *executor.sandbox)
             latest = posixpath.join(posixpath.dirname(real), "latest")
-            made[real] = made[latest] = made[virtual_of(*executor.key)] = real
+            made[real] = made[latest] = made[virtual_sandbox_path(*executor.key)] = real
         return made
 
     def own_log(self) -> str | None:
         """Return the path of the agent's log, or None if it does not log to a file."""
         return self._own_log.real_path()
 
-    def _open(self, path: str) -> Opened:
+    def _open(self, path: str) -> OpenFile:
         if self._own_log.is_meant_by(path):
             fd = self._own_log.open()
-            return Opened("", fd, os.fstat(fd))
-        location = located(path, self._work_dir, self._agent_id())
+            return OpenFile("", fd, os.fstat(fd))
+        location = resolve_virtual_path(path, self._work_dir, self._agent_id())
         try:
             return self._open_sandbox(location)
-        except InTheWay as error:
+        except PathBlocked as error:
             if error.is_link:
                 raise InvalidValue("path", path, f"is inaccessible: {error.message}") from None
             if not error.last:
                 raise NotFound("path", path, "a path component is not a directory") from None
-            raise _NoFile("path", path, f"is inaccessible: {error.message}") from None
+            raise _SpecialFile("path", path, f"is inaccessible: {error.message}") from None
         except Refused as error:
             # A 403 would imply that another user could read it.
             raise InvalidValue("path", path, f"is inaccessible: {error.message}") from None

@@ -16,7 +16,7 @@ from mesos_py.errors import InvalidValue, NotFound
 MAX_CHARS: Final = 8192
 
 
-def located(path: str, work_dir: str, agent_id: str) -> Location:
+def resolve_virtual_path(path: str, work_dir: str, agent_id: str) -> Location:
     """Resolve a virtual path to a sandbox location.
 
     Raises NotFound if the path is not in a sandbox, and InvalidValue if it escapes from one.
@@ -65,6 +65,6 @@ def _names(path: str) -> list[str]:
     return [name for name in path.split("/") if name not in ("", ".")]
 
 
-def virtual_of(framework_id: str, executor_id: str) -> str:
+def virtual_sandbox_path(framework_id: str, executor_id: str) -> str:
     """Return the short virtual path of an executor's latest sandbox."""
     return f"/frameworks/{framework_id}/executors/{executor_id}/runs/{LATEST}"

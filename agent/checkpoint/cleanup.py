@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, forget_all
-from agent.checks.command import end_leftovers
+from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, delete_checkpoint
+from agent.checks.command import kill_orphaned_probes
 from agent.containers import containerizers
 from agent.containers.docker.settings import docker_settings
 from agent.containers.os_level.processes import become_subreaper
 from agent.containers.recovery import pidfd_watcher
-from agent.containers.warden.client import WardenClient, attach, forget_word
+from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.core.agent import AgentCore
 from agent.core.recovery import agent_record
 from agent.core.state.agent_state import Settings
@@ -51,10 +51,10 @@ async def clean_up(
     lock = DirectoryLock(work_dir)
     try:
         become_subreaper()
-        ended = await _end_warden(work_dir)
-        agent_id, left = _read(work_dir)
-        left |= pidfd_watcher.of_work_dir(str(work_dir))
-        ended += await _end_adrift(left)
+        ended = await _stop_warden(work_dir)
+        agent_id, leftovers = _read(work_dir)
+        leftovers |= pidfd_watcher.find_all(str(work_dir))
+        ended += await _kill_orphans(leftovers)
         if agent_id:
             facts = isolation.AgentFacts(agent_id, str(work_dir), Resources(), flags)
             for factory in isolation.resolve(isolators):
@@ -65,7 +65,7 @@ async def clean_up(
             from agent.containers.docker import cleanup
 
             ended += await cleanup.clean_up(docker_settings(flags), str(work_dir), agent_id)
-        forget_word(str(work_dir))
+        remove_results(str(work_dir))
         _forget(work_dir, keep_reserved)
         log.info("cleaned up", agent=agent_id, containers_ended=ended)
     finally:
@@ -74,7 +74,7 @@ async def clean_up(
 
 def _forget(work_dir: Path, keep_reserved: bool) -> None:
     if not keep_reserved:
-        forget_all(work_dir)
+        delete_checkpoint(work_dir)
         return
     try:
         Checkpoint(work_dir).end()
@@ -84,23 +84,23 @@ def _forget(work_dir: Path, keep_reserved: bool) -> None:
         raise InvalidValue("checkpoint", str(work_dir), text) from None
 
 
-class _Nobody:
-    def warden_said(self, messages: list[list[Any]]) -> None: ...
+class _IgnoreEvents:
+    def on_warden_messages(self, messages: list[list[Any]]) -> None: ...
 
     def warden_lost(self) -> None: ...
 
 
-async def _end_warden(work_dir: Path) -> int:
+async def _stop_warden(work_dir: Path) -> int:
     attached = await asyncio.to_thread(attach, str(work_dir))
     if attached is None:
         return 0
-    warden = WardenClient(_Nobody())
+    warden = WardenClient(_IgnoreEvents())
     await warden.take_over(attached)
     await warden.close()
     return sum(1 for message in attached.messages if message[0] == "have")
 
 
-def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.Found]]:
+def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.LiveProcess]]:
     """Return the checkpointed agent id and running containers, or empty values if unreadable."""
     try:
         checkpoint = Checkpoint(work_dir)
@@ -116,14 +116,14 @@ def _read(work_dir: Path) -> tuple[str, dict[str, pidfd_watcher.Found]]:
     except InvalidValue as error:
         log.warning("checkpoint cannot be read", error=error)
         return "", {}
-    left: dict[str, pidfd_watcher.Found] = {}
+    leftovers: dict[str, pidfd_watcher.LiveProcess] = {}
     saved = core.saved_containers()
-    end_leftovers({each.container_id for each in saved})
+    kill_orphaned_probes({each.container_id for each in saved})
     for each in saved:
         found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
         if found is not None:
-            left[each.container_id] = found
-    return own.info.id.value if own is not None else "", left
+            leftovers[each.container_id] = found
+    return own.info.id.value if own is not None else "", leftovers
 
 
 class _NoIds:
@@ -136,19 +136,19 @@ class _NoIds:
         return b""
 
 
-async def _end_adrift(left: dict[str, pidfd_watcher.Found]) -> int:
+async def _kill_orphans(leftovers: dict[str, pidfd_watcher.LiveProcess]) -> int:
     empty = asyncio.Event()
-    remaining = set(left)
+    remaining = set(leftovers)
 
     def ended(container_id: str) -> None:
         remaining.discard(container_id)
         if not remaining:
             empty.set()
 
-    watched = pidfd_watcher.Adrift(ended)
-    for container_id, found in left.items():
+    watched = pidfd_watcher.PidfdWatcher(ended)
+    for container_id, found in leftovers.items():
         watched.add(container_id, found)
         watched.signal(container_id, SIGKILL)
     if remaining:
         await empty.wait()
-    return len(left)
+    return len(leftovers)

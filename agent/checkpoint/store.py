@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.core.recovery import Record
-from agent.core.state.journal import LASTING, Change, Kind
+from agent.core.state.journal import DURABLE_KINDS, Change, Kind
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
 
@@ -34,7 +34,7 @@ _FORMAT_VOLUMES: Final = 3
 # ASCII "mpca". Distinguishes the file from other SQLite databases.
 _APPLICATION_ID: Final = 0x6D706361
 # Number of transactions between background WAL checkpoints.
-_FOLD_AFTER: Final = 2_000
+_WAL_CHECKPOINT_EVERY: Final = 2_000
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS records (
@@ -60,18 +60,18 @@ class Checkpoint:
         Raises InvalidValue if the file is corrupt, too new or not an agent checkpoint.
         """
         self.path = work_dir / NAME
-        self._since_fold = 0
+        self._wal_transactions = 0
         # The version stored in the file.
         self._format = 1
-        self._folding: threading.Thread | None = None
+        self._wal_thread: threading.Thread | None = None
         try:
-            self._db = self._opened()
+            self._db = self._open()
         except (sqlite3.Error, OSError) as error:
             raise InvalidValue(
                 "checkpoint", str(self.path), f"cannot be used: {error}; see --recover"
             ) from None
 
-    def _opened(self) -> sqlite3.Connection:
+    def _open(self) -> sqlite3.Connection:
         self.path.touch(mode=0o600)
         db = sqlite3.connect(self.path, isolation_level=None)
         (application,) = db.execute("PRAGMA application_id").fetchone()
@@ -113,17 +113,17 @@ class Checkpoint:
         """Write the changes atomically. Raises CheckpointUnwritable."""
         db = self._db
         needed = self._format_for(changes)
-        lasting = needed > 1
+        durable = needed > 1
         try:
-            if self._folding is not None and not self._folding.is_alive():
+            if self._wal_thread is not None and not self._wal_thread.is_alive():
                 # Copy the few frames written since the background run. SQLite only resets the WAL
                 # once it is fully checkpointed.
-                self._folding = None
+                self._wal_thread = None
                 db.execute("PRAGMA wal_checkpoint(PASSIVE)")
-            if lasting:
+            if durable:
                 db.execute("PRAGMA synchronous = FULL")
             db.execute("BEGIN")
-            if lasting:
+            if durable:
                 db.execute(f"PRAGMA user_version = {max(needed, self._format)}")
             for kind, key, data in changes:
                 text = "/".join(key)
@@ -137,14 +137,16 @@ class Checkpoint:
                 db.execute("ROLLBACK")
             raise CheckpointUnwritable(str(error)) from error
         finally:
-            if lasting:
+            if durable:
                 db.execute("PRAGMA synchronous = NORMAL")
         self._format = max(needed, self._format)
-        self._since_fold += 1
-        if self._since_fold >= _FOLD_AFTER and self._folding is None:
-            self._since_fold = 0
-            self._folding = threading.Thread(target=self._fold, name="checkpoint", daemon=True)
-            self._folding.start()
+        self._wal_transactions += 1
+        if self._wal_transactions >= _WAL_CHECKPOINT_EVERY and self._wal_thread is None:
+            self._wal_transactions = 0
+            self._wal_thread = threading.Thread(
+                target=self._checkpoint_wal, name="checkpoint", daemon=True
+            )
+            self._wal_thread.start()
 
     @staticmethod
     def _format_for(changes: Sequence[Change]) -> int:
@@ -152,15 +154,15 @@ class Checkpoint:
         needed = 1
         for kind, _, data in changes:
             # Deletions need no fsync: a record that reappears is just reported again.
-            if data is not None and kind in LASTING:
+            if data is not None and kind in DURABLE_KINDS:
                 if kind is Kind.VOLUMES:
                     return _FORMAT_VOLUMES
                 needed = _FORMAT_RESERVED
         return needed
 
     def close(self) -> None:
-        if self._folding is not None:
-            self._folding.join()
+        if self._wal_thread is not None:
+            self._wal_thread.join()
         self._db.close()
 
     def end(self) -> None:
@@ -169,18 +171,18 @@ class Checkpoint:
         The next start gets a new agent id. Raises OSError or CheckpointUnwritable.
         """
         try:
-            (kept,) = self._db.execute(_COUNT_RESERVED).fetchone()
-            if kept:
+            (reservations,) = self._db.execute(_COUNT_RESERVED).fetchone()
+            if reservations:
                 self._db.execute("PRAGMA synchronous = FULL")
                 self._db.execute("DELETE FROM records WHERE kind NOT IN ('reserved', 'volumes')")
         except sqlite3.Error as error:
             raise CheckpointUnwritable(str(error)) from error
         finally:
             self.close()
-        if not kept:
-            forget_all(self.path.parent)
+        if not reservations:
+            delete_checkpoint(self.path.parent)
 
-    def _fold(self) -> None:
+    def _checkpoint_wal(self) -> None:
         """Checkpoint the WAL. Runs in a thread so that writers do not wait for fsync."""
         try:
             db = sqlite3.connect(self.path)
@@ -199,7 +201,7 @@ def _checked(crc: object, data: object) -> bytes | None:
     return data if isinstance(data, bytes) and zlib.crc32(data) == crc else None
 
 
-def forget_all(work_dir: Path) -> None:
+def delete_checkpoint(work_dir: Path) -> None:
     """Delete the checkpoint files. Raises OSError."""
     for suffix in ("", "-wal", "-shm"):
         (work_dir / f"{NAME}{suffix}").unlink(missing_ok=True)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
-from agent.checks.failure_messages import ending
+from agent.checks.failure_messages import describe_exit
 from agent.containers.os_level.processes import MARKER, marked_container
 from agent.containers.os_level.spawn import StartRequest
 from agent.core.state.check_state import Outcome
@@ -22,12 +22,12 @@ from mesos_py.v1 import types_pb2 as pb
 WARDEN_SLACK_S: Final = 5.0
 
 # Arguments: container id, check kind, probe number, outcome.
-Ended: TypeAlias = Callable[[str, str, int, Outcome], None]
+OnResult: TypeAlias = Callable[[str, str, int, Outcome], None]
 Messages: TypeAlias = Callable[[list[Any]], None]
 
 
 @dataclass(frozen=True)
-class _Wanted:
+class _ProbeSpec:
     """A request to run one command probe."""
 
     request: StartRequest
@@ -39,17 +39,17 @@ class _Wanted:
 
 @dataclass(slots=True)
 class _Running:
-    wanted: _Wanted
+    spec: _ProbeSpec
     pid: int = 0
     stopped: bool = False
     # Queued until this probe's process has exited.
-    next: _Wanted | None = None
+    next: _ProbeSpec | None = None
 
 
 class CommandProbes:
     """Runs command probes in posix containers, with at most one process per check."""
 
-    def __init__(self, send: Messages, ended: Ended) -> None:
+    def __init__(self, send: Messages, ended: OnResult) -> None:
         self._send = send
         self._ended = ended
         self._running: dict[str, _Running] = {}
@@ -66,21 +66,21 @@ class CommandProbes:
         number: int,
         command: pb.CommandInfo,
         timeout_s: float,
-        like: StartRequest | None = None,
+        template: StartRequest | None = None,
     ) -> None:
         """Queue a probe. The caller must flush the launcher.
 
-        `like` is the task's start request, if the task is not the container's main process.
+        `template` is the task's start request, if the task is not the container's main process.
         """
-        base = like or self._bases.get(container_id)
+        base = template or self._bases.get(container_id)
         request = _request(base, container_id, kind, command)
-        wanted = _Wanted(request, container_id, kind, number, timeout_s)
+        spec = _ProbeSpec(request, container_id, kind, number, timeout_s)
         running = self._running.get(request["id"])
         if running is not None:
             # The previous probe was stopped but has not exited yet.
-            running.next = wanted
+            running.next = spec
             return
-        self._start(wanted)
+        self._start(spec)
 
     def stop_probe(self, container_id: str, kind: str) -> None:
         """Queue a kill of the running probe. The caller must flush the launcher."""
@@ -100,7 +100,7 @@ class CommandProbes:
     ) -> None:
         """Save a container's start request if its task has a command check."""
         given = list(holders)
-        if any(isinstance(each, pb.ExecutorInfo) and _is_ours(each) for each in given):
+        if any(isinstance(each, pb.ExecutorInfo) and _is_default_executor(each) for each in given):
             return  # probes must not inherit the default executor's user
         if any(isinstance(each, pb.TaskInfo) and _has_command(each) for each in given):
             request["probed"] = True
@@ -110,43 +110,43 @@ class CommandProbes:
         """Drop the saved start request of an exited container."""
         self._bases.pop(container_id, None)
 
-    def heard(self, what: str, probe: str, detail: Any) -> None:
+    def on_warden_message(self, event: str, probe: str, detail: Any) -> None:
         """Handle a warden message that a probe started, failed to start or exited."""
         running = self._running.get(probe)
         if running is None:
             return
-        if what == "probing":
+        if event == "probing":
             running.pid = detail
             return
         del self._running[probe]
-        lost = what == "unprobed"
-        self._tell(running, Outcome(None, None, detail) if lost else _outcome(*detail))
+        lost = event == "unprobed"
+        self._report(running, Outcome(None, None, detail) if lost else _outcome(*detail))
         if running.next is not None:
             self._start(running.next)
 
-    def lost(self, take_in: Callable[[str, int], None]) -> None:
+    def on_warden_lost(self, adopt: Callable[[str, int], None]) -> None:
         """Kill all probes after the warden died, and report them as inconclusive.
 
-        `take_in` kills and reaps one probe, given its id and pid (0 if unknown).
+        `adopt` kills and reaps one probe, given its id and pid (0 if unknown).
         """
         running, self._running = self._running, {}
         for probe, each in running.items():
-            take_in(probe, each.pid)
+            adopt(probe, each.pid)
             waiting = each if each.next is None else _Running(each.next)
-            self._tell(waiting, Outcome(None, None, "the warden exited during the probe"))
+            self._report(waiting, Outcome(None, None, "the warden exited during the probe"))
 
-    def _start(self, wanted: _Wanted) -> None:
-        self._running[wanted.request["id"]] = _Running(wanted)
-        limit_s = wanted.timeout_s + WARDEN_SLACK_S if wanted.timeout_s else 0.0
-        self._send(["probe", wanted.request, [wanted.container_id, limit_s]])
+    def _start(self, spec: _ProbeSpec) -> None:
+        self._running[spec.request["id"]] = _Running(spec)
+        limit_s = spec.timeout_s + WARDEN_SLACK_S if spec.timeout_s else 0.0
+        self._send(["probe", spec.request, [spec.container_id, limit_s]])
 
-    def _tell(self, running: _Running, outcome: Outcome) -> None:
-        wanted = running.wanted
+    def _report(self, running: _Running, outcome: Outcome) -> None:
+        spec = running.spec
         if not running.stopped:
-            self._ended(wanted.container_id, wanted.kind, wanted.number, outcome)
+            self._ended(spec.container_id, spec.kind, spec.number, outcome)
 
 
-def end_leftovers(container_ids: Collection[str]) -> None:
+def kill_orphaned_probes(container_ids: Collection[str]) -> None:
     """Kill probes that were orphaned when both the agent and the warden died."""
     with os.scandir("/proc") as entries:
         pids = [int(entry.name) for entry in entries if entry.name.isdigit()]
@@ -168,7 +168,7 @@ def _is_probe(pid: int, container_ids: Collection[str]) -> bool:
     return bool(dot) and container_id in container_ids
 
 
-def _is_ours(executor: pb.ExecutorInfo) -> bool:
+def _is_default_executor(executor: pb.ExecutorInfo) -> bool:
     return executor.type == pb.ExecutorInfo.DEFAULT
 
 
@@ -205,8 +205,8 @@ def _request(
     )
 
 
-def _outcome(status: int | None, output: str, why: str) -> Outcome:
+def _outcome(status: int | None, output: str, reason: str) -> Outcome:
     if status is None:
-        return Outcome(False, None, f"the command could not be run: {why}")
+        return Outcome(False, None, f"the command could not be run: {reason}")
     exit = Exit(status)
-    return Outcome(exit.code == 0, exit.code, ending(exit, output, why))
+    return Outcome(exit.code == 0, exit.code, describe_exit(exit, output, reason))

@@ -15,21 +15,21 @@ _CLONE_NEWNET: Final = 0x40000000
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
-class CannotLook(Exception):
+class ProbeUnavailable(Exception):
     """The probe's socket could not be created, so the task's health is unknown."""
 
 
 def network_of(pid: int) -> tuple[str, ...]:
     """Return a process's network namespace path, or () if it is the agent's namespace.
 
-    Raises `CannotLook` if the namespace is inaccessible.
+    Raises `ProbeUnavailable` if the namespace is inaccessible.
     """
     network = Path(f"/proc/{pid}/ns/net")
     try:
         own = network.readlink() == Path("/proc/self/ns/net").readlink()
     except OSError as error:
         # The process just exited, or permission was denied.
-        raise CannotLook(f"cannot access the task's network: {error}") from None
+        raise ProbeUnavailable(f"cannot access the task's network: {error}") from None
     return () if own else (str(network),)
 
 
@@ -37,36 +37,36 @@ def open_socket(family: int, namespaces: Sequence[str]) -> socket.socket:
     """Create a non-blocking TCP socket in the network namespace listed in `namespaces`.
 
     The default is the agent's namespace. A socket stays in the namespace where it was created, so
-    only a short-lived thread has to call setns. Raises `CannotLook`.
+    only a short-lived thread has to call setns. Raises `ProbeUnavailable`.
     """
     if not namespaces:
         try:
             return _socket(family)
         except OSError as error:
-            raise CannotLook(f"cannot create a socket: {error}") from None
-    made: list[socket.socket | OSError] = []
+            raise ProbeUnavailable(f"cannot create a socket: {error}") from None
+    created: list[socket.socket | OSError] = []
 
     def work() -> None:
         try:
             for file in namespaces:
                 _enter_network(file)
-            made.append(_socket(family))
+            created.append(_socket(family))
         except OSError as error:
-            made.append(error)
+            created.append(error)
 
     thread = threading.Thread(target=work, name="dial")
     thread.start()
     thread.join()
-    (result,) = made
+    (result,) = created
     if isinstance(result, OSError):
-        raise CannotLook(f"cannot create a socket in the task's network: {result}")
+        raise ProbeUnavailable(f"cannot create a socket in the task's network: {result}")
     return result
 
 
 def _socket(family: int) -> socket.socket:
-    made = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
-    made.setblocking(False)
-    return made
+    created = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    created.setblocking(False)
+    return created
 
 
 def _enter_network(file: str) -> None:

@@ -6,18 +6,20 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from agent.checks.failure_messages import ending
-from agent.checks.prober import ProbeEvents, ended
+from agent.checks.failure_messages import describe_exit
+from agent.checks.prober import ProbeEvents, cancel_and_wait
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Exit
 from agent.core.tasks.launch import argv_of
 from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:
-    from agent.containers.docker.execs import Ran
+    from agent.containers.docker.execs import ExecResult
 
 # Container, argv, environment; see DockerLauncher.run_in.
-RunIn: TypeAlias = Callable[[str, list[str], Mapping[str, str]], Coroutine[Any, Any, "Ran | None"]]
+RunIn: TypeAlias = Callable[
+    [str, list[str], Mapping[str, str]], Coroutine[Any, Any, "ExecResult | None"]
+]
 
 
 class DockerProbes:
@@ -44,7 +46,7 @@ class DockerProbes:
 
     async def close(self) -> None:
         """Cancel running probes without reporting their results."""
-        await ended(self._running.values())
+        await cancel_and_wait(self._running.values())
 
     def _forget(self, key: tuple[str, str], done: asyncio.Task[None]) -> None:
         if self._running.get(key) is done:
@@ -65,12 +67,12 @@ class DockerProbes:
         environment = {each.name: each.value for each in command.environment.variables}
         ran = await self._run_in(container_id, [executable, *argv[1:]], environment)
         self._events.probe_ended(container_id, kind, number, _outcome(ran))
-        self._events.containers_told()
+        self._events.flush_container_events()
 
 
-def _outcome(ran: Ran | None) -> Outcome:
+def _outcome(ran: ExecResult | None) -> Outcome:
     if ran is None:
         return Outcome(None, None, "the container is not running")
     if ran.code is None:
         return Outcome(None, None, f"dockerd reported no exit code: {ran.output}")
-    return Outcome(ran.code == 0, ran.code, ending(Exit(ran.code << 8), ran.output))
+    return Outcome(ran.code == 0, ran.code, describe_exit(Exit(ran.code << 8), ran.output))

@@ -10,11 +10,11 @@ from mesos_py.errors import shortened
 _MAX_OUTPUT: Final = 200
 
 
-def ending(exit: Exit, output: str, why: str = "") -> str:
+def describe_exit(exit: Exit, output: str, reason: str = "") -> str:
     """Describe a probe's exit, with the kill reason and, on failure, its last line of output."""
     text = exit.text("the command")
-    if why:
-        text = f"{text}, since {why}"
+    if reason:
+        text = f"{text}, since {reason}"
     last = next((line for line in reversed(output.splitlines()) if line.strip()), "")
     if not last or exit.code == 0:
         return text

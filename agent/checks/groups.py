@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Final, Protocol
 
 from agent.checks.command import CommandProbes
-from agent.checks.prober import ProbeEvents, ended
+from agent.checks.prober import ProbeEvents, cancel_and_wait
 from agent.containers.os_level.spawn import StartRequest
 from agent.containers.os_level.users import User, Users
 from agent.core.state.agent_state import AgentState
@@ -19,7 +19,7 @@ from agent.core.state.check_state import Outcome
 from agent.core.state.records import Executor, Task
 from agent.core.tasks import check_schedule, environment
 from agent.default_executor import description
-from agent.isolation.runner import Isolating
+from agent.isolation.runner import IsolatorRunner
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb
@@ -35,7 +35,7 @@ class Host(Protocol):
     """The part of the launcher that GroupProbes uses."""
 
     users: Users
-    isolating: Isolating
+    isolator_runner: IsolatorRunner
     probes: CommandProbes
 
     def flush(self) -> None: ...
@@ -52,7 +52,7 @@ class GroupProbes:
         self._starting: dict[tuple[str, str], asyncio.Task[None]] = {}
         # User lookups in progress, shared between probes.
         self._lookups: dict[str, asyncio.Task[User]] = {}
-        self._room = asyncio.Semaphore(MAX_LOOKUPS)
+        self._lookup_slots = asyncio.Semaphore(MAX_LOOKUPS)
 
     def probe(
         self, container_id: str, kind: str, number: int, command: pb.CommandInfo, timeout_s: float
@@ -74,7 +74,7 @@ class GroupProbes:
 
     async def close(self) -> None:
         """Cancel pending probes and user lookups."""
-        await ended([*self._starting.values(), *self._lookups.values()])
+        await cancel_and_wait([*self._starting.values(), *self._lookups.values()])
 
     def _forget(self, key: tuple[str, str], done: asyncio.Task[None]) -> None:
         if self._starting.get(key) is done:
@@ -84,22 +84,22 @@ class GroupProbes:
         self, container_id: str, kind: str, number: int, command: pb.CommandInfo, timeout_s: float
     ) -> None:
         try:
-            like = await self._like_its_task(container_id, kind, timeout_s)
+            template = await self._task_template(container_id, kind, timeout_s)
         except Exception as error:
             if not isinstance(error, MesosPyError | OSError):
                 log.exception("probe failed", container=container_id, kind=kind)
             # The probe never ran, so the result is inconclusive.
             text = error.message if isinstance(error, MesosPyError) else str(error)
             self._events.probe_ended(container_id, kind, number, Outcome(None, None, text))
-            self._events.containers_told()
+            self._events.flush_container_events()
             return
-        self._host.probes.probe(container_id, kind, number, command, timeout_s, like)
+        self._host.probes.probe(container_id, kind, number, command, timeout_s, template)
         self._host.flush()
 
-    async def _like_its_task(self, container_id: str, kind: str, timeout_s: float) -> StartRequest:
+    async def _task_template(self, container_id: str, kind: str, timeout_s: float) -> StartRequest:
         """Build a start request with the user, directory and environment of the checked task."""
         executor = self._s.containers[container_id]
-        found = check_schedule.task_of(executor, kind)
+        found = check_schedule.find_check(executor, kind)
         if found is None:
             raise Unavailable("its task has ended")
         task, _ = found
@@ -109,7 +109,7 @@ class GroupProbes:
             raise Unavailable("its user is not known")
         name = description.user_of(task.info, executor.framework.info)
         user = await self._user(name, timeout_s)
-        extra = await self._host.isolating.join(container_id, executor.pid or 0)
+        extra = await self._host.isolator_runner.join(container_id, executor.pid or 0)
         return StartRequest(
             id=container_id,
             exe="",
@@ -128,18 +128,18 @@ class GroupProbes:
 
         Giving up early keeps a slow lookup from counting as a failed check.
         """
-        looking = self._lookups.get(name)
-        if looking is None:
-            looking = self._lookups[name] = asyncio.create_task(self._look_up(name))
-            looking.add_done_callback(lambda done: self._looked_up(name, done))
+        lookup = self._lookups.get(name)
+        if lookup is None:
+            lookup = self._lookups[name] = asyncio.create_task(self._look_up(name))
+            lookup.add_done_callback(lambda done: self._looked_up(name, done))
         # Threads cannot be cancelled, so the lookup continues after a timeout.
-        await asyncio.wait([looking], timeout=timeout_s / 2 or None)
-        if not looking.done():
+        await asyncio.wait([lookup], timeout=timeout_s / 2 or None)
+        if not lookup.done():
             raise Unavailable(f"lookup of user {name!r} timed out")
-        return looking.result()
+        return lookup.result()
 
     async def _look_up(self, name: str) -> User:
-        async with self._room:
+        async with self._lookup_slots:
             return await asyncio.to_thread(self._host.users.find, name)
 
     def _looked_up(self, name: str, done: asyncio.Task[User]) -> None:
@@ -148,11 +148,11 @@ class GroupProbes:
             done.exception()  # mark as retrieved, in case no waiter is left
 
     def _environment(
-        self, executor: Executor, task: Task, of_isolators: Mapping[str, str]
+        self, executor: Executor, task: Task, isolator_env: Mapping[str, str]
     ) -> dict[str, str]:
         info = executor.info
         assert info is not None
         given = environment.for_executor(self._s, executor, info, task.info)
         return description.environment_of(
-            task.info, {**given, **of_isolators}, info, self._s.info.ip
+            task.info, {**given, **isolator_env}, info, self._s.info.ip
         )

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from typing import Any, Final, Protocol
 
 from agent.checks import tcp
-from agent.checks.dial import CannotLook, network_of
+from agent.checks.dial import ProbeUnavailable, network_of
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import StartProbe, StopProbe
 from mesos_py.model.check_specs import CommandProbe, TcpProbe
@@ -26,12 +26,12 @@ class ProbeEvents(Protocol):
 
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None: ...
 
-    def containers_told(self) -> None:
+    def flush_container_events(self) -> None:
         """Run the effects of the results reported since the last flush."""
         ...
 
 
-class Containers(Protocol):
+class CommandRunner(Protocol):
     """Interface for running command probes in one containerizer's containers."""
 
     def probe(
@@ -53,7 +53,7 @@ class Prober:
 
     def __init__(
         self,
-        containers: Callable[[str], Containers],
+        containers: Callable[[str], CommandRunner],
         pid_of: Callable[[str], int],
         events: ProbeEvents,
     ) -> None:
@@ -83,7 +83,7 @@ class Prober:
 
     async def close(self) -> None:
         """Cancel running probes without reporting their results."""
-        await ended(self._tasks.values())
+        await cancel_and_wait(self._tasks.values())
 
     def _forget(self, key: tuple[str, str], done: asyncio.Task[None]) -> None:
         if self._tasks.get(key) is done:
@@ -93,29 +93,29 @@ class Prober:
         limit_s = probe.timeout_s + _SLACK_S if probe.timeout_s else None
         try:
             async with asyncio.timeout(limit_s):
-                outcome = await self._tried(probe)
+                outcome = await self._probe_network(probe)
         except TimeoutError:
             outcome = Outcome(False, None, f"timed out after {probe.timeout_s:g} s")
-        except CannotLook as error:
+        except ProbeUnavailable as error:
             outcome = Outcome(None, None, str(error))
         except Exception as error:
             # An agent bug must not count as a failed check.
             log.exception("probe failed", container=probe.container_id, kind=probe.kind)
             outcome = Outcome(None, None, f"{type(error).__name__}: {error}")
         self._events.probe_ended(probe.container_id, probe.kind, probe.number, outcome)
-        self._events.containers_told()
+        self._events.flush_container_events()
 
-    async def _tried(self, probe: StartProbe) -> Outcome:
+    async def _probe_network(self, probe: StartProbe) -> Outcome:
         namespaces = network_of(self._pid_of(probe.container_id))
         if isinstance(probe.probe, TcpProbe):
-            return await tcp.tried(probe.probe, namespaces)
+            return await tcp.run_probe(probe.probe, namespaces)
         # Imported lazily: it is slow to load and few tasks need it.
         http = await asyncio.to_thread(importlib.import_module, "agent.checks.http")
-        outcome: Outcome = await http.tried(probe.probe, namespaces)
+        outcome: Outcome = await http.run_probe(probe.probe, namespaces)
         return outcome
 
 
-async def ended(tasks: Collection[asyncio.Task[Any]]) -> None:
+async def cancel_and_wait(tasks: Collection[asyncio.Task[Any]]) -> None:
     """Cancel tasks, and wait until they are done."""
     waiting = list(tasks)
     for task in waiting:

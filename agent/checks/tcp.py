@@ -12,17 +12,17 @@ from agent.core.state.check_state import Outcome
 from mesos_py.model.check_specs import TcpProbe
 
 
-async def tried(probe: TcpProbe, namespaces: Sequence[str]) -> Outcome:
+async def run_probe(probe: TcpProbe, namespaces: Sequence[str]) -> Outcome:
     """Connect to the port and close the connection without sending data."""
     family, host = (socket.AF_INET6, "::1") if probe.ipv6 else (socket.AF_INET, "127.0.0.1")
     try:
-        with open_socket(family, namespaces) as made:
-            await asyncio.get_running_loop().sock_connect(made, (host, probe.port))
+        with open_socket(family, namespaces) as sock:
+            await asyncio.get_running_loop().sock_connect(sock, (host, probe.port))
     except OSError as error:
-        return Outcome(False, 0, f"port {probe.port}: {why(error)}")
+        return Outcome(False, 0, f"port {probe.port}: {error_text(error)}")
     return Outcome(True, 1, f"port {probe.port} accepted a connection")
 
 
-def why(error: OSError) -> str:
+def error_text(error: OSError) -> str:
     """Return the standard message for an OSError, without the errno prefix."""
     return os.strerror(error.errno) if error.errno else str(error) or type(error).__name__

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from agent.checks.docker import DockerProbes
 from agent.checks.groups import GroupProbes
-from agent.checks.prober import Containers, ProbeEvents, Prober
+from agent.checks.prober import CommandRunner, ProbeEvents, Prober
 from agent.containers.launcher import Launcher
 from agent.core.agent import AgentCore
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from agent.containers.docker.launcher import DockerLauncher
 
 
-def prober_of(
+def create_prober(
     stack: contextlib.AsyncExitStack,
     core: AgentCore,
     events: ProbeEvents,
@@ -30,7 +30,7 @@ def prober_of(
     groups = GroupProbes(core.state, launcher, events)
     stack.push_async_callback(groups.close)
 
-    def containers(container_id: str) -> Containers:
+    def containers(container_id: str) -> CommandRunner:
         if docker is not None and dockers is not None and container_id in docker:
             return dockers
         return groups

@@ -15,7 +15,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 if TYPE_CHECKING:
     from agent.containers.docker.launcher import DockerLauncher
-    from agent.containers.docker.startup import Fetching
+    from agent.containers.docker.startup import UriFetcher
     from agent.containers.events import ContainerEvents
 
 POSIX: Final = "posix"
@@ -63,7 +63,7 @@ def docker_launcher(
     flags: Mapping[str, Any],
     settings: Settings,
     events: ContainerEvents,
-    fetcher: Fetching,
+    fetcher: UriFetcher,
     metrics: Metrics,
 ) -> DockerLauncher | None:
     """Create the Docker launcher, or return None if it is disabled. Imports the SDK lazily."""

@@ -24,7 +24,7 @@ class ContainerEvents(Protocol):
 
     def container_limited(self, container_id: str, limitation: Limitation) -> None: ...
 
-    def containers_told(self) -> None:
+    def flush_container_events(self) -> None:
         """Run the effects of the events reported since the last flush."""
         ...
 

@@ -22,28 +22,28 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from agent.checks.command import CommandProbes, end_leftovers
+from agent.checks.command import CommandProbes, kill_orphaned_probes
 from agent.containers.events import ProbedContainerEvents
-from agent.containers.nested.nested_processes import Within
+from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.os_level import sandbox, volume_links
 from agent.containers.os_level.processes import become_subreaper, start_ticks
 from agent.containers.os_level.spawn import StartRequest
 from agent.containers.os_level.users import User, Users
-from agent.containers.os_level.volume_links import Place
+from agent.containers.os_level.volume_links import SandboxDir
 from agent.containers.recovery import pidfd_watcher, reconcile
-from agent.containers.recovery.orphans import Strays, just_started
-from agent.containers.recovery.reconcile import LOST_AT_START, UNSEEN
+from agent.containers.recovery.orphans import Orphans, find_started_pid
+from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
 from agent.containers.warden import protocol
-from agent.containers.warden.client import WardenClient, attach, forget_word
+from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.recovery import SavedContainer
 from agent.core.resources.sandbox_paths import links_of, named_volumes_of
 from agent.core.state.effects import ContainerSpec, Signal
 from agent.core.state.records import Exit
-from agent.core.tasks.nested import is_mark, size_of
+from agent.core.tasks.nested import is_nested_id, terminal_size
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import NOTHING, Limitation, Preparation
-from agent.isolation.runner import Isolating, described
+from agent.isolation.runner import IsolatorRunner, isolator_container
 from agent.volumes.links import VolumeLinks
 from agent.volumes.named import link_named_volumes
 from mesos_py.errors import MesosPyError, Refused
@@ -70,7 +70,7 @@ class Phase(enum.Enum):
 
 
 @dataclass(slots=True, eq=False)
-class Held:
+class TrackedContainer:
     container_id: str
     sandbox: tuple[str, ...]
     phase: Phase = Phase.PREPARING
@@ -105,21 +105,21 @@ class Launcher:
         self._recovery_timeout_s = recovery_timeout_s
         self.users = Users()
         self._volumes = VolumeLinks(work_dir)
-        self._containers: dict[str, Held] = {}
+        self._containers: dict[str, TrackedContainer] = {}
         self._warden: WardenClient | None = None
         # Requests queued while there is no warden.
-        self._held: list[list[Any]] = []
+        self._queued: list[list[Any]] = []
         # Whether the warden was started by an earlier run of this agent.
         self._inherited = False
         self._warden_version = protocol.VERSION
-        self._strays = Strays(self._ended, self._events.containers_told)
+        self._orphans = Orphans(self._ended, self._events.flush_container_events)
         self._losses_s: deque[float] = deque(maxlen=QUICK_RESTARTS)
         self._restart: asyncio.Task[None] | None = None
         # Containers listed in `warden.ends` whose results are not yet checkpointed.
-        self._left_word: set[str] = set()
-        self.isolating = Isolating([])
+        self._saved_results: set[str] = set()
+        self.isolator_runner = IsolatorRunner([])
         self.probes = CommandProbes(self._send, events.probe_ended)
-        self.within = Within(self._send)
+        self.nested_processes = NestedProcesses(self._send)
 
     async def start(self, saved: Sequence[SavedContainer] = ()) -> None:
         """Attach to or start the warden, and recover the checkpointed containers in `saved`.
@@ -130,67 +130,69 @@ class Launcher:
         become_subreaper()
         for each in saved:
             # Signals requested during recovery are recorded now and sent afterwards.
-            self._containers[each.container_id] = Held(each.container_id, each.sandbox)
+            self._containers[each.container_id] = TrackedContainer(each.container_id, each.sandbox)
         self._fetcher.start()
         attached = await asyncio.to_thread(attach, self._work_dir)
         since: list[list[Any]] = []
         if attached is None:
-            known = await asyncio.to_thread(reconcile.read, self._work_dir)
-            self._left_word = set(known.results)
-            await asyncio.to_thread(end_leftovers, {each.container_id for each in saved})
+            known = await asyncio.to_thread(reconcile.from_results_file, self._work_dir)
+            self._saved_results = set(known.results)
+            await asyncio.to_thread(kill_orphaned_probes, {each.container_id for each in saved})
         else:
-            known, since = reconcile.asked(attached)
-        outcomes = await asyncio.to_thread(reconcile.settle, saved, known, self._has_begun)
+            known, since = reconcile.from_warden(attached)
+        outcomes = await asyncio.to_thread(
+            reconcile.determine_outcomes, saved, known, self._start_attempted
+        )
         recovered = reconcile.recovered(saved, outcomes)
-        await asyncio.to_thread(self.isolating.recover, recovered)
+        await asyncio.to_thread(self.isolator_runner.recover, recovered)
         for each in saved:
-            self._take_up(each, outcomes[each.container_id])
-        self._disown({each.container_id for each in saved}, known)
+            self._recover_container(each, outcomes[each.container_id])
+        self._drop_unknown({each.container_id for each in saved}, known)
         # New warden messages can arrive from here on.
         if attached is None:
             await self._start_warden()
         else:
             warden = WardenClient(self)
             await warden.take_over(attached)
-            self.within.possible = attached.version >= protocol.WITHIN
+            self.nested_processes.supported = attached.version >= protocol.NESTED_SINCE
             self._warden_version = attached.version
             warden.send(["on_agent_loss", self._on_agent_loss.value, self._recovery_timeout_s])
             self._inherited = True
             self._use(warden)
-        self.warden_said(since)
+        self.on_warden_messages(since)
 
-    def _take_up(self, saved: SavedContainer, outcome: reconcile.Outcome) -> None:
+    def _recover_container(self, saved: SavedContainer, outcome: reconcile.Outcome) -> None:
         container_id = saved.container_id
         container = self._containers[container_id]
         container.phase = Phase.RUNNING
-        if isinstance(outcome, reconcile.Told):
-            self._told(outcome.message)
+        if isinstance(outcome, reconcile.Reported):
+            self._handle_message(outcome.message)
         elif isinstance(outcome, reconcile.Failed):
             self._fail(container_id, outcome.text)
-        elif isinstance(outcome, reconcile.EndedUnseen):
-            self._ended(container_id, Exit(None, UNSEEN))
+        elif isinstance(outcome, reconcile.ExitedUnobserved):
+            self._ended(container_id, Exit(None, EXIT_UNOBSERVED))
         else:
             log.info("container recovered", container=container_id, pid=outcome.pid)
             container.pid, container.start_ticks = outcome.pid, saved.start_ticks
-            if outcome.adrift is not None:
-                self._strays.add_adrift(container_id, outcome.adrift)
+            if outcome.detached is not None:
+                self._orphans.add_detached(container_id, outcome.detached)
             if saved.pid is None:
                 self._started(container_id, outcome.pid)
             else:
-                self._tell_addresses(container_id)
-                self.isolating.resume(container_id, self._exceeded(container_id))
+                self._report_addresses(container_id)
+                self.isolator_runner.resume(container_id, self._limitation_callback(container_id))
             if container.signal is not None:
                 self.kill(container_id, container.signal)
 
-    def _disown(self, ours: set[str], known: reconcile.Knowledge) -> None:
+    def _drop_unknown(self, checkpointed: set[str], known: reconcile.WardenState) -> None:
         """Kill or forget the warden's containers whose checkpoint records were lost."""
-        for container_id in (known.alive or {}).keys() - ours:
+        for container_id in (known.alive or {}).keys() - checkpointed:
             log.warning("killing unknown container", container=container_id)
             self._send(["signal", container_id, int(signal.SIGKILL)])
-        for container_id in known.results.keys() - ours:
+        for container_id in known.results.keys() - checkpointed:
             self.forget(container_id)
 
-    def _has_begun(self, where: tuple[str, ...]) -> bool:
+    def _start_attempted(self, where: tuple[str, ...]) -> bool:
         """Return whether a start was attempted, judging by the sandbox's stdout file."""
         return Path(self._work_dir, *where, sandbox.STDOUT).exists()
 
@@ -205,32 +207,34 @@ class Launcher:
 
     def launch(self, spec: ContainerSpec) -> None:
         """Begin launching a container. Call `flush` afterwards."""
-        container = Held(spec.container_id, spec.sandbox)
+        container = TrackedContainer(spec.container_id, spec.sandbox)
         self._containers[spec.container_id] = container
         if spec.command.uris:
             self._fetcher.begin(
-                spec, self.users.find, lambda why: self._fetched(container, spec, why)
+                spec, self.users.find, lambda reason: self._fetched(container, spec, reason)
             )
         else:
-            self._go_on(container, spec)
+            self._continue_launch(container, spec)
 
-    def _fetched(self, container: Held, spec: ContainerSpec, why: Exception | None) -> None:
-        if why is None and container.signal is None:
-            self._go_on(container, spec)
+    def _fetched(
+        self, container: TrackedContainer, spec: ContainerSpec, reason: Exception | None
+    ) -> None:
+        if reason is None and container.signal is None:
+            self._continue_launch(container, spec)
             self.flush()
         else:
-            self._give_up(container, why)
+            self._abort_launch(container, reason)
 
-    def _go_on(self, container: Held, spec: ContainerSpec) -> None:
+    def _continue_launch(self, container: TrackedContainer, spec: ContainerSpec) -> None:
         user = self.users.known(spec.user)
         plain = not spec.volumes and (
             spec.container is None
             or not (spec.container.volumes or spec.container.HasField("tty_info"))
         )
-        if user is not None and not self.isolating.active and plain:
+        if user is not None and not self.isolator_runner.active and plain:
             self._request(container, spec, user, NOTHING)
             return
-        future = self.isolating.run(spec.container_id, lambda: self._prepare(spec))
+        future = self.isolator_runner.run(spec.container_id, lambda: self._prepare(spec))
         future.add_done_callback(lambda done: self._prepared(container, spec, done))
 
     def kill(self, container_id: str, number: Signal) -> None:
@@ -240,27 +244,27 @@ class Launcher:
             return
         container.signal = number
         self._fetcher.stop(container_id)
-        if container_id in self._strays:
-            self._strays.signal(container_id, number)
+        if container_id in self._orphans:
+            self._orphans.signal(container_id, number)
         elif container.phase is not Phase.PREPARING:
             self._send(["signal", container_id, int(number)])
         if number is Signal.KILL and container.phase is Phase.RUNNING:
-            self.isolating.kill(container_id)
+            self.isolator_runner.kill(container_id)
 
     def update(self, container_id: str, resources: Resources) -> None:
         if container_id in self._containers:
-            self.isolating.update(container_id, resources)
+            self.isolator_runner.update(container_id, resources)
 
     def forget(self, container_id: str) -> None:
         """Let the warden drop an exit status that is now checkpointed. Call `flush` afterwards."""
         if self._warden is not None:
             self._warden.forget(container_id)
         else:
-            self._held.append(["forget", container_id])
-        if container_id in self._left_word:
-            self._left_word.discard(container_id)
-            if not self._left_word:
-                forget_word(self._work_dir)
+            self._queued.append(["forget", container_id])
+        if container_id in self._saved_results:
+            self._saved_results.discard(container_id)
+            if not self._saved_results:
+                remove_results(self._work_dir)
 
     def flush(self) -> None:
         """Send the queued requests to the warden in one frame."""
@@ -272,23 +276,23 @@ class Launcher:
         await self._fetcher.close()
         if self._restart is not None:
             self._restart.cancel()
-        self._strays.kill_all()
+        self._orphans.kill_all()
         if self._warden is not None:
             await self._warden.close()
-        await self._strays.all_gone()
+        await self._orphans.wait_empty()
         for container_id in self._containers:
-            self.isolating.cleanup(container_id)
-        await self.isolating.close()
+            self.isolator_runner.cleanup(container_id)
+        await self.isolator_runner.close()
 
-    async def leave(self) -> None:
+    async def detach(self) -> None:
         """Disconnect, leaving containers running for the next agent run to recover."""
         await self._fetcher.close()
         if self._restart is not None:
             self._restart.cancel()
         if self._warden is not None:
-            await self._warden.leave()
-        self._strays.leave()
-        await self.isolating.close()
+            await self._warden.detach()
+        self._orphans.detach()
+        await self.isolator_runner.close()
 
     # ---- Preparing ----------------------------------------------------------------
 
@@ -299,28 +303,30 @@ class Launcher:
         """
         user = self.users.find(spec.user)
         info = spec.container or pb.ContainerInfo()
-        size_of("container.tty_info", info.tty_info)  # validates
-        if info.HasField("tty_info") and self._warden_version < protocol.RELAY:
+        terminal_size("container.tty_info", info.tty_info)  # validates
+        if info.HasField("tty_info") and self._warden_version < protocol.RELAY_SINCE:
             raise Refused("container.tty_info: the warden is too old; drain and restart the agent")
-        if not self.isolating.active and not info.volumes and not spec.volumes:
+        if not self.isolator_runner.active and not info.volumes and not spec.volumes:
             return user, NOTHING
         where = "/".join((self._work_dir, *spec.sandbox))
         with (
-            sandbox.opened(self._work_dir) as root,
+            sandbox.open_root(self._work_dir) as root,
             sandbox.closing(sandbox.create(root, spec.sandbox, user.uid, user.gid)) as here,
         ):
-            place = Place(here, where, user.uid, user.gid)
+            directory = SandboxDir(here, where, user.uid, user.gid)
             # Persistent volumes go first, because other volumes may be inside them.
-            self._volumes.show(spec.volumes, place)
-            link_named_volumes(named_volumes_of("container", info), self._work_dir, place)
-            volume_links.show(links_of("container", info), place)
-        if not self.isolating.active:
+            self._volumes.link(spec.volumes, directory)
+            link_named_volumes(named_volumes_of("container", info), self._work_dir, directory)
+            volume_links.link_all(links_of("container", info), directory)
+        if not self.isolator_runner.active:
             return user, NOTHING
-        return user, self.isolating.prepare(described(spec, where, user.uid, user.gid))
+        return user, self.isolator_runner.prepare(
+            isolator_container(spec, where, user.uid, user.gid)
+        )
 
     def _prepared(
         self,
-        container: Held,
+        container: TrackedContainer,
         spec: ContainerSpec,
         done: asyncio.Future[tuple[User, Preparation]],
     ) -> None:
@@ -331,9 +337,9 @@ class Launcher:
             self._request(container, spec, *done.result())
             self.flush()
             return
-        self._give_up(container, error)
+        self._abort_launch(container, error)
 
-    def _give_up(self, container: Held, error: BaseException | None) -> None:
+    def _abort_launch(self, container: TrackedContainer, error: BaseException | None) -> None:
         """Fail a launch because of `error`, or because it was killed if `error` is None."""
         if error is None:
             text = STOPPED
@@ -342,10 +348,10 @@ class Launcher:
         else:
             text = f"cannot prepare the container: {type(error).__name__}: {error}"
         self._fail(container.container_id, text)
-        self._events.containers_told()
+        self._events.flush_container_events()
 
     def _request(
-        self, container: Held, spec: ContainerSpec, user: User, extra: Preparation
+        self, container: TrackedContainer, spec: ContainerSpec, user: User, extra: Preparation
     ) -> None:
         container.phase = Phase.STARTING
         request = StartRequest(
@@ -365,7 +371,7 @@ class Launcher:
             request["tty"] = (size.rows, size.columns)
         elif any(label.key == PIPED_LABEL for each in spec.holders for label in each.labels.labels):
             request["piped"] = True
-            if self._warden_version < protocol.RELAY:
+            if self._warden_version < protocol.RELAY_SINCE:
                 log.warning("warden is too old for piped output", container=spec.container_id)
         container.request = request
         self.probes.about_to_start(request, spec.holders)
@@ -375,27 +381,27 @@ class Launcher:
         if self._warden is not None:
             self._warden.send(message)
         else:
-            self._held.append(message)
+            self._queued.append(message)
 
     # --- Warden messages -------------------------------------------------------------------------
 
-    def warden_said(self, messages: list[list[Any]]) -> None:
+    def on_warden_messages(self, messages: list[list[Any]]) -> None:
         for message in messages:
-            self._told(message)
-        self._events.containers_told()
+            self._handle_message(message)
+        self._events.flush_container_events()
 
-    def _told(self, message: list[Any]) -> None:
-        what, container_id, detail = message
-        if what == "started":
+    def _handle_message(self, message: list[Any]) -> None:
+        event, container_id, detail = message
+        if event == "started":
             self._started(container_id, detail)
-        elif what == "failed":
+        elif event == "failed":
             self._fail(container_id, detail)
-        elif what == "ended":
+        elif event == "ended":
             self._ended(container_id, Exit(detail))
-        elif is_mark(container_id):
-            self.within.heard(what, container_id, detail)
+        elif is_nested_id(container_id):
+            self.nested_processes.on_warden_message(event, container_id, detail)
         else:
-            self.probes.heard(what, container_id, detail)
+            self.probes.on_warden_message(event, container_id, detail)
 
     def _started(self, container_id: str, pid: int) -> None:
         container = self._containers.get(container_id)
@@ -403,24 +409,24 @@ class Launcher:
             return
         container.phase, container.pid, container.request = Phase.RUNNING, pid, None
         container.start_ticks = start_ticks(pid)
-        if self.isolating.active:
-            self._tell_addresses(container_id)
-            exceeded = self._exceeded(container_id)
+        if self.isolator_runner.active:
+            self._report_addresses(container_id)
+            exceeded = self._limitation_callback(container_id)
 
             def failed(error: Exception) -> None:
                 reason = pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
                 text = f"cannot isolate the container: {error}"
                 exceeded(Limitation(reason, text, Resources()))
 
-            self.isolating.isolate(container_id, pid, exceeded, failed)
+            self.isolator_runner.isolate(container_id, pid, exceeded, failed)
         self._events.container_started(container_id, pid, container.start_ticks)
 
-    def _tell_addresses(self, container_id: str) -> None:
-        addresses = self.isolating.addresses(container_id)
+    def _report_addresses(self, container_id: str) -> None:
+        addresses = self.isolator_runner.addresses(container_id)
         if addresses:
             self._events.container_addressed(container_id, addresses)
 
-    def _exceeded(self, container_id: str) -> Callable[[Limitation], None]:
+    def _limitation_callback(self, container_id: str) -> Callable[[Limitation], None]:
         """Return a thread-safe callback through which isolators report a limitation."""
         loop = asyncio.get_running_loop()
 
@@ -432,12 +438,12 @@ class Launcher:
     def _limited(self, container_id: str, limitation: Limitation) -> None:
         if container_id in self._containers:
             self._events.container_limited(container_id, limitation)
-            self._events.containers_told()
+            self._events.flush_container_events()
 
     def _fail(self, container_id: str, message: str) -> None:
         if self._containers.pop(container_id, None) is not None:
             self.probes.forget(container_id)
-            self.isolating.cleanup(container_id)
+            self.isolator_runner.cleanup(container_id)
             self._events.container_failed(container_id, message)
 
     def _ended(self, container_id: str, exit: Exit) -> None:
@@ -449,22 +455,22 @@ class Launcher:
         if container.phase is Phase.ENDING:
             return
         container.phase = Phase.ENDING
-        if not self.isolating.active:
-            self._gone(container_id, exit, None)
+        if not self.isolator_runner.active:
+            self._finish(container_id, exit, None)
             return
 
         def gone(limitation: Limitation | None) -> None:
-            self._gone(container_id, exit, limitation)
-            self._events.containers_told()
+            self._finish(container_id, exit, limitation)
+            self._events.flush_container_events()
 
-        self.isolating.end(container_id, gone)
+        self.isolator_runner.end(container_id, gone)
 
-    def _gone(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
+    def _finish(self, container_id: str, exit: Exit, limitation: Limitation | None) -> None:
         """Clean up an exited container and report its exit, after any isolator `limitation`."""
         if self._containers.pop(container_id, None) is None:
             return
         self.probes.forget(container_id)
-        self.isolating.cleanup(container_id)
+        self.isolator_runner.cleanup(container_id)
         if limitation is not None:
             # A task that exited with status 0 survived the limitation.
             fatal = limitation.fatal and exit.status != 0
@@ -476,45 +482,45 @@ class Launcher:
     def warden_lost(self) -> None:
         self._warden = None
         for container in list(self._containers.values()):
-            if container.container_id in self._strays:
+            if container.container_id in self._orphans:
                 continue
             if container.phase is Phase.STARTING:
-                self._settle_start(container)
+                self._resolve_start(container)
             if container.phase is Phase.RUNNING:
-                self._take_in(container)
-        take_in = self._strays.end_adrift if self._inherited else self._strays.end_child
-        self.probes.lost(take_in)
-        self.within.lost(take_in)
+                self._adopt(container)
+        adopt = self._orphans.kill_detached if self._inherited else self._orphans.kill_child
+        self.probes.on_warden_lost(adopt)
+        self.nested_processes.on_warden_lost(adopt)
         self._inherited = False
-        count = len(self._strays)
+        count = len(self._orphans)
         log.warning("agent adopted the lost warden's tasks", count=count)
-        self._strays.reap()
+        self._orphans.reap()
         self._restart = asyncio.get_running_loop().create_task(self._restart_warden())
 
-    def _settle_start(self, container: Held) -> None:
+    def _resolve_start(self, container: TrackedContainer) -> None:
         """Adopt, fail or resend a start that was in flight when the warden died."""
         container_id = container.container_id
-        if (pid := just_started(container_id)) is not None:
+        if (pid := find_started_pid(container_id)) is not None:
             self._started(container_id, pid)
         elif container.signal is not None:
             self._fail(container_id, STOPPED)
-        elif self._has_begun(container.sandbox):
+        elif self._start_attempted(container.sandbox):
             # The process may have run and exited, and must not run twice.
             self._fail(container_id, LOST_AT_START)
         else:
             self._send(["start", container.request])
 
-    def _take_in(self, container: Held) -> None:
+    def _adopt(self, container: TrackedContainer) -> None:
         """Watch a container that has lost its warden."""
         container_id = container.container_id
         if not self._inherited:
-            self._strays.add_child(container_id, container.pid)
+            self._orphans.add_child(container_id, container.pid)
         elif found := pidfd_watcher.find(container_id, container.pid, container.start_ticks):
-            self._strays.add_adrift(container_id, found)
+            self._orphans.add_detached(container_id, found)
         else:
-            self._ended(container_id, Exit(None, UNSEEN))
+            self._ended(container_id, Exit(None, EXIT_UNOBSERVED))
         if container.signal is not None:
-            self._strays.signal(container_id, container.signal)
+            self._orphans.signal(container_id, container.signal)
 
     async def _restart_warden(self) -> None:
         now_s = asyncio.get_running_loop().time()
@@ -532,13 +538,13 @@ class Launcher:
     async def _start_warden(self) -> None:
         warden = WardenClient(self)
         await warden.start(self._work_dir, self._on_agent_loss, self._recovery_timeout_s)
-        self.within.possible = True
+        self.nested_processes.supported = True
         self._warden_version = protocol.VERSION
         self._use(warden)
 
     def _use(self, warden: WardenClient) -> None:
         self._warden = warden
-        for message in self._held:
+        for message in self._queued:
             warden.send(message)
-        self._held.clear()
+        self._queued.clear()
         warden.flush()

@@ -9,7 +9,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 
 
-class Containers(Protocol):
+class Containerizer(Protocol):
     """The containerizer interface that the shell uses. See `Launcher` for the semantics."""
 
     def launch(self, spec: ContainerSpec) -> None: ...
@@ -23,7 +23,7 @@ class Containers(Protocol):
     def flush(self) -> None: ...
 
 
-class DockerContainers(Containers, Protocol):
+class DockerContainerizer(Containerizer, Protocol):
     """The interface of DockerLauncher, declared here to avoid importing the Docker SDK."""
 
     def __contains__(self, container_id: str) -> bool:
@@ -34,33 +34,33 @@ class DockerContainers(Containers, Protocol):
 class Router:
     """Combines the posix and Docker launchers behind one interface."""
 
-    def __init__(self, posix: Containers, docker: DockerContainers | None) -> None:
+    def __init__(self, posix: Containerizer, docker: DockerContainerizer | None) -> None:
         """Create the router. `docker` is None if Docker is disabled."""
         self._posix = posix
         self._docker = docker
 
     def launch(self, spec: ContainerSpec) -> None:
-        wanted = spec.container.type if spec.container is not None else None
-        if self._docker is not None and wanted == pb.ContainerInfo.DOCKER:
+        kind = spec.container.type if spec.container is not None else None
+        if self._docker is not None and kind == pb.ContainerInfo.DOCKER:
             self._docker.launch(spec)
         else:
             self._posix.launch(spec)
 
     def kill(self, container_id: str, number: Signal) -> None:
-        self._of(container_id).kill(container_id, number)
+        self._owner(container_id).kill(container_id, number)
 
     def update(self, container_id: str, resources: Resources) -> None:
-        self._of(container_id).update(container_id, resources)
+        self._owner(container_id).update(container_id, resources)
 
     def forget(self, container_id: str) -> None:
-        self._of(container_id).forget(container_id)
+        self._owner(container_id).forget(container_id)
 
     def flush(self) -> None:
         self._posix.flush()
         if self._docker is not None:
             self._docker.flush()
 
-    def _of(self, container_id: str) -> Containers:
+    def _owner(self, container_id: str) -> Containerizer:
         if self._docker is not None and container_id in self._docker:
             return self._docker
         return self._posix

@@ -15,15 +15,15 @@ from agent.core.state.effects import (
     Effect,
     ExecutorKey,
     LinkVolumes,
-    SentAway,
+    MasterShutdown,
     Signal,
     Stop,
     TaskKey,
 )
 from agent.core.state.journal import Change, Kind
-from agent.core.state.records import Exit, KillCause, Place, Reason
+from agent.core.state.records import Exit, KillCause, Reason, SandboxLocation
 from agent.core.state.status_streams import Ack
-from agent.core.state.volume_mounts import NOWHERE, Directories, VolumeKey, keys_of
+from agent.core.state.volume_mounts import NO_STORAGE, VolumeKey, VolumeStorage, keys_of
 from agent.core.tasks import (
     check_results,
     check_schedule,
@@ -39,7 +39,7 @@ from mesos_py.v1 import types_pb2 as pb
 # A timer this late means that the process was paused, and peer messages may be unread.
 STALL_S = 1.0
 # Delay for timers that fire while the checkpoint is unwritable.
-BLOCKED_AGAIN_S = 1.0
+BLOCKED_RETRY_S = 1.0
 # Timers that still fire while the checkpoint is unwritable.
 _KILLS = frozenset({"force", "completion", "overtime", "overtime end"})
 
@@ -52,7 +52,7 @@ class AgentCore:
         settings: Settings,
         info: pb.AgentInfo,
         ids: Ids,
-        directories: Directories = NOWHERE,
+        directories: VolumeStorage = NO_STORAGE,
     ) -> None:
         """Create the core. `info` is updated in place when the master assigns an id.
 
@@ -80,30 +80,30 @@ class AgentCore:
         s = self.state
         planned_s = self.next_deadline_s()
         if planned_s is not None and now.monotonic_s - planned_s > STALL_S:
-            executors.wait_anew(s, now)
-            check_results.look_anew(s, now.monotonic_s - planned_s, now)
-        for kind, container_id, *of_task in s.timers.due(now.monotonic_s):
+            executors.restart_timeouts(s, now)
+            check_results.restart_probes(s, now.monotonic_s - planned_s, now)
+        for kind, container_id, *task_ids in s.timers.due(now.monotonic_s):
             executor = s.containers[container_id]  # removing a container cancels its timers
             if s.blocked_since_s is not None and kind not in _KILLS:
                 # Effects are on hold, so the peer has had no chance to respond.
-                again_s = now.monotonic_s + BLOCKED_AGAIN_S
-                s.timers.set((kind, container_id, *of_task), again_s)
+                retry_s = now.monotonic_s + BLOCKED_RETRY_S
+                s.timers.set((kind, container_id, *task_ids), retry_s)
             elif kind == "force":
-                s.force(executor)
+                s.force_kill(executor)
             elif kind == "completion":
-                command_tasks.out_of_time(s, executor, now)
+                command_tasks.on_deadline(s, executor, now)
             elif kind == "overtime":
-                executors.overdue(s, executor, of_task[0], now)
+                executors.on_task_deadline(s, executor, task_ids[0], now)
             elif kind == "overtime end":
-                executors.outlived(s, executor, of_task[0], now)
+                executors.on_kill_timeout(s, executor, task_ids[0], now)
             elif kind == "drain":
-                draining.out_of_time(s, executor, now)
+                draining.on_timeout(s, executor, now)
             elif kind in check_schedule.DUE or kind in check_schedule.LIMIT:
-                check_results.on_timer(s, executor, kind, of_task[0], now)
+                check_results.on_timer(s, executor, kind, task_ids[0], now)
             else:
-                executors.out_of_time(s, executor, now)
-        s.updates.repeat(now)
-        s.operations.repeat(now)
+                executors.on_registration_timeout(s, executor, now)
+        s.updates.resend_due(now)
+        s.operations.resend_due(now)
 
     def on_checkpoint(self, *, writable: bool, now: Now) -> None:
         """Pause or resume timeouts when the checkpoint becomes unwritable or writable."""
@@ -113,8 +113,8 @@ class AgentCore:
         elif s.blocked_since_s is not None:
             lost_s = now.monotonic_s - s.blocked_since_s
             s.blocked_since_s = None
-            executors.wait_anew(s, now)
-            check_results.look_anew(s, lost_s, now)
+            executors.restart_timeouts(s, now)
+            check_results.restart_probes(s, lost_s, now)
 
     # --- Recovery --------------------------------------------------------------------------------
 
@@ -136,10 +136,10 @@ class AgentCore:
         """
         return keys_of(self.state.total), self.state.generation
 
-    def on_executors_welcome(self, now: Now) -> None:
+    def on_accepting_executors(self, now: Now) -> None:
         """Start the executors' re-registration timeouts and resume any drain."""
         recovery.wait_for_executors(self.state, now)
-        draining.go_on(self.state, now)
+        draining.continue_drain(self.state, now)
 
     def on_rebooted(self, now: Now) -> None:
         """Terminate all restored containers, because the host has rebooted."""
@@ -154,7 +154,7 @@ class AgentCore:
 
     def on_epoch(self, epoch: int) -> None:
         """Record the leader epoch of the events that follow."""
-        registration.orders_of(self.state, epoch)
+        registration.observe_epoch(self.state, epoch)
 
     def on_disconnected(self) -> None:
         """Handle the loss of the master connection. Tasks keep running."""
@@ -185,7 +185,7 @@ class AgentCore:
         elif kind == agent_pb2.Event.DRAIN:
             draining.drain(s, event.drain, now)
         elif kind == agent_pb2.Event.SHUTDOWN:
-            self.on_sent_away(event.shutdown.message, now)
+            self.on_master_shutdown(event.shutdown.message, now)
         elif not registration.on_event(s, event, now) and not operations.on_event(s, event, now):
             s.drop("unknown event", type=str(kind))
 
@@ -210,7 +210,7 @@ class AgentCore:
                 s.drop("kill of a task that has ended", framework=key[0], task=key[1])
                 return
             framework = s.frameworks.get(key[0])
-            s.answer(
+            s.report_absent_task(
                 key,
                 framework is not None and framework.partition_aware,
                 now,
@@ -243,7 +243,7 @@ class AgentCore:
             s.journal.remove(Kind.FRAMEWORK, (framework_id,))
         s.operations.drop_framework(framework_id)
         for end in s.updates.drop_framework(framework_id):
-            s.settle((framework_id, end.task_id.value), end)
+            s.report_abandoned((framework_id, end.task_id.value), end)
         for key, executor in s.executors.items():
             if key[0] == framework_id:
                 executor.abandoned = True
@@ -260,30 +260,30 @@ class AgentCore:
 
     # ---- Executors ----------------------------------------------------------------
 
-    def executor_standing(self, key: ExecutorKey) -> executors.Standing:
+    def executor_status(self, key: ExecutorKey) -> executors.SubscriptionStatus:
         """Return whether the executor is known and subscribed."""
-        return executors.standing(self.state, key)
+        return executors.subscription_status(self.state, key)
 
     def on_executor_subscribed(
         self, key: ExecutorKey, call: executor_pb2.Call.Subscribe, now: Now
     ) -> str | None:
         """Handle an executor's SUBSCRIBE. Return the rejection reason, or None if accepted."""
         refusal = executors.subscribe(self.state, key, call, now)
-        draining.look(self.state, key, now)
+        draining.check_idle(self.state, key, now)
         return refusal
 
     def on_executor_update(self, key: ExecutorKey, status: pb.TaskStatus, now: Now) -> str | None:
         """Handle a status update, taking ownership of `status`. Return any rejection reason."""
         refusal = executors.update(self.state, key, status, now)
-        draining.look(self.state, key, now)
+        draining.check_idle(self.state, key, now)
         return refusal
 
     def on_executor_message(self, key: ExecutorKey, data: bytes) -> None:
         if not self.state.registered:
-            self.state.tally.messages_dropped += 1
+            self.state.counters.messages_dropped += 1
             self.state.drop("message without a master", framework=key[0], executor=key[1])
             return
-        self.state.tally.messages += 1
+        self.state.counters.messages += 1
         message = agent_pb2.Call.ExecutorMessage(
             framework_id=pb.FrameworkID(value=key[0]),
             executor_id=pb.ExecutorID(value=key[1]),
@@ -293,11 +293,11 @@ class AgentCore:
             agent_pb2.Call(type=agent_pb2.Call.EXECUTOR_MESSAGE, executor_message=message)
         )
 
-    def on_volumes_not_linked(self, effect: LinkVolumes, why: str, now: Now) -> None:
+    def on_volumes_not_linked(self, effect: LinkVolumes, reason: str, now: Now) -> None:
         """Fail the tasks whose volumes could not be linked."""
         for _, task_id in effect.tasks:
-            executors.not_handed_over(self.state, effect.key, task_id, why, now)
-        draining.look(self.state, effect.key, now)
+            executors.delivery_failed(self.state, effect.key, task_id, reason, now)
+        draining.check_idle(self.state, effect.key, now)
 
     def on_executor_disconnected(self, key: ExecutorKey, now: Now) -> None:
         executors.disconnected(self.state, key, now)
@@ -306,7 +306,7 @@ class AgentCore:
 
     def on_container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
         """Record the IP addresses of a container with its own network."""
-        container_events.addressed(self.state, container_id, addresses)
+        container_events.set_addresses(self.state, container_id, addresses)
 
     def on_container_started(
         self, container_id: str, pid: int, now: Now, start_ticks: int = 0
@@ -333,11 +333,11 @@ class AgentCore:
         fatal: bool = True,
     ) -> None:
         """Handle a resource limit violation. The container keeps running unless it is `fatal`."""
-        note = container_events.over_limit if fatal else container_events.hurt
+        note = container_events.over_limit if fatal else container_events.report_limitation
         note(self.state, container_id, reason, message, limitation, now)
 
-    def on_container_unwanted(self, container_id: str, signal: Signal, now: Now) -> None:
-        container_events.unwanted(self.state, container_id, signal, now)
+    def on_kill_requested(self, container_id: str, signal: Signal, now: Now) -> None:
+        container_events.kill_requested(self.state, container_id, signal, now)
 
     def on_probe_ended(
         self, container_id: str, check: str, number: int, outcome: Outcome, now: Now
@@ -349,28 +349,28 @@ class AgentCore:
 
     def on_stop(self, now: Now) -> None:
         """Kill all tasks gracefully. A Stop effect follows when all have exited."""
-        self._end_all(Stop("asked to stop", wanted=True), now)
+        self._kill_all(Stop("asked to stop", requested=True), now)
 
-    def on_sent_away(self, reason: str, now: Now) -> None:
-        """Kill all tasks gracefully on the master's order. A `SentAway` effect follows."""
+    def on_master_shutdown(self, reason: str, now: Now) -> None:
+        """Kill all tasks gracefully on the master's order. A `MasterShutdown` effect follows."""
         if self.state.stop is None:
-            self._end_all(SentAway(reason), now)
+            self._kill_all(MasterShutdown(reason), now)
 
-    def _end_all(self, then: Stop | SentAway, now: Now) -> None:
+    def _kill_all(self, then: Stop | MasterShutdown, now: Now) -> None:
         s = self.state
         s.stop, s.stopped = then, False
         for key in list(s.executors):
             self._shut_down_executor(key, now)
-        container_events.say_if_stopped(s)
+        container_events.emit_stop_if_idle(s)
 
     def on_stop_at_once(self, now: Now) -> None:
         """Kill all tasks without a grace period. A Stop effect follows when all have exited."""
         s = self.state
-        s.stop, s.stopped = Stop("asked to stop", wanted=True), False
+        s.stop, s.stopped = Stop("asked to stop", requested=True), False
         for executor in s.executors.values():
             executor.killed = True
-            s.end(executor, 0.0, now)
-        container_events.say_if_stopped(s)
+            s.terminate(executor, 0.0, now)
+        container_events.emit_stop_if_idle(s)
 
     # --- Queries ---------------------------------------------------------------------------------
 
@@ -379,9 +379,9 @@ class AgentCore:
         """The number of tasks with unacknowledged status updates."""
         return sum(1 for key in self.state.updates if self.state.updates.head(key) is not None)
 
-    def find_task(self, key: TaskKey) -> Place | None:
+    def find_task(self, key: TaskKey) -> SandboxLocation | None:
         """Return the location of a task's sandbox, or None if the task is unknown."""
         task = self.state.tasks.get(key)
         if task is None:
             return self.state.history.get(key)
-        return task.executor.place(key[1])
+        return task.executor.location(key[1])

@@ -25,11 +25,11 @@ def drain(s: AgentState, event: agent_pb2.Event.Drain, now: Now) -> None:
     else:
         s.drain = pb.DrainConfig()
         s.drain.CopyFrom(event.config)
-        go_on(s, now)
-    s.note_self()
+        continue_drain(s, now)
+    s.checkpoint_agent()
 
 
-def go_on(s: AgentState, now: Now) -> None:
+def continue_drain(s: AgentState, now: Now) -> None:
     """Kill all tasks if the agent is draining. Repeated calls never extend a grace period."""
     if s.drain is None:
         return
@@ -45,29 +45,29 @@ def go_on(s: AgentState, now: Now) -> None:
         if s.drain.HasField("max_grace_period") and s.timers.at_s(timer) is None:
             # Executors handle kills themselves, so enforce the limit with a timer.
             s.timers.set(timer, now.monotonic_s + _max_grace_s(s.drain))
-        _end_idle(s, executor, now)
+        _shut_down_if_idle(s, executor, now)
 
 
-def look(s: AgentState, key: ExecutorKey, now: Now) -> None:
+def check_idle(s: AgentState, key: ExecutorKey, now: Now) -> None:
     """Shut down the executor if the agent is draining and its last task has ended."""
     executor = s.executors.get(key)
     if s.drain is not None and executor is not None:
-        _end_idle(s, executor, now)
+        _shut_down_if_idle(s, executor, now)
 
 
-def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
+def on_timeout(s: AgentState, executor: Executor, now: Now) -> None:
     """Shut down an executor that is still running after the drain's maximum grace period."""
     executors.shut_down(s, executor, now)
 
 
-def _end_idle(s: AgentState, executor: Executor, now: Now) -> None:
+def _shut_down_if_idle(s: AgentState, executor: Executor, now: Now) -> None:
     """Shut down an idle executor, which would otherwise wait for tasks forever."""
-    if s.drain is None or executor.info is None or executor.tasks or executor.ending:
+    if s.drain is None or executor.info is None or executor.tasks or executor.terminating:
         return
     executors.shut_down(s, executor, now)
     if s.drain.HasField("max_grace_period"):
         grace_s = min(shutdown_grace_s(s, executor.info), _max_grace_s(s.drain))
-        s.end(executor, grace_s, now, ask=False)
+        s.terminate(executor, grace_s, now, send_term=False)
 
 
 def _policy(s: AgentState, task: Task) -> pb.KillPolicy | None:

@@ -39,34 +39,40 @@ def _container(executor: Executor) -> Container:
 # ---- Frameworks, executors, tasks ---------------------------------------------------
 
 
-def present(s: AgentState) -> list[Framework]:
+def active_frameworks(s: AgentState) -> list[Framework]:
     """Return the frameworks that have an executor or task on this agent."""
     return list({each.key[0]: each.framework for each in s.executors.values()}.values())
 
 
-def completed(s: AgentState) -> list[Framework]:
+def completed_frameworks(s: AgentState) -> list[Framework]:
     """Return the frameworks that only have completed executors in the history."""
-    there = {key[0] for key in s.executors}
+    active = {key[0] for key in s.executors}
     return list(
-        {each.key[0]: each.framework for each in s.past if each.key[0] not in there}.values()
+        {
+            each.key[0]: each.framework
+            for each in s.completed_executors
+            if each.key[0] not in active
+        }.values()
     )
 
 
 def frameworks(s: AgentState) -> Response.GetFrameworks:
-    def shown(each: Framework) -> Response.GetFrameworks.Framework:
+    def view(each: Framework) -> Response.GetFrameworks.Framework:
         return Response.GetFrameworks.Framework(framework_info=each.info)
 
     return Response.GetFrameworks(
-        frameworks=map(shown, present(s)), completed_frameworks=map(shown, completed(s))
+        frameworks=map(view, active_frameworks(s)),
+        completed_frameworks=map(view, completed_frameworks(s)),
     )
 
 
 def executors(s: AgentState) -> Response.GetExecutors:
-    def shown(each: Executor) -> Response.GetExecutors.Executor:
+    def view(each: Executor) -> Response.GetExecutors.Executor:
         return Response.GetExecutors.Executor(executor_info=executor_info(each))
 
     return Response.GetExecutors(
-        executors=map(shown, s.executors.values()), completed_executors=map(shown, s.past)
+        executors=map(view, s.executors.values()),
+        completed_executors=map(view, s.completed_executors),
     )
 
 
@@ -76,12 +82,12 @@ def tasks(s: AgentState) -> Response.GetTasks:
         for task in executor.tasks.values():
             queued = is_queued(task)
             to = found.queued_tasks if queued else found.launched_tasks
-            to.append(task_shown(s, task))
-    for executor in (*s.executors.values(), *s.past):
+            to.append(task_view(s, task))
+    for executor in (*s.executors.values(), *s.completed_executors):
         for task in executor.completed:
-            waits = s.tasks.get(task.key) is task
-            to = found.terminated_tasks if waits else found.completed_tasks
-            to.append(task_shown(s, task))
+            unacknowledged = s.tasks.get(task.key) is task
+            to = found.terminated_tasks if unacknowledged else found.completed_tasks
+            to.append(task_view(s, task))
     return found
 
 
@@ -99,7 +105,7 @@ def is_queued(task: Task) -> bool:
     return task.executor.custom and not task.delivered
 
 
-def task_shown(s: AgentState, task: Task) -> pb.Task:
+def task_view(s: AgentState, task: Task) -> pb.Task:
     message = task_message(task, s.agent_id, s.updates.head(task.key))
     del message.statuses[:]
     message.statuses.extend(task.statuses)
@@ -119,10 +125,10 @@ def executor_info(executor: Executor) -> pb.ExecutorInfo:
     if executor.info is not None:
         if not executor.info.data:
             return executor.info
-        kept = pb.ExecutorInfo()
-        kept.CopyFrom(executor.info)
-        kept.ClearField("data")
-        return kept
+        stripped = pb.ExecutorInfo()
+        stripped.CopyFrom(executor.info)
+        stripped.ClearField("data")
+        return stripped
     found = pb.ExecutorInfo(
         executor_id=pb.ExecutorID(value=executor.key[1]),
         framework_id=pb.FrameworkID(value=executor.key[0]),
@@ -155,7 +161,7 @@ def role(executor: Executor) -> str:
     return role_of(pb.TaskInfo(), executor.framework)
 
 
-def held(executor: Executor) -> list[Resources]:
+def held_resources(executor: Executor) -> list[Resources]:
     """Return the resources held by the executor and by each of its tasks."""
     found = [
         Resources.from_proto("resources", task.info.resources) for task in executor.tasks.values()

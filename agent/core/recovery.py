@@ -15,7 +15,7 @@ from google.protobuf.message import DecodeError, Message
 
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import TaskKey, sum_of
-from agent.core.state.history import note_end, note_status
+from agent.core.state.history import record_completion, record_status
 from agent.core.state.journal import Kind, RecordKey
 from agent.core.state.records import Cause, Executor, Exit, Framework, KillCause, Task
 from agent.core.tasks import check_schedule, completion_deadline
@@ -72,7 +72,7 @@ class _Damaged(Exception):
     pass
 
 
-def _parsed(record: Record, message: M) -> M:
+def _parse(record: Record, message: M) -> M:
     if record.data is None:
         raise _Damaged("checksum mismatch")
     try:
@@ -90,7 +90,7 @@ def agent_record(records: Iterable[Record]) -> checkpoint_pb2.Agent | None:
     for record in records:
         if record.kind is Kind.AGENT:
             try:
-                return _parsed(record, checkpoint_pb2.Agent())
+                return _parse(record, checkpoint_pb2.Agent())
             except _Damaged as error:
                 text = f"cannot be read ({error}); see --recover"
                 raise InvalidValue("checkpoint", "agent record", text) from None
@@ -113,18 +113,18 @@ def restore(s: AgentState, records: list[Record], now: Now) -> Restored:
     # Only these records survive a full shutdown.
     s.total = _total(s, records)
     s.generation = _generation(records)
-    restoring = _Restoring(s, restored, now)
-    for kind, take in (
-        (Kind.FRAMEWORK, restoring.framework),
-        (Kind.CONTAINER, restoring.container),
-        (Kind.TASK, restoring.task),
-        (Kind.OPERATION, restoring.operation),
+    restorer = _Restorer(s, restored, now)
+    for kind, load in (
+        (Kind.FRAMEWORK, restorer.framework),
+        (Kind.CONTAINER, restorer.container),
+        (Kind.TASK, restorer.task),
+        (Kind.OPERATION, restorer.operation),
     ):
         for record in records:
             if record.kind is kind:
-                restoring.tried(record, take)
-    restoring.updates([record for record in records if record.kind is Kind.UPDATE])
-    restoring.settle()
+                restorer.try_restore(record, load)
+    restorer.updates([record for record in records if record.kind is Kind.UPDATE])
+    restorer.repair()
     return restored
 
 
@@ -134,7 +134,7 @@ def _total(s: AgentState, records: Iterable[Record]) -> Resources:
     if not found:
         return s.total
     try:
-        saved = _parsed(found[0], checkpoint_pb2.Reserved())
+        saved = _parse(found[0], checkpoint_pb2.Reserved())
     except _Damaged as error:
         text = f"cannot be read ({error}){_FORGET}"
         raise InvalidValue("checkpoint", "reservations record", text) from None
@@ -151,7 +151,7 @@ def _generation(records: Iterable[Record]) -> int:
     for record in records:
         if record.kind is Kind.VOLUMES:
             try:
-                return _parsed(record, checkpoint_pb2.Volumes()).generation
+                return _parse(record, checkpoint_pb2.Volumes()).generation
             except _Damaged as error:
                 # Cannot guess: it decides whether trashed volume data is restored or deleted.
                 text = f"cannot be read ({error}){_FORGET}"
@@ -159,7 +159,7 @@ def _generation(records: Iterable[Record]) -> int:
     return 0
 
 
-class _Restoring:
+class _Restorer:
     def __init__(self, state: AgentState, restored: Restored, now: Now) -> None:
         self.s = state
         self._restored = restored
@@ -168,9 +168,9 @@ class _Restoring:
         # Older versions stored the health failure in the container record.
         self._unhealthy: dict[str, str] = {}
 
-    def tried(self, record: Record, take: Callable[[Record], None]) -> None:
+    def try_restore(self, record: Record, load: Callable[[Record], None]) -> None:
         try:
-            take(record)
+            load(record)
         except (_Damaged, MesosPyError, ValueError) as error:
             self._restored.damaged.append(f"{record.kind.value} {'/'.join(record.key)}: {error}")
             if record.kind is Kind.TASK and len(record.key) == 3:
@@ -179,10 +179,10 @@ class _Restoring:
                 self.s.journal.remove(record.kind, record.key)
 
     def operation(self, record: Record) -> None:
-        self.s.operations.restore(_parsed(record, checkpoint_pb2.Operation()).operation)
+        self.s.operations.restore(_parse(record, checkpoint_pb2.Operation()).operation)
 
     def framework(self, record: Record) -> None:
-        info = _parsed(record, pb.FrameworkInfo())
+        info = _parse(record, pb.FrameworkInfo())
         self.s.frameworks[info.id.value] = Framework(info)
 
     def _framework(self, framework_id: str) -> Framework:
@@ -193,7 +193,7 @@ class _Restoring:
         return Framework(pb.FrameworkInfo(id=pb.FrameworkID(value=framework_id)))
 
     def container(self, record: Record) -> None:
-        saved = _parsed(record, checkpoint_pb2.Container())
+        saved = _parse(record, checkpoint_pb2.Container())
         framework_id = saved.framework_id.value
         executor = Executor(
             key=(framework_id, saved.executor_id.value),
@@ -225,12 +225,14 @@ class _Restoring:
         self._put(executor)
         if saved.ending and not saved.forced:
             # The signal may not have been sent before the restart, so send it again.
-            self.s.end(executor, self._left_s(saved), self._now, ask=not executor.custom)
+            self.s.terminate(
+                executor, self._remaining_grace_s(saved), self._now, send_term=not executor.custom
+            )
         elif saved.forced:
             executor.forced = False
-            self.s.end(executor, 0.0, self._now)
+            self.s.terminate(executor, 0.0, self._now)
 
-    def _left_s(self, saved: checkpoint_pb2.Container) -> float:
+    def _remaining_grace_s(self, saved: checkpoint_pb2.Container) -> float:
         """Return the remaining grace period of a terminating container, in seconds."""
         # Containers do not survive a reboot, so the monotonic clock is still valid.
         if saved.HasField("deadline_monotonic"):
@@ -251,36 +253,38 @@ class _Restoring:
         return Now(self._now.monotonic_s - ago_s, saved.launched)
 
     def task(self, record: Record) -> None:
-        saved = _parsed(record, checkpoint_pb2.Task())
+        saved = _parse(record, checkpoint_pb2.Task())
         key = (saved.framework_id.value, saved.info.task_id.value)
         executor = self.s.containers.get(saved.container_id)
         if executor is None:
-            executor = self.s.past.get(saved.container_id) or self._gone(key, saved)
+            executor = self.s.completed_executors.get(saved.container_id) or self._rebuild_executor(
+                key, saved
+            )
         task = Task(key, saved.info, executor, self._launched(saved), saved.state)
         task.delivered, task.group = saved.delivered, saved.group
         task.ends_with_group = saved.ends_with_group
         task.unhealthy = saved.unhealthy or self._unhealthy.get(saved.container_id, "")
         if saved.HasField("status"):
             task.status = saved.status
-            note_status(task, saved.status)
+            record_status(task, saved.status)
         task.kill = saved.kill if saved.HasField("kill") else None
         if saved.HasField("kill_reason"):
             task.kill_cause = KillCause(saved.kill_reason, saved.kill_message)
         self.s.tasks[key] = task
         if is_terminal(task.state):
-            self.s.history.add(key, executor.place(key[1]))
-            note_end(task)
+            self.s.history.add(key, executor.location(key[1]))
+            record_completion(task)
             if executor.container_id not in self.s.containers:
-                self.s.past.add(executor)
+                self.s.completed_executors.add(executor)
             return
         executor.tasks[key[1]] = task
         if executor.custom:
             task.resources = Resources.from_proto("resources", saved.info.resources)
             executor.resources = executor.resources + task.resources
         if executor.default or not executor.custom:
-            task.checks = check_schedule.of(task)
+            task.checks = check_schedule.create_checks(task)
 
-    def _gone(self, key: TaskKey, saved: checkpoint_pb2.Task) -> Executor:
+    def _rebuild_executor(self, key: TaskKey, saved: checkpoint_pb2.Task) -> Executor:
         """Reconstruct the executor of a task whose container has exited or has a corrupt record."""
         custom = saved.info.HasField("executor")
         executor = Executor(
@@ -294,16 +298,16 @@ class _Restoring:
             executor.pid = saved.status.container_status.executor_pid
         if not is_terminal(saved.state):
             self._put(executor)
-            self._end_damaged(executor)
+            self._kill_damaged(executor)
         return executor
 
-    def _end_damaged(self, executor: Executor) -> None:
+    def _kill_damaged(self, executor: Executor) -> None:
         executor.cause = Cause(
             pb.TASK_FAILED,
             pb.TaskStatus.REASON_AGENT_RESTARTED,
             "its record in the agent's checkpoint is damaged",
         )
-        self.s.end(executor, 0.0, self._now)
+        self.s.terminate(executor, 0.0, self._now)
 
     # ---- Updates -------------------------------------------------------------------
 
@@ -311,22 +315,24 @@ class _Restoring:
         streams: dict[TaskKey, list[tuple[int, checkpoint_pb2.Update]]] = defaultdict(list)
         for record in sorted(records):
 
-            def take(record: Record) -> None:
-                update = _parsed(record, checkpoint_pb2.Update())
+            def load(record: Record) -> None:
+                update = _parse(record, checkpoint_pb2.Update())
                 framework_id, task_id, number = record.key
                 streams[framework_id, task_id].append((int(number), update))
 
-            self.tried(record, take)
+            self.try_restore(record, load)
         for key, found in streams.items():
-            passed = [(number, each.status.uuid) for number, each in found if each.acknowledged]
+            acknowledged = [
+                (number, each.status.uuid) for number, each in found if each.acknowledged
+            ]
             waiting = [(number, each.status) for number, each in found if not each.acknowledged]
-            self.s.updates.restore(key, passed, waiting, found[-1][1].latest)
+            self.s.updates.restore(key, acknowledged, waiting, found[-1][1].latest)
 
     # --- Repairing inconsistencies ---------------------------------------------------------------
 
-    def settle(self) -> None:
+    def repair(self) -> None:
         for record_key in self._damaged_tasks:
-            self._settle_damaged(record_key)
+            self._repair_task(record_key)
         for key, task in list(self.s.tasks.items()):
             if is_terminal(task.state) and key not in self.s.updates:
                 # The terminal update's record was corrupt.
@@ -338,7 +344,7 @@ class _Restoring:
         for executor in self.s.containers.values():
             self._set_timers(executor)
 
-    def _settle_damaged(self, record_key: RecordKey) -> None:
+    def _repair_task(self, record_key: RecordKey) -> None:
         """Terminate a task whose record is corrupt, using only the ids in the record's key."""
         s = self.s
         framework_id, task_id, container_id = record_key
@@ -349,7 +355,7 @@ class _Restoring:
             if key not in s.updates:
                 aware = self._framework(framework_id).partition_aware
                 reason = pb.TaskStatus.REASON_AGENT_RESTARTED
-                s.answer(key, aware, self._now, reason, "its checkpoint is damaged")
+                s.report_absent_task(key, aware, self._now, reason, "its checkpoint is damaged")
             return
         info = pb.TaskInfo(task_id=pb.TaskID(value=task_id))
         task = Task(key, info, executor, self._now, delivered=True)
@@ -360,29 +366,29 @@ class _Restoring:
             task.status = pb.TaskStatus(task_id=info.task_id, state=pb.TASK_RUNNING)
             task.kill = pb.KillPolicy()
         else:
-            self._end_damaged(executor)
+            self._kill_damaged(executor)
 
     def _set_timers(self, executor: Executor) -> None:
         s, now = self.s, self._now
-        if executor.custom and not executor.ending:
+        if executor.custom and not executor.terminating:
             _wait_for(s, executor, now)
         for task in executor.tasks.values():
             if executor.pid is not None and (not executor.custom or task.state == pb.TASK_RUNNING):
                 # Check state is not checkpointed, so start from scratch.
                 check_schedule.start(s, task, now)
-            most_s = completion_deadline.limit_s(task.info)
+            limit_s = completion_deadline.limit_s(task.info)
             if executor.custom and task.delivered:
                 completion_deadline.watch(s, task, task.launched.monotonic_s, now)
-            elif not executor.custom and most_s is not None:
-                until_s = max(now.monotonic_s, task.launched.monotonic_s + most_s)
+            elif not executor.custom and limit_s is not None:
+                until_s = max(now.monotonic_s, task.launched.monotonic_s + limit_s)
                 s.timers.set(("completion", executor.container_id), until_s)
 
 
 def _wait_for(s: AgentState, executor: Executor, now: Now) -> None:
-    within_s = s.settings.executor_reregistration_timeout_s
+    timeout_s = s.settings.executor_reregistration_timeout_s
     if not executor.subscribed:
-        within_s = s.settings.executor_registration_timeout_s
-    s.timers.set(("registration", executor.container_id), now.monotonic_s + within_s)
+        timeout_s = s.settings.executor_registration_timeout_s
+    s.timers.set(("registration", executor.container_id), now.monotonic_s + timeout_s)
 
 
 def wait_for_executors(s: AgentState, now: Now) -> None:
@@ -442,9 +448,9 @@ def require_compatible(
     The hostname must not change. While tasks are running, the resources must still cover them, and
     attributes may be added but not changed. Compare `--reconfiguration_policy` in Mesos.
     """
-    way_out = "; `--recover cleanup` kills all tasks and discards the agent id"
+    hint = "; `--recover cleanup` kills all tasks and discards the agent id"
     if agent_name(old.hostname) != agent_name(new.hostname):
-        text = f"was {old.hostname!r} when this agent registered{way_out}"
+        text = f"was {old.hostname!r} when this agent registered{hint}"
         raise InvalidValue("hostname", new.hostname, text)
     if not saved:
         return
@@ -454,10 +460,10 @@ def require_compatible(
         used = used + with_volumes_as(offered, container.resources)
     short = offered.shortfalls(used)
     if short:
-        name, needed, there = short[0]
-        text = f"running tasks hold {needed} of {name}, and {there} would be offered{way_out}"
+        name, needed, available = short[0]
+        text = f"running tasks hold {needed} of {name}, and {available} would be offered{hint}"
         raise InvalidValue("resources", str(offered), text)
     for attribute in old.attributes:
         if attribute not in new.attributes:
-            text = f"has changed since running tasks were placed here{way_out}"
+            text = f"has changed since running tasks were placed here{hint}"
             raise InvalidValue("attributes", attribute.name, text)

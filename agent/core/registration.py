@@ -40,7 +40,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         draining=s.drain is not None,
         reserved=s.reserved.to_proto(),
         operations=s.operations,
-        not_done=s.operations.not_done(),
+        not_done=s.operations.dropped(),
     )
     return agent_pb2.Call(type=agent_pb2.Call.REGISTER, register=register)
 
@@ -52,8 +52,8 @@ def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
     elif event.type == agent_pb2.Event.RECONCILE:
         reconcile(s, event.reconcile, now)
     elif event.type == agent_pb2.Event.REPEAT_UPDATES:
-        s.updates.repeat_framework(event.repeat_updates.framework_id.value, now)
-        s.operations.repeat_framework(event.repeat_updates.framework_id.value, now)
+        s.updates.resend_framework(event.repeat_updates.framework_id.value, now)
+        s.operations.resend_framework(event.repeat_updates.framework_id.value, now)
     else:
         return False
     return True
@@ -64,25 +64,25 @@ def registered(s: AgentState, event: agent_pb2.Event.Registered, now: Now) -> No
     if s.agent_id and s.agent_id != agent_id:
         # Sandboxes and tasks are stored under the id, so it must never change.
         text = f"the master registered agent {s.agent_id} as {agent_id or 'an empty id'}"
-        s.effects.append(Stop(text, wanted=False))
+        s.effects.append(Stop(text, requested=False))
         return
     s.info.id.value = agent_id
-    s.note_self()
+    s.checkpoint_agent()
     s.registered = True
     # The master now has the agent's actual resources.
-    s.doubtful.clear()
+    s.blocked_volumes.clear()
     s.master = event.master_info
     s.updates.resume(now)
     s.operations.resume(now)
 
 
-def orders_of(s: AgentState, epoch: int) -> None:
+def observe_epoch(s: AgentState, epoch: int) -> None:
     """Checkpoint a newer leader epoch, so that stale leaders are rejected after a restart too."""
     if epoch <= s.epoch:
         return
     s.epoch = epoch
     if s.agent_id:
-        s.note_self()
+        s.checkpoint_agent()
 
 
 def disconnected(s: AgentState) -> None:
@@ -98,4 +98,6 @@ def reconcile(s: AgentState, event: agent_pb2.Event.Reconcile, now: Now) -> None
         if key in s.tasks or key in s.updates:
             continue
         reason = pb.TaskStatus.REASON_RECONCILIATION
-        s.answer(key, expected.partition_aware, now, reason, "Task unknown to the agent")
+        s.report_absent_task(
+            key, expected.partition_aware, now, reason, "Task unknown to the agent"
+        )

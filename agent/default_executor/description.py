@@ -16,7 +16,7 @@ from mesos_py.v1 import types_pb2 as pb
 MARKER: Final = b"MESOS_TASK_ID="
 
 # Executor variables that tasks do not inherit.
-_OF_EXECUTORS: Final = frozenset(
+_EXECUTOR_ONLY: Final = frozenset(
     {
         *("MESOS_PY_EXECUTOR_ENDPOINT", "MESOS_AGENT_ENDPOINT", "MESOS_SLAVE_PID"),
         *("LIBPROCESS_PORT", "MESOS_CHECKPOINT", "MESOS_RECOVERY_TIMEOUT"),
@@ -52,15 +52,15 @@ def environment_of(
     agent_ip: str,
 ) -> dict[str, str]:
     """Build a task's environment from the executor's (`inherited`). Raises InvalidValue."""
-    dropped = _OF_EXECUTORS | environment.of_ports(executor.resources).keys()
-    kept = {name: value for name, value in inherited.items() if name not in dropped}
+    dropped = _EXECUTOR_ONLY | environment.port_variables(executor.resources).keys()
+    base = {name: value for name, value in inherited.items() if name not in dropped}
     directory = "/".join((inherited["MESOS_SANDBOX"], *sandbox_of(task)))
     own = {
-        **environment.of_ports(task.resources),
+        **environment.port_variables(task.resources),
         "MESOS_TASK_ID": task.task_id.value,
         "MESOS_DIRECTORY": directory,
         "MESOS_SANDBOX": directory,
     }
     if agent_ip and not executor.container.network_infos:
         own["MESOS_CONTAINER_IP"] = agent_ip
-    return {**kept, **own, **environment.of_command(task.command)}
+    return {**base, **own, **environment.command_variables(task.command)}

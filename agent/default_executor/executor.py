@@ -12,8 +12,8 @@ from typing import Final
 
 from agent.core.state.records import Exit, Reason, State
 from agent.default_executor import description
-from agent.default_executor.fetching import Fetching
-from agent.default_executor.groups import GRACE_S, Cancel, Groups
+from agent.default_executor.fetching import TaskFetcher
+from agent.default_executor.groups import GRACE_S, Groups, TimerHandle
 from agent.default_executor.processes import TaskProcesses
 from agent.default_executor.program import NO_SWITCH_USER, limits_of
 from agent.fetcher.fetcher import Limits
@@ -35,15 +35,15 @@ class DefaultExecutor:
     """Runs task groups until the agent shuts it down or is permanently lost."""
 
     def __init__(
-        self, given: Mapping[str, str], limits: Limits, work_dir: str, *, switch_user: bool = True
+        self, environ: Mapping[str, str], limits: Limits, work_dir: str, *, switch_user: bool = True
     ) -> None:
         """Create the executor from its environment and the agent's `work_dir`.
 
         Raises InvalidValue if the environment is incomplete.
         """
-        self._given = given
+        self._environ = environ
         self._switch_user = switch_user
-        self._environment = ExecutorEnvironment.read(given)
+        self._environment = ExecutorEnvironment.read(environ)
         self._limits = limits
         self._volumes = VolumeLinks(work_dir)
         self._client = ExecutorClient(self._environment)
@@ -60,7 +60,7 @@ class DefaultExecutor:
         self._processes = TaskProcesses(
             self._environment.sandbox,
             self._volumes,
-            Fetching(self._environment.sandbox, self._limits),
+            TaskFetcher(self._environment.sandbox, self._limits),
             self._groups.started,
             self._groups.failed,
             self._ended,
@@ -71,7 +71,7 @@ class DefaultExecutor:
             try:
                 await asyncio.wait({reading})
             finally:
-                await self._end_all()
+                await self._kill_all()
             if not reading.cancelled():
                 reading.result()
 
@@ -93,7 +93,7 @@ class DefaultExecutor:
                 log.error("received a task without a group", task=event.launch.task.task_id.value)
                 return
 
-    async def _end_all(self) -> None:
+    async def _kill_all(self) -> None:
         self._groups.shut_down(min(GRACE_S, _SHARE_OF_GRACE * self._environment.shutdown_grace_s))
         while len(self._groups):
             self._changed.clear()
@@ -103,12 +103,12 @@ class DefaultExecutor:
 
     def start(self, task: pb.TaskInfo) -> None:
         assert self._processes is not None
-        told = self._subscribed
-        user = description.user_of(task, told.framework_info) if self._switch_user else ""
+        subscribed = self._subscribed
+        user = description.user_of(task, subscribed.framework_info) if self._switch_user else ""
 
         def environment() -> dict[str, str]:
-            info = told.executor_info
-            return description.environment_of(task, self._given, info, told.agent_info.ip)
+            info = subscribed.executor_info
+            return description.environment_of(task, self._environ, info, subscribed.agent_info.ip)
 
         self._processes.start(task, environment, user)
 
@@ -134,14 +134,14 @@ class DefaultExecutor:
         except MesosPyError as error:
             log.error("failed to send status update", task=task.task_id.value, error=error)
 
-    def after(self, seconds: float, do: Callable[[], None]) -> Cancel:
-        return asyncio.get_running_loop().call_later(seconds, do)
+    def after(self, seconds: float, callback: Callable[[], None]) -> TimerHandle:
+        return asyncio.get_running_loop().call_later(seconds, callback)
 
     def _ended(self, task_id: str, exit: Exit) -> None:
         self._groups.ended(task_id, exit)
 
 
-def _given() -> dict[str, str]:
+def _initial_environment() -> dict[str, str]:
     """Return the initial environment, without what libraries have added to `os.environ`."""
     pairs = Path("/proc/self/environ").read_bytes().split(b"\0")
     texts = (os.fsdecode(pair).partition("=") for pair in pairs if pair)
@@ -153,6 +153,8 @@ def main() -> None:
     logs.setup("warning")
     try:
         limits, switch = limits_of(sys.argv[1]), NO_SWITCH_USER not in sys.argv[3:]
-        asyncio.run(DefaultExecutor(_given(), limits, sys.argv[2], switch_user=switch).run())
+        asyncio.run(
+            DefaultExecutor(_initial_environment(), limits, sys.argv[2], switch_user=switch).run()
+        )
     except MesosPyError as error:
         sys.exit(f"default executor: {error.message}")

@@ -10,7 +10,7 @@ from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 
 
-class Fetching:
+class TaskFetcher:
     """Fetches URIs for the tasks of the executor whose sandbox is `directory`."""
 
     def __init__(self, directory: str, limits: Limits) -> None:

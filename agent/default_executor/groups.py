@@ -43,10 +43,10 @@ class Host(Protocol):
         exit: Exit | None = None,
     ) -> None: ...
 
-    def after(self, seconds: float, do: Callable[[], None]) -> Cancel: ...
+    def after(self, seconds: float, callback: Callable[[], None]) -> TimerHandle: ...
 
 
-class Cancel(Protocol):
+class TimerHandle(Protocol):
     """Handle of a timer that can be cancelled."""
 
     def cancel(self) -> None: ...
@@ -59,7 +59,7 @@ class _Task:
     started: bool = False
     killed: bool = False
     # SIGKILL timers, one per kill request. The earliest takes effect.
-    forces: list[Cancel] = field(default_factory=list)
+    kill_timers: list[TimerHandle] = field(default_factory=list)
 
 
 class Groups:
@@ -98,13 +98,13 @@ class Groups:
             # The kill came too late to abort the start.
             self._host.signal(task_id, signal.SIGKILL)
 
-    def failed(self, task_id: str, why: str) -> None:
+    def failed(self, task_id: str, reason: str) -> None:
         """Report the terminal state of a task that could not be started."""
         task = self._tasks[task_id]
         if task.killed:
-            self._over(task, pb.TASK_KILLED, "Killed before it was started")
+            self._finish(task, pb.TASK_KILLED, "Killed before it was started")
         else:
-            self._over(task, pb.TASK_FAILED, why, reason=_NO_LAUNCH)
+            self._finish(task, pb.TASK_FAILED, reason, reason=_NO_LAUNCH)
 
     def ended(self, task_id: str, exit: Exit) -> None:
         """Report the terminal state of a task whose processes have all exited."""
@@ -113,7 +113,7 @@ class Groups:
             state = pb.TASK_KILLED
         else:
             state = pb.TASK_FINISHED if exit.status == 0 else pb.TASK_FAILED
-        self._over(task, state, exit.text("Command"), exit=exit)
+        self._finish(task, state, exit.text("Command"), exit=exit)
 
     def kill(self, task_id: str, grace_s: float | None) -> None:
         """Kill a task, and so its group. If `grace_s` is None, use the task's kill policy.
@@ -138,11 +138,11 @@ class Groups:
             self._host.signal(task_id, signal.SIGKILL)
             return
         force = self._host.after(grace_s, lambda: self._host.signal(task_id, signal.SIGKILL))
-        task.forces.append(force)
+        task.kill_timers.append(force)
         if first:
             self._host.signal(task_id, signal.SIGTERM)
 
-    def _over(
+    def _finish(
         self,
         task: _Task,
         state: State,
@@ -152,7 +152,7 @@ class Groups:
         exit: Exit | None = None,
     ) -> None:
         del self._tasks[task.info.task_id.value]
-        for force in task.forces:
+        for force in task.kill_timers:
             force.cancel()
         self._host.report(task.info, state, message, reason=reason, exit=exit)
         if state == pb.TASK_FINISHED:

@@ -12,23 +12,23 @@ from typing import Final
 
 from agent.containers.os_level import sandbox, volume_links
 from agent.containers.os_level.processes import (
-    UNSURE_RETRY_S,
+    IDENTIFY_RETRY_S,
     Processes,
     become_subreaper,
     leads_session,
 )
 from agent.containers.os_level.spawn import Spawner, StartError, StartRequest
 from agent.containers.os_level.users import User, Users
-from agent.containers.os_level.volume_links import Place
+from agent.containers.os_level.volume_links import SandboxDir
 from agent.core.state.records import Exit
-from agent.core.state.volume_mounts import uses_in
+from agent.core.state.volume_mounts import mounts_in
 from agent.default_executor import description
-from agent.default_executor.fetching import Fetching
+from agent.default_executor.fetching import TaskFetcher
 from agent.volumes.links import VolumeLinks
 from mesos_py.errors import MesosPyError
 from mesos_py.v1 import types_pb2 as pb
 
-_PASSABLE: Final = stat.S_IXGRP | stat.S_IXOTH
+_TRAVERSABLE: Final = stat.S_IXGRP | stat.S_IXOTH
 
 
 class TaskProcesses:
@@ -38,7 +38,7 @@ class TaskProcesses:
         self,
         directory: str,
         volumes: VolumeLinks,
-        fetching: Fetching,
+        fetcher: TaskFetcher,
         started: Callable[[str], None],
         failed: Callable[[str, str], None],
         ended: Callable[[str, Exit], None],
@@ -46,7 +46,7 @@ class TaskProcesses:
         """Create the manager. `directory` is the executor's sandbox."""
         self._directory = directory
         self._volumes = volumes
-        self._fetching = fetching
+        self._fetcher = fetcher
         self._started = started
         self._failed = failed
         self._ended = ended
@@ -54,7 +54,9 @@ class TaskProcesses:
         # Keep tasks in our session, so that the warden can find them if we die.
         self._spawner = Spawner(directory, sessions=False)
         # Fetcher subprocesses are our children too.
-        self._processes = Processes(shared=True, marker=description.MARKER, others=self._may_fetch)
+        self._processes = Processes(
+            shared=True, marker=description.MARKER, others=self._may_be_fetcher
+        )
         # Fetches in progress, by task id.
         self._preparing: dict[str, asyncio.Task[None]] = {}
         become_subreaper()
@@ -69,7 +71,7 @@ class TaskProcesses:
         if not task.command.uris:
             self._launch(task, environment, user)
             return
-        fetch = self._fetching.fetch(task, user, self._users)
+        fetch = self._fetcher.fetch(task, user, self._users)
         waiting = asyncio.get_running_loop().create_task(fetch)
         self._preparing[task_id] = waiting
 
@@ -94,7 +96,7 @@ class TaskProcesses:
         task_id = task.task_id.value
         try:
             user = self._users.find(user_name)
-            self._let_pass(user)
+            self._allow_traversal(user)
             self._link_volumes(task, user)
             executable, argv = description.program_of(task)
             request = StartRequest(
@@ -118,31 +120,31 @@ class TaskProcesses:
             self._processes.add(task_id, pid)
             self._started(task_id)
 
-    def _let_pass(self, user: User) -> None:
+    def _allow_traversal(self, user: User) -> None:
         """Make the executor's sandbox traversable if the task runs as a different user."""
         found = Path(self._directory).stat()
-        if user.uid not in (0, found.st_uid) and found.st_mode & _PASSABLE != _PASSABLE:
-            Path(self._directory).chmod(stat.S_IMODE(found.st_mode) | _PASSABLE)
+        if user.uid not in (0, found.st_uid) and found.st_mode & _TRAVERSABLE != _TRAVERSABLE:
+            Path(self._directory).chmod(stat.S_IMODE(found.st_mode) | _TRAVERSABLE)
 
     def _link_volumes(self, task: pb.TaskInfo, user: User) -> None:
         """Link the task's volumes into its sandbox. Raises InvalidValue or OSError."""
-        links, volumes = description.links_of(task), uses_in(task.resources)
+        links, volumes = description.links_of(task), mounts_in(task.resources)
         if not links and not volumes:
             return
         parts = description.sandbox_of(task)
         where = "/".join((self._directory, *parts))
         with (
-            sandbox.opened(self._directory) as ours,
-            sandbox.closing(sandbox.create(ours, parts, user.uid, user.gid)) as here,
+            sandbox.open_root(self._directory) as root,
+            sandbox.closing(sandbox.create(root, parts, user.uid, user.gid)) as here,
         ):
             # As in Mesos, shared directories belong to the owner of the executor's sandbox.
-            owner = os.fstat(ours)
-            parent = Place(ours, self._directory, owner.st_uid, owner.st_gid)
-            place = Place(here, where, user.uid, user.gid)
-            self._volumes.show(volumes, place)
-            volume_links.show(links, place, parent)
+            owner = os.fstat(root)
+            parent = SandboxDir(root, self._directory, owner.st_uid, owner.st_gid)
+            directory = SandboxDir(here, where, user.uid, user.gid)
+            self._volumes.link(volumes, directory)
+            volume_links.link_all(links, directory, parent)
 
-    def _may_fetch(self, pid: int) -> bool:
+    def _may_be_fetcher(self, pid: int) -> bool:
         """Return whether `pid` may be a fetcher subprocess, which asyncio reaps."""
         return bool(self._preparing) and leads_session(pid)
 
@@ -157,5 +159,5 @@ class TaskProcesses:
         for task_id, status in self._processes.reap():
             unknown = "" if status is not None else "the process was reaped elsewhere"
             self._ended(task_id, Exit(status, unknown))
-        if self._processes.unsure:
-            asyncio.get_running_loop().call_later(UNSURE_RETRY_S, self._reap)
+        if self._processes.needs_rescan:
+            asyncio.get_running_loop().call_later(IDENTIFY_RETRY_S, self._reap)

@@ -21,7 +21,7 @@ import zlib
 from collections.abc import Callable, Sequence
 from typing import IO, BinaryIO, Final, NamedTuple, cast
 
-from agent.fetcher.tree import MAX_DEPTH, Full, Tree, Unsafe
+from agent.fetcher.tree import MAX_DEPTH, LimitExceeded, Tree, UnsafeEntry
 
 CHUNK_BYTES: Final = 256 * 1024
 MAX_ENTRIES: Final = 500_000
@@ -67,16 +67,16 @@ def format_of(name: str) -> Format | None:
 
 
 def checked_name(name: str) -> list[str]:
-    """Split a member's path into components. Raise `Unsafe` if it could escape the sandbox."""
+    """Split a member's path into components. Raise `UnsafeEntry` if it could escape the sandbox."""
     if name.startswith("/"):
-        raise Unsafe(f"the member {name[:200]!r} has an absolute name")
+        raise UnsafeEntry(f"the member {name[:200]!r} has an absolute name")
     parts = [part for part in name.split("/") if part not in ("", ".")]
     if ".." in parts:
-        raise Unsafe(f"the member {name[:200]!r} contains '..'")
+        raise UnsafeEntry(f"the member {name[:200]!r} contains '..'")
     if "\0" in name:
-        raise Unsafe(f"the member {name[:200]!r} has a null character in its name")
+        raise UnsafeEntry(f"the member {name[:200]!r} has a null character in its name")
     if len(parts) > MAX_DEPTH:
-        raise Unsafe(f"the member {name[:200]!r} is more than {MAX_DEPTH} directories deep")
+        raise UnsafeEntry(f"the member {name[:200]!r} is more than {MAX_DEPTH} directories deep")
     return parts
 
 
@@ -85,8 +85,8 @@ def unpack(
 ) -> int:
     """Extract `source`, whose sandbox path is `target`, and return the number of entries.
 
-    Raises `Unsafe` or `Full` for rejected content, BadArchive for corrupt data and OSError for
-    write failures.
+    Raises `UnsafeEntry` or `LimitExceeded` for rejected content, BadArchive for corrupt data and
+    OSError for write failures.
     """
     writer = _Writer(tree, progress)
     try:
@@ -99,7 +99,7 @@ def unpack(
             with _decompressed(source, form.compression) as plain:
                 name = target[-1].removesuffix(form.suffix)
                 writer.file([*target[:-1], name], plain, 0o644)
-    except (Unsafe, Full):
+    except (UnsafeEntry, LimitExceeded):
         raise
     except (
         tarfile.TarError,
@@ -135,13 +135,13 @@ class _Writer:
     def count(self) -> None:
         self.entries += 1
         if self.entries > MAX_ENTRIES:
-            raise Full(f"more than {MAX_ENTRIES} entries in one archive")
+            raise LimitExceeded(f"more than {MAX_ENTRIES} entries in one archive")
         self._progress(self.entries, self.bytes)
 
     def file(self, parts: Sequence[str], source: IO[bytes] | BinaryIO, mode: int) -> None:
         self.count()
         if not parts:
-            raise Unsafe("a file in the archive has no name")
+            raise UnsafeEntry("a file in the archive has no name")
         fd = self._tree.file(parts, mode)
         try:
             while data := source.read(CHUNK_BYTES):
@@ -161,14 +161,14 @@ class _Writer:
     def symlink(self, parts: Sequence[str], target: str) -> None:
         self.count()
         if not parts or len(target) > _MAX_LINK:
-            raise Unsafe(f"the member {'/'.join(parts)!r} is not a valid link")
+            raise UnsafeEntry(f"the member {'/'.join(parts)!r} is not a valid link")
         self._tree.symlink(parts, target)
 
     def hardlink(self, parts: Sequence[str], target: str) -> None:
         self.count()
         below = checked_name(target)
         if not parts or not below:
-            raise Unsafe(f"the member {'/'.join(parts)!r} is not a valid link")
+            raise UnsafeEntry(f"the member {'/'.join(parts)!r} is not a valid link")
         self._tree.hardlink(parts, below)
 
     def skip(self, count: int) -> None:
@@ -179,7 +179,7 @@ class _Writer:
         for parts, mode in self._modes.items():
             try:
                 fd = self._tree.directory(parts)
-            except Unsafe:
+            except UnsafeEntry:
                 continue  # replaced by a later member
             try:
                 os.fchmod(fd, mode)
@@ -239,7 +239,7 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
                 writer.directory(parts, member.mode)
             elif member.isfile():
                 if member.mode & _SPECIAL:
-                    raise Unsafe(f"the member {member.name!r} is a setuid or setgid program")
+                    raise UnsafeEntry(f"the member {member.name!r} is a setuid or setgid program")
                 content = archive.extractfile(member)
                 assert content is not None
                 writer.file(parts, content, member.mode & 0o777 | 0o600)
@@ -248,7 +248,9 @@ def _unpack_tar(source: BinaryIO, writer: _Writer) -> None:
             elif member.islnk():
                 writer.hardlink(parts, member.linkname)
             else:
-                raise Unsafe(f"the member {member.name!r} is a device, pipe or other special file")
+                raise UnsafeEntry(
+                    f"the member {member.name!r} is a device, pipe or other special file"
+                )
             # TarFile keeps every member, which wastes memory on large archives.
             archive.members = []  # type: ignore[attr-defined]
     # Read to EOF so that the decompressor verifies its checksum.
@@ -268,16 +270,18 @@ def _unpack_zip(source: BinaryIO, writer: _Writer) -> None:
                 writer.directory(parts, mode & 0o777 or 0o755)
             elif kind == stat.S_IFLNK:
                 if member.file_size > _MAX_LINK:
-                    raise Unsafe(f"the member {member.filename!r} is not a valid link")
+                    raise UnsafeEntry(f"the member {member.filename!r} is not a valid link")
                 with archive.open(member) as content:
                     target = content.read(_MAX_LINK + 1)
                 writer.symlink(parts, os.fsdecode(target))
             elif kind in (0, stat.S_IFREG):
                 if mode & _SPECIAL:
-                    raise Unsafe(f"the member {member.filename!r} is a setuid or setgid program")
+                    raise UnsafeEntry(
+                        f"the member {member.filename!r} is a setuid or setgid program"
+                    )
                 with archive.open(member) as content:
                     writer.file(parts, content, mode & 0o777 | 0o600 if mode else 0o644)
             else:
                 text = f"the member {member.filename!r} is a device, pipe or other special file"
-                raise Unsafe(text)
+                raise UnsafeEntry(text)
     writer.finish()

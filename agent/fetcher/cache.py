@@ -24,20 +24,20 @@ Key: TypeAlias = tuple[str, str, tuple[str, str] | None]
 _DIRECTORY_MODE: Final = 0o700
 
 
-class NoRoom(Exception):
+class NotCacheable(Exception):
     """The file cannot be cached and must be fetched directly."""
 
 
-class Growing(Protocol):
+class Reservation(Protocol):
     """Cache space reserved for a download in progress."""
 
     def grow(self, size: int) -> None:
-        """Extend the reservation to `size` bytes. Raises `NoRoom`."""
+        """Extend the reservation to `size` bytes. Raises `NotCacheable`."""
         ...
 
 
-# Downloads into the given descriptor. Raises `NoRoom` or a fetch error.
-Fill: TypeAlias = Callable[[int, Growing], Awaitable[None]]
+# Downloads into the given descriptor. Raises `NotCacheable` or a fetch error.
+Fill: TypeAlias = Callable[[int, Reservation], Awaitable[None]]
 
 
 class _Entry:
@@ -104,18 +104,18 @@ class Cache:
     async def get(self, key: Key, fill: Fill) -> Lease:
         """Lease a cached file, calling `fill` to download it on a miss.
 
-        Raises `NoRoom` or the download's error, which concurrent requests for the key share.
+        Raises `NotCacheable` or the download's error, which concurrent requests for the key share.
         """
         while True:
             entry = self._entries.get(key)
             if entry is None:
-                return await self._filled(key, fill)
+                return await self._fill(key, fill)
             if not entry.ready:
                 await entry.settled.wait()
                 if entry.error is not None:
                     raise entry.error
                 continue
-            lease = self._leased(entry, found=True)
+            lease = self._lease(entry, found=True)
             if lease is not None:
                 self.hits += 1
                 self._entries.move_to_end(key)
@@ -129,7 +129,7 @@ class Cache:
         if entry is not None and entry.ready:
             self._remove(key, entry)
 
-    async def _filled(self, key: Key, fill: Fill) -> Lease:
+    async def _fill(self, key: Key, fill: Fill) -> Lease:
         self.misses += 1
         self._names += 1
         entry = self._entries[key] = _Entry(str(self._names))
@@ -137,20 +137,20 @@ class Cache:
         try:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
             try:
-                await fill(fd, _Filling(self, entry))
+                await fill(fd, _EntryReservation(self, entry))
                 found = os.fstat(fd)
             finally:
                 os.close(fd)
             self._grow(entry, found.st_size)
             entry.stamp = (found.st_size, found.st_mtime_ns)
             entry.ready = True
-            lease = self._leased(entry, found=False)
+            lease = self._lease(entry, found=False)
             if lease is None:
-                raise NoRoom("the file in the cache has vanished")
+                raise NotCacheable("the file in the cache has vanished")
             return lease
         except BaseException as error:
             if isinstance(error, OSError):
-                error = NoRoom(f"the cache cannot be written: {error.strerror}")
+                error = NotCacheable(f"the cache cannot be written: {error.strerror}")
             if isinstance(error, Exception):
                 entry.error = error
             entry.ready = False
@@ -159,7 +159,7 @@ class Cache:
         finally:
             entry.settled.set()
 
-    def _leased(self, entry: _Entry, *, found: bool) -> Lease | None:
+    def _lease(self, entry: _Entry, *, found: bool) -> Lease | None:
         try:
             fd = os.open(self._directory / entry.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
         except OSError:
@@ -179,7 +179,7 @@ class Cache:
                 needed -= other.size
                 self._remove(key, other)
         if needed > 0:
-            raise NoRoom("the cache is full of files that are in use")
+            raise NotCacheable("the cache is full of files that are in use")
         entry.size = size
 
     def _remove(self, key: Key, entry: _Entry) -> None:
@@ -189,7 +189,7 @@ class Cache:
             (self._directory / entry.name).unlink()
 
 
-class _Filling:
+class _EntryReservation:
     def __init__(self, cache: Cache, entry: _Entry) -> None:
         self._cache = cache
         self._entry = entry

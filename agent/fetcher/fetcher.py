@@ -21,10 +21,10 @@ from typing import IO, Final
 from agent.containers.os_level import sandbox
 from agent.containers.os_level.users import User
 from agent.core.state.effects import ContainerSpec
-from agent.fetcher.cache import Cache, Growing, Key, Lease, NoRoom
+from agent.fetcher.cache import Cache, Key, Lease, NotCacheable, Reservation
 from agent.fetcher.job import Item, Job
-from agent.fetcher.uris import item_of
-from agent.fetcher.watch import Failed, Watch, size_text
+from agent.fetcher.uris import parse_item
+from agent.fetcher.watch import FetchFailed, JobMonitor, size_text
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.telemetry import logs
@@ -33,14 +33,14 @@ from mesos_py.telemetry.metrics import Metrics
 log = logs.get("agent.fetcher")
 
 # Maximum number of concurrent subprocesses.
-MAX_AT_ONCE: Final = 8
+MAX_CONCURRENT: Final = 8
 # Agent variables that the subprocess needs: proxies, certificates, locale and Hadoop.
-_PASSED_ON: Final = (
+_INHERITED_ENV: Final = (
     *("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"),
     *("SSL_CERT_FILE", "SSL_CERT_DIR", "LANG", "LC_ALL", "TZ"),
     *("JAVA_HOME", "HADOOP_HOME", "HADOOP_CONF_DIR", "CLASSPATH", "ARROW_LIBHDFS_DIR"),
 )
-_MAX_WORD_BYTES: Final = 64 * 1024
+_MAX_MESSAGE_BYTES: Final = 64 * 1024
 
 
 @dataclass(frozen=True)
@@ -62,8 +62,10 @@ class Fetcher:
         self._limits = limits
         self.cache = Cache(Path(work_dir, "fetcher", "cache"), limits.cache_bytes)
         self._running: dict[str, asyncio.Task[None]] = {}
-        self._free = asyncio.Semaphore(MAX_AT_ONCE)
-        self._ends = metrics.counter("fetches_total", "Fetches for tasks, by outcome", ("outcome",))
+        self._slots = asyncio.Semaphore(MAX_CONCURRENT)
+        self._outcomes = metrics.counter(
+            "fetches_total", "Fetches for tasks, by outcome", ("outcome",)
+        )
         metrics.watch(
             "fetcher_cache_bytes", "Bytes in the fetcher's cache", lambda: self.cache.used_bytes
         )
@@ -120,8 +122,8 @@ class Fetcher:
         outcome = "failed"
         try:
             user = await asyncio.to_thread(find_user, spec.user)
-            with self._place(spec, user) as place:
-                await self._in_time(spec, user, place)
+            with self._open_destination(spec, user) as destination:
+                await self._fetch_with_timeout(spec, user, destination)
             outcome = "fetched"
         except asyncio.CancelledError:
             outcome = "stopped"
@@ -131,60 +133,62 @@ class Fetcher:
             text = f"cannot fetch into the sandbox: {where}: {error.strerror}"
             raise Refused(text) from error
         finally:
-            self._ends.labels(outcome).inc()
+            self._outcomes.labels(outcome).inc()
 
     @contextlib.contextmanager
-    def _place(self, spec: ContainerSpec, user: User) -> Iterator[_Place]:
+    def _open_destination(self, spec: ContainerSpec, user: User) -> Iterator[_Destination]:
         with contextlib.ExitStack() as stack:
-            root = stack.enter_context(sandbox.opened(self._work_dir))
+            root = stack.enter_context(sandbox.open_root(self._work_dir))
             made = sandbox.create(root, spec.sandbox, user.uid, user.gid)
             directory = stack.enter_context(sandbox.closing(made))
             opened = sandbox.open_output(directory, sandbox.STDERR, user.uid, user.gid)
             stderr = stack.enter_context(sandbox.closing(opened))
-            yield _Place(directory, stderr, spec)
+            yield _Destination(directory, stderr, spec)
 
-    async def _in_time(self, spec: ContainerSpec, user: User, place: _Place) -> None:
+    async def _fetch_with_timeout(
+        self, spec: ContainerSpec, user: User, destination: _Destination
+    ) -> None:
         current: list[str] = []
         try:
             async with asyncio.timeout(self._limits.timeout_s):
-                await self._all(spec, user, place, current)
+                await self._fetch_all(spec, user, destination, current)
         except TimeoutError:
             limit = duration_text(self._limits.timeout_s)
-            raise self._refusal(place, current[-1], f"timed out after {limit}") from None
-        except Failed as failure:
-            raise self._refusal(place, failure.item["shown"], failure.why) from None
+            raise self._refusal(destination, current[-1], f"timed out after {limit}") from None
+        except FetchFailed as failure:
+            raise self._refusal(destination, failure.item["shown"], failure.reason) from None
         except InvalidValue as error:
-            raise self._refusal(place, str(error.value), error.reason) from None
+            raise self._refusal(destination, str(error.value), error.reason) from None
 
-    def _refusal(self, place: _Place, uri: str, why: str) -> Refused:
-        text = f"cannot fetch {uri}: {why}"
-        place.say(text)
-        log.warning("fetch failed", container=place.container_id, uri=uri, why=why)
+    def _refusal(self, destination: _Destination, uri: str, reason: str) -> Refused:
+        text = f"cannot fetch {uri}: {reason}"
+        destination.report(text)
+        log.warning("fetch failed", container=destination.container_id, uri=uri, why=reason)
         # Log readers should see empty output rather than a missing file.
         with contextlib.suppress(OSError):
-            place.make_stdout()
-        return Refused(text, uri=uri, why=why)
+            destination.make_stdout()
+        return Refused(text, uri=uri, why=reason)
 
-    async def _all(
-        self, spec: ContainerSpec, user: User, place: _Place, current: list[str]
+    async def _fetch_all(
+        self, spec: ContainerSpec, user: User, destination: _Destination, current: list[str]
     ) -> None:
         leases: list[tuple[Key, Lease]] = []
         home = self._limits.frameworks_home
         current.append("its URIs")
-        items = [item_of(uri, home) for uri in spec.command.uris]
+        items = [parse_item(uri, home) for uri in spec.command.uris]
         try:
             for item, uri in zip(items, spec.command.uris, strict=True):
                 current.append(item["shown"])
                 if uri.cache and self.cache.capacity_bytes:
-                    lease = await self._lease(item, user, place)
+                    lease = await self._lease(item, user, destination)
                     if lease is not None:
                         item["source"] = lease.fd
                         leases.append((_key(user, item), lease))
             job = _job(items, user, self._limits.max_bytes)
-            job["sandbox"] = place.directory
+            job["sandbox"] = destination.directory
             try:
-                await self._work(job, user, place, None, current)
-            except Failed as failure:
+                await self._run_job(job, user, destination, None, current)
+            except FetchFailed as failure:
                 if failure.item["source"] is not None and failure.kind in ("checksum", "refused"):
                     self.cache.discard(_key(user, failure.item))
                 raise
@@ -192,55 +196,57 @@ class Fetcher:
             for _, lease in leases:
                 lease.release()
 
-    async def _lease(self, item: Item, user: User, place: _Place) -> Lease | None:
+    async def _lease(self, item: Item, user: User, destination: _Destination) -> Lease | None:
         """Lease the item from the cache, or return None if it must be fetched directly."""
 
-        async def fill(fd: int, growing: Growing) -> None:
-            most = min(self._limits.max_bytes, self.cache.capacity_bytes)
-            job = _job([item], user, most)
+        async def fill(fd: int, reservation: Reservation) -> None:
+            limit = min(self._limits.max_bytes, self.cache.capacity_bytes)
+            job = _job([item], user, limit)
             job["sink"] = fd
             try:
-                await self._work(job, user, place, growing, [])
-            except Failed as failure:
+                await self._run_job(job, user, destination, reservation, [])
+            except FetchFailed as failure:
                 # A direct fetch would fail in the same way.
                 if failure.kind in ("source", "checksum"):
                     raise
-                raise NoRoom(failure.why) from None
+                raise NotCacheable(failure.reason) from None
 
         try:
             lease = await self.cache.get(_key(user, item), fill)
-        except NoRoom as error:
-            place.say(f"{item['shown']} is fetched without the cache: {error}")
-            log.info("fetch without cache", container=place.container_id, why=str(error))
+        except NotCacheable as error:
+            destination.report(f"{item['shown']} is fetched without the cache: {error}")
+            log.info("fetch without cache", container=destination.container_id, why=str(error))
             return None
         if lease.found:
-            place.say(f"{item['shown']} is in the cache ({size_text(lease.size)})")
+            destination.report(f"{item['shown']} is in the cache ({size_text(lease.size)})")
         return lease
 
-    async def _work(
+    async def _run_job(
         self,
         job: Job,
         user: User,
-        place: _Place,
-        growing: Growing | None,
+        destination: _Destination,
+        reservation: Reservation | None,
         current: list[str],
     ) -> None:
-        """Run a job in a subprocess. Raises `Failed` or `NoRoom`."""
-        async with self._free:
+        """Run a job in a subprocess. Raises `FetchFailed` or `NotCacheable`."""
+        async with self._slots:
             with tempfile.TemporaryFile() as errors:
-                process = await _started(job, user, errors)
+                process = await _spawn(job, user, errors)
                 try:
                     now_s = asyncio.get_running_loop().time()
-                    watch = Watch(job, place, growing, current, now_s)
-                    await self._heard(process, job, watch)
+                    watch = JobMonitor(job, destination, reservation, current, now_s)
+                    await self._read_messages(process, job, watch)
                 finally:
                     if process.returncode is None:
                         with contextlib.suppress(ProcessLookupError):
                             process.kill()
-                    await _gone(process)
-                watch.settle(_tail(errors), process.returncode)
+                    await _reap(process)
+                watch.check_result(_tail(errors), process.returncode)
 
-    async def _heard(self, process: asyncio.subprocess.Process, job: Job, watch: Watch) -> None:
+    async def _read_messages(
+        self, process: asyncio.subprocess.Process, job: Job, watch: JobMonitor
+    ) -> None:
         loop = asyncio.get_running_loop()
         stall_s = self._limits.stall_timeout_s
         assert process.stdin is not None
@@ -249,18 +255,18 @@ class Fetcher:
             async with asyncio.timeout(stall_s) as stalled:
                 process.stdin.write(json.dumps(job).encode() + b"\n")
                 while line := await process.stdout.readline():
-                    if watch.hear(json.loads(line), loop.time()):
+                    if watch.on_message(json.loads(line), loop.time()):
                         stalled.reschedule(loop.time() + stall_s)
         except TimeoutError:
             if not stalled.expired():
                 raise
             text = f"stalled: no data for {duration_text(stall_s)}"
-            raise Failed(watch.item, "source", text) from None
+            raise FetchFailed(watch.item, "source", text) from None
         except (ConnectionError, ValueError):
             return  # the caller reports the missing final message
 
 
-class _Place:
+class _Destination:
     """The sandbox being fetched into, with its stderr for progress messages."""
 
     def __init__(self, directory: int, stderr: int, spec: ContainerSpec) -> None:
@@ -268,7 +274,7 @@ class _Place:
         self.container_id = spec.container_id
         self._stderr = stderr
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         with contextlib.suppress(OSError):  # a full disk must not mask the original error
             os.write(self._stderr, f"fetcher: {text}\n".encode("utf-8", "replace"))
 
@@ -285,10 +291,10 @@ def _job(items: Sequence[Item], user: User, max_bytes: int) -> Job:
     return Job(items=list(items), user=user.switch, sandbox=None, sink=None, max_bytes=max_bytes)
 
 
-async def _started(job: Job, user: User, errors: IO[bytes]) -> asyncio.subprocess.Process:
+async def _spawn(job: Job, user: User, errors: IO[bytes]) -> asyncio.subprocess.Process:
     opened = [job["sandbox"], job["sink"], *(item["source"] for item in job["items"])]
     root = str(Path(__file__).parents[2])
-    environment = {name: os.environ[name] for name in _PASSED_ON if name in os.environ}
+    environment = {name: os.environ[name] for name in _INHERITED_ENV if name in os.environ}
     environment |= {
         "PATH": os.environ.get("PATH", os.defpath),
         "PYTHONPATH": os.pathsep.join(filter(None, [root, os.environ.get("PYTHONPATH", "")])),
@@ -305,11 +311,11 @@ async def _started(job: Job, user: User, errors: IO[bytes]) -> asyncio.subproces
         stderr=errors,
         pass_fds=sorted({fd for fd in opened if fd is not None}),
         start_new_session=True,
-        limit=_MAX_WORD_BYTES,
+        limit=_MAX_MESSAGE_BYTES,
     )
 
 
-async def _gone(process: asyncio.subprocess.Process) -> None:
+async def _reap(process: asyncio.subprocess.Process) -> None:
     """Reap a subprocess that is exiting, deferring any cancellation until that is done."""
     waiting = asyncio.ensure_future(process.wait())
     cancelled: asyncio.CancelledError | None = None

@@ -21,11 +21,11 @@ from typing import BinaryIO, Final
 
 from agent.fetcher import archives, sources
 from agent.fetcher.archives import CHUNK_BYTES, BadArchive, write_all
-from agent.fetcher.job import Item, Job, Word
-from agent.fetcher.tree import Full, Tree, Unsafe
+from agent.fetcher.job import Item, Job, Message
+from agent.fetcher.tree import LimitExceeded, Tree, UnsafeEntry
 
 # Minimum interval between progress messages.
-_TELL_EVERY_S: Final = 0.5
+_PROGRESS_INTERVAL_S: Final = 0.5
 # Extra address space allowed during extraction, mainly for decompression dictionaries.
 _UNPACK_MEMORY_BYTES: Final = 1 << 30
 _DISK: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, errno.EIO})
@@ -34,28 +34,28 @@ _DISK: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, 
 class _Failure(Exception):
     """A job failure, with its category and message."""
 
-    def __init__(self, kind: str, why: str) -> None:
-        super().__init__(kind, why)
+    def __init__(self, kind: str, reason: str) -> None:
+        super().__init__(kind, reason)
         self.kind = kind
-        self.why = why
+        self.reason = reason
 
 
-class _Telling:
+class _Reporter:
     """Writes messages to the agent, rate-limiting progress updates."""
 
     def __init__(self) -> None:
-        self._told_s = 0.0
+        self._reported_s = 0.0
         self.item = 0
 
-    def say(self, word: Word) -> None:
-        line = json.dumps({"item": self.item, **word})
+    def report(self, message: Message) -> None:
+        line = json.dumps({"item": self.item, **message})
         os.write(1, line.encode() + b"\n")
 
-    def progress(self, word: Word) -> None:
+    def progress(self, message: Message) -> None:
         now_s = time.monotonic()
-        if now_s - self._told_s >= _TELL_EVERY_S:
-            self._told_s = now_s
-            self.say(word)
+        if now_s - self._reported_s >= _PROGRESS_INTERVAL_S:
+            self._reported_s = now_s
+            self.report(message)
 
 
 def main() -> None:
@@ -67,28 +67,28 @@ def main() -> None:
     if not line:
         return
     job: Job = json.loads(line)
-    threading.Thread(target=_end_with_agent, daemon=True).start()
-    telling = _Telling()
+    threading.Thread(target=_exit_with_agent, daemon=True).start()
+    reporter = _Reporter()
     code = 1
     try:
-        run(job, telling)
-        telling.say({"what": "done"})
+        run(job, reporter)
+        reporter.report({"what": "done"})
         code = 0
     except _Failure as failure:
-        telling.say({"what": "failed", "kind": failure.kind, "why": failure.why})
+        reporter.report({"what": "failed", "kind": failure.kind, "why": failure.reason})
     except MemoryError:
-        telling.say({"what": "failed", "kind": "refused", "why": "needs too much memory"})
+        reporter.report({"what": "failed", "kind": "refused", "why": "needs too much memory"})
     except BrokenPipeError:
         pass
     except Exception as error:
         # Report unexpected errors too, so that the task's status names them.
         text = f"{type(error).__name__}: {error}"[:300]
-        telling.say({"what": "failed", "kind": "other", "why": text})
+        reporter.report({"what": "failed", "kind": "other", "why": text})
     # Skip interpreter cleanup, because library threads may be blocked on the network.
     os._exit(code)
 
 
-def run(job: Job, telling: _Telling) -> None:
+def run(job: Job, reporter: _Reporter) -> None:
     """Switch to the task's user and fetch each item. Raises _Failure."""
     fetched = [item["uri"] for item in job["items"] if item["source"] is None]
     try:
@@ -98,28 +98,28 @@ def run(job: Job, telling: _Telling) -> None:
     if any(item["extract"] for item in job["items"]):
         with contextlib.suppress(ImportError):
             import zstandard  # noqa: F401
-    _become(job["user"])
+    _switch_user(job["user"])
     sandbox, sink = job["sandbox"], job["sink"]
     tree = Tree(sandbox, job["max_bytes"]) if sandbox is not None else None
     for number, item in enumerate(job["items"]):
-        telling.item = number
-        telling.say({"what": "start"})
+        reporter.item = number
+        reporter.report({"what": "start"})
         if tree is not None:
-            _fetch(item, tree, telling)
+            _fetch(item, tree, reporter)
         else:
             assert sink is not None
             limit = Tree(-1, job["max_bytes"])
-            got = _copy(item, sink, limit, telling)
-            telling.say({"what": "got", "bytes": got})
+            copied = _copy(item, sink, limit, reporter)
+            reporter.report({"what": "got", "bytes": copied})
 
 
-def _end_with_agent() -> None:
+def _exit_with_agent() -> None:
     while sys.stdin.buffer.read(4096):
         pass
     os._exit(1)
 
 
-def _become(user: tuple[int, int, list[int]] | None) -> None:
+def _switch_user(user: tuple[int, int, list[int]] | None) -> None:
     if user is None:
         return
     uid, gid, groups = user
@@ -131,19 +131,19 @@ def _become(user: tuple[int, int, list[int]] | None) -> None:
         raise _Failure("other", f"cannot switch to uid {uid}: {error.strerror}") from None
 
 
-def _fetch(item: Item, tree: Tree, telling: _Telling) -> None:
+def _fetch(item: Item, tree: Tree, reporter: _Reporter) -> None:
     """Fetch one item into the sandbox and extract it if requested."""
     form = archives.format_of(item["target"][-1]) if item["extract"] else None
     if form is not None and item["source"] is not None:
         # As in Mesos, a cached archive is extracted but not copied.
-        _verify(item, item["source"], telling)
-        _unpack(sources.as_binary(item["source"]), form, item, tree, telling)
+        _verify(item, item["source"], reporter)
+        _unpack(sources.as_binary(item["source"]), form, item, tree, reporter)
         return
     mode = 0o755 if item["executable"] else 0o644
     try:
         fd = tree.file(item["target"], mode)
         try:
-            got = _copy(item, fd, tree, telling)
+            copied = _copy(item, fd, tree, reporter)
         except BaseException:
             # Do not leave a partial file that looks complete.
             with contextlib.suppress(OSError):
@@ -151,67 +151,67 @@ def _fetch(item: Item, tree: Tree, telling: _Telling) -> None:
             raise
         finally:
             os.close(fd)
-        telling.say({"what": "got", "bytes": got})
+        reporter.report({"what": "got", "bytes": copied})
         if form is not None:
-            _unpack(sources.as_binary(tree.read(item["target"])), form, item, tree, telling)
-    except Unsafe as error:
+            _unpack(sources.as_binary(tree.read(item["target"])), form, item, tree, reporter)
+    except UnsafeEntry as error:
         raise _Failure("refused", str(error)) from None
     except OSError as error:
-        raise _disk(error) from None
+        raise _write_failure(error) from None
 
 
-def _copy(item: Item, fd: int, limit: Tree, telling: _Telling) -> int:
+def _copy(item: Item, fd: int, limit: Tree, reporter: _Reporter) -> int:
     """Copy an item to `fd`, verify it and return its size. Raises _Failure."""
-    stream, total = _opened(item)
+    stream, total = _open_item(item)
     digest = hashlib.new(item["checksum"][0]) if item["checksum"] else None
-    got = 0
+    copied = 0
     try:
         if total is not None and item["source"] is None:
-            telling.say({"what": "bytes", "bytes": 0, "total": total})
+            reporter.report({"what": "bytes", "bytes": 0, "total": total})
         while data := _read(item, stream):
             limit.charge(len(data))
             try:
                 write_all(fd, data)
             except OSError as error:
-                raise _disk(error) from None
+                raise _write_failure(error) from None
             if digest is not None:
                 digest.update(data)
-            got += len(data)
-            progress: Word = {"what": "bytes", "bytes": got}
+            copied += len(data)
+            progress: Message = {"what": "bytes", "bytes": copied}
             if total is not None:
                 progress["total"] = total
-            telling.progress(progress)
-    except Full as error:
+            reporter.progress(progress)
+    except LimitExceeded as error:
         raise _Failure("refused", f"is {error}") from None
     finally:
         with contextlib.suppress(Exception):
             stream.close()
-    if total is not None and got != total:
-        raise _Failure("source", f"ended after {got} of {total} bytes")
+    if total is not None and copied != total:
+        raise _Failure("source", f"ended after {copied} of {total} bytes")
     if digest is not None and item["checksum"] is not None:
         _compare(item["checksum"], digest.hexdigest())
-    return got
+    return copied
 
 
-def _opened(item: Item) -> sources.Opened:
+def _open_item(item: Item) -> sources.OpenSource:
     if item["source"] is not None:
         size = os.fstat(item["source"]).st_size
-        return sources.Opened(sources.as_binary(item["source"]), size)
+        return sources.OpenSource(sources.as_binary(item["source"]), size)
     try:
         return sources.open_uri(item["uri"])
     except Exception as error:
-        raise _Failure("source", _without(item, sources.why(error))) from None
+        raise _Failure("source", _redact(item, sources.error_text(error))) from None
 
 
 def _read(item: Item, stream: sources.Stream) -> bytes:
     try:
         return stream.read(CHUNK_BYTES)
     except Exception as error:
-        text = _without(item, sources.why(error))
+        text = _redact(item, sources.error_text(error))
         raise _Failure("source", f"transfer failed: {text}") from None
 
 
-def _verify(item: Item, fd: int, telling: _Telling) -> None:
+def _verify(item: Item, fd: int, reporter: _Reporter) -> None:
     if item["checksum"] is None:
         return
     digest = hashlib.new(item["checksum"][0])
@@ -219,42 +219,42 @@ def _verify(item: Item, fd: int, telling: _Telling) -> None:
     while data := os.pread(fd, CHUNK_BYTES, at):
         digest.update(data)
         at += len(data)
-        telling.progress({"what": "bytes", "bytes": at})
+        reporter.progress({"what": "bytes", "bytes": at})
     _compare(item["checksum"], digest.hexdigest())
 
 
-def _compare(wanted: tuple[str, str], found: str) -> None:
-    kind, digits = wanted
+def _compare(expected: tuple[str, str], found: str) -> None:
+    kind, digits = expected
     if found != digits:
         raise _Failure("checksum", f"wrong checksum: {kind} is {found}, not {digits}")
 
 
 def _unpack(
-    source: BinaryIO, form: archives.Format, item: Item, tree: Tree, telling: _Telling
+    source: BinaryIO, form: archives.Format, item: Item, tree: Tree, reporter: _Reporter
 ) -> None:
     moved = 0
 
     def progress(entries: int, written: int) -> None:
         nonlocal moved
         moved = written
-        telling.progress({"what": "bytes", "bytes": written})
+        reporter.progress({"what": "bytes", "bytes": written})
 
-    with source, _less_memory():
+    with source, _limit_memory():
         try:
             entries = archives.unpack(source, form, item["target"], tree, progress)
-        except Unsafe as error:
+        except UnsafeEntry as error:
             raise _Failure("refused", f"not unpacked: {error}") from None
-        except Full as error:
+        except LimitExceeded as error:
             raise _Failure("refused", f"not unpacked: {error}") from None
         except BadArchive as error:
             raise _Failure("refused", str(error)) from None
         except OSError as error:
-            raise _disk(error) from None
-    telling.say({"what": "unpacked", "entries": entries, "bytes": moved})
+            raise _write_failure(error) from None
+    reporter.report({"what": "unpacked", "entries": entries, "bytes": moved})
 
 
 @contextlib.contextmanager
-def _less_memory() -> Iterator[None]:
+def _limit_memory() -> Iterator[None]:
     """Limit the address space during extraction, since an archive can demand huge buffers."""
     pages = int(Path("/proc/self/statm").read_text().split()[0])
     before = resource.getrlimit(resource.RLIMIT_AS)
@@ -268,7 +268,7 @@ def _less_memory() -> Iterator[None]:
         resource.setrlimit(resource.RLIMIT_AS, before)
 
 
-def _disk(error: OSError) -> _Failure:
+def _write_failure(error: OSError) -> _Failure:
     text = os.strerror(error.errno) if error.errno else str(error)
     if error.errno == errno.ENOSPC:
         text = "the disk of the agent is full (no space left on device)"
@@ -276,6 +276,6 @@ def _disk(error: OSError) -> _Failure:
     return _Failure(kind, f"cannot be written: {text}")
 
 
-def _without(item: Item, text: str) -> str:
+def _redact(item: Item, text: str) -> str:
     """Redact the URI in a library's error message, because it may contain credentials."""
     return text.replace(item["uri"], item["shown"])

@@ -42,7 +42,7 @@ class Job(TypedDict):
     max_bytes: int
 
 
-class Word(TypedDict, total=False):
+class Message(TypedDict, total=False):
     """A message from the subprocess. The `what` key selects the type:
 
     - "start": work on `item` has begun.

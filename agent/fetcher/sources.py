@@ -40,7 +40,7 @@ class Stream(Protocol):
     def close(self) -> object: ...
 
 
-class Opened(NamedTuple):
+class OpenSource(NamedTuple):
     stream: Stream
     # Size in bytes, if known.
     total: int | None
@@ -66,7 +66,7 @@ def prepare(uris: Iterable[str]) -> None:
             ) from None
 
 
-def open_uri(uri: str) -> Opened:
+def open_uri(uri: str) -> OpenSource:
     """Open a URI for reading. Raises SourceError or a backend-specific exception."""
     scheme = _scheme(uri)
     if scheme == "file":
@@ -82,10 +82,10 @@ def open_uri(uri: str) -> Opened:
     size = details.get("size")
     # Reads are sequential, so no block cache is needed.
     file = system.open(path, "rb", cache_type="readahead")
-    return Opened(cast(Stream, file), size if isinstance(size, int) else None)
+    return OpenSource(cast(Stream, file), size if isinstance(size, int) else None)
 
 
-def why(error: Exception) -> str:
+def error_text(error: Exception) -> str:
     """Return a short description of an exception from any storage backend."""
     if isinstance(error, SourceError):
         return str(error)
@@ -108,7 +108,7 @@ def _scheme(uri: str) -> str:
     return uri.partition(":")[0].lower()
 
 
-def _open_local(path: str) -> Opened:
+def _open_local(path: str) -> OpenSource:
     # fsspec would block forever when opening a FIFO.
     fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
@@ -117,13 +117,13 @@ def _open_local(path: str) -> Opened:
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR))
         if not stat.S_ISREG(found.st_mode):
             raise SourceError("is not a regular file")
-        return Opened(os.fdopen(fd, "rb", buffering=0), found.st_size)
+        return OpenSource(os.fdopen(fd, "rb", buffering=0), found.st_size)
     except BaseException:
         os.close(fd)
         raise
 
 
-def _open_http(uri: str) -> Opened:
+def _open_http(uri: str) -> OpenSource:
     import aiohttp
     import fsspec
 
@@ -147,7 +147,7 @@ def _open_http(uri: str) -> Opened:
         # As in Mesos, only 200 counts as success.
         raise SourceError(f"the server returned {answer.status} {answer.reason}".rstrip())
     length = answer.headers.get("Content-Length", "")
-    return Opened(_Http(file), int(length) if length.isdigit() else None)
+    return OpenSource(_Http(file), int(length) if length.isdigit() else None)
 
 
 class _Http:

@@ -20,22 +20,22 @@ _CHECKSUM: Final = re.compile(r"#([a-z0-9]+)=([0-9A-Fa-f]*)$")
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):")
 
 
-def item_of(uri: pb.CommandInfo.URI, frameworks_home: str | None = None) -> Item:
+def parse_item(uri: pb.CommandInfo.URI, frameworks_home: str | None = None) -> Item:
     """Convert a URI to a fetch item, following the Mesos rules.
 
     As an extension, a "#sha256=..." or "#sha512=..." fragment gives the expected checksum. Raises
     InvalidValue, with credentials redacted.
     """
     where, checksum = _split_checksum(uri.value)
-    where = _located(where, frameworks_home)
+    where = _normalize(where, frameworks_home)
     if uri.HasField("output_file"):
-        target = _names("uris.output_file", uri.output_file)
+        target = _split_target("uris.output_file", uri.output_file)
     else:
         # As in Mesos, the name is everything after the last slash, including any query.
-        target = _names("uris.value", where.rpartition("/")[2] or "/", shown(where))
+        target = _split_target("uris.value", where.rpartition("/")[2] or "/", redact(where))
     return Item(
         uri=where,
-        shown=shown(where),
+        shown=redact(where),
         target=target,
         executable=uri.executable,
         # As in Mesos, executables are never extracted.
@@ -45,7 +45,7 @@ def item_of(uri: pb.CommandInfo.URI, frameworks_home: str | None = None) -> Item
     )
 
 
-def shown(uri: str) -> str:
+def redact(uri: str) -> str:
     """Remove the credentials, query and fragment from a URI, since they may hold secrets."""
     try:
         parts = urlsplit(uri)
@@ -64,12 +64,12 @@ def path_of(uri: str) -> str:
 def _split_checksum(value: str) -> tuple[str, tuple[str, str] | None]:
     if not value or len(value) > _MAX_URI:
         raise InvalidValue(
-            "uris.value", shown(value[:200]), f"must have from 1 to {_MAX_URI} characters"
+            "uris.value", redact(value[:200]), f"must have from 1 to {_MAX_URI} characters"
         )
     if _FORBIDDEN.search(value):
         # Mesos refuses quotes, backslashes and null characters.
-        why = "must not have spaces, control characters, quotes or backslashes"
-        raise InvalidValue("uris.value", shown(value), why)
+        reason = "must not have spaces, control characters, quotes or backslashes"
+        raise InvalidValue("uris.value", redact(value), reason)
     found = _CHECKSUM.search(value)
     if found is None:
         return value, None
@@ -78,20 +78,20 @@ def _split_checksum(value: str) -> tuple[str, tuple[str, str] | None]:
         known = ", ".join(CHECKSUMS)
         raise InvalidValue("uris.value", f"#{kind}=", f"is not a known checksum (known: {known})")
     if len(digits) != CHECKSUMS[kind]:
-        why = f"has {len(digits)} hexadecimal digits, not {CHECKSUMS[kind]}"
-        raise InvalidValue("uris.value", f"#{kind}={digits}", why)
+        reason = f"has {len(digits)} hexadecimal digits, not {CHECKSUMS[kind]}"
+        raise InvalidValue("uris.value", f"#{kind}={digits}", reason)
     return value[: found.start()], (kind, digits)
 
 
-def _located(where: str, frameworks_home: str | None) -> str:
+def _normalize(where: str, frameworks_home: str | None) -> str:
     """Validate a URI, or convert a local path to an absolute file URI."""
     found = _SCHEME.match(where)
     if found is None:
         path = Path(where)
         if not path.is_absolute():
             if not frameworks_home:
-                why = "is relative, and this agent has no --frameworks-home"
-                raise InvalidValue("uris.value", shown(where), why)
+                reason = "is relative, and this agent has no --frameworks-home"
+                raise InvalidValue("uris.value", redact(where), reason)
             path = Path(frameworks_home, where)
         # Escape characters that are literal in a path but special in a URI.
         text = re.sub(r"[%?#]", lambda each: f"%{ord(each[0]):02X}", str(path))
@@ -99,25 +99,25 @@ def _located(where: str, frameworks_home: str | None) -> str:
     scheme = found[1].lower()
     if scheme not in SCHEMES:
         known = ", ".join(SCHEMES)
-        raise InvalidValue("uris.value", shown(where), f"has an unknown scheme (known: {known})")
+        raise InvalidValue("uris.value", redact(where), f"has an unknown scheme (known: {known})")
     try:
         parts = urlsplit(where)
     except ValueError as error:
-        raise InvalidValue("uris.value", shown(where), str(error)) from None
+        raise InvalidValue("uris.value", redact(where), str(error)) from None
     if scheme == "file":
         if parts.netloc not in ("", "localhost"):
-            why = "names a file on another host: write file:///path"
-            raise InvalidValue("uris.value", shown(where), why)
+            reason = "names a file on another host: write file:///path"
+            raise InvalidValue("uris.value", redact(where), reason)
         if "\0" in path_of(where):
-            raise InvalidValue("uris.value", shown(where), "has a null character")
+            raise InvalidValue("uris.value", redact(where), "has a null character")
     elif not parts.netloc and scheme != "hdfs":
-        raise InvalidValue("uris.value", shown(where), "has no host")
+        raise InvalidValue("uris.value", redact(where), "has no host")
     if parts.path in ("", "/"):
-        raise InvalidValue("uris.value", shown(where), "has no file name")
+        raise InvalidValue("uris.value", redact(where), "has no file name")
     return where
 
 
-def _names(field: str, text: str, value: str | None = None) -> list[str]:
+def _split_target(field: str, text: str, value: str | None = None) -> list[str]:
     """Split an output path into components. Raise InvalidValue if it escapes the sandbox."""
     parts = [part for part in text.split("/") if part != "."]
     if text.startswith("/") or text.endswith("/") or not parts:

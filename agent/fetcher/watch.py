@@ -4,101 +4,106 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
-from agent.fetcher.cache import Growing
-from agent.fetcher.job import Item, Job, Word
+from agent.fetcher.cache import Reservation
+from agent.fetcher.job import Item, Job, Message
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
 
 # Interval between progress reports for a long download.
-MENTION_EVERY_S: Final = 10.0
+REPORT_INTERVAL_S: Final = 10.0
 
 
-class Told(Protocol):
+class ProgressSink(Protocol):
     """Destination for progress messages, normally the task's stderr."""
 
     container_id: str
 
-    def say(self, text: str) -> None: ...
+    def report(self, text: str) -> None: ...
 
 
-class Failed(Exception):
+class FetchFailed(Exception):
     """A fetcher subprocess failed to fetch `item`."""
 
-    def __init__(self, item: Item, kind: str, why: str) -> None:
-        super().__init__(why)
+    def __init__(self, item: Item, kind: str, reason: str) -> None:
+        super().__init__(reason)
         self.item = item
         self.kind = kind
-        self.why = why
+        self.reason = reason
 
 
-class Watch:
+class JobMonitor:
     """Tracks one subprocess's progress, reports it and reserves cache space."""
 
     def __init__(
-        self, job: Job, place: Told, growing: Growing | None, current: list[str], now_s: float
+        self,
+        job: Job,
+        sink: ProgressSink,
+        reservation: Reservation | None,
+        current: list[str],
+        now_s: float,
     ) -> None:
         self._items = job["items"]
-        self._place = place
-        self._growing = growing
+        self._sink = sink
+        self._reservation = reservation
         self._current = current
-        self._last: Word | None = None
-        self._began_s = self._mentioned_s = now_s
+        self._last: Message | None = None
+        self._began_s = self._reported_s = now_s
         self.item = self._items[0]
 
-    def hear(self, word: Word, now_s: float) -> bool:
+    def on_message(self, message: Message, now_s: float) -> bool:
         """Handle a message and return whether it shows progress. Raises if the cache is full."""
-        self._last = word
-        self.item = self._items[word["item"]]
+        self._last = message
+        self.item = self._items[message["item"]]
         shown = self.item["shown"]
-        if word["what"] == "start":
+        if message["what"] == "start":
             self._began_s = now_s
             self._current.append(shown)
-        elif word["what"] == "bytes":
-            if self._growing is not None:
-                self._growing.grow(max(word["bytes"], word.get("total", 0)))
-            if now_s - self._mentioned_s >= MENTION_EVERY_S:
-                self._mentioned_s = now_s
-                self._mention(word)
+        elif message["what"] == "bytes":
+            if self._reservation is not None:
+                self._reservation.grow(max(message["bytes"], message.get("total", 0)))
+            if now_s - self._reported_s >= REPORT_INTERVAL_S:
+                self._reported_s = now_s
+                self._report_progress(message)
             # The size is announced before the first byte and does not count as progress.
-            return word["bytes"] > 0
-        elif word["what"] == "got" and self.item["source"] is None:
+            return message["bytes"] > 0
+        elif message["what"] == "got" and self.item["source"] is None:
             took_s = now_s - self._began_s
-            self._place.say(f"fetched {shown} ({size_text(word['bytes'])} in {took_s:.1f} s)")
+            self._sink.report(f"fetched {shown} ({size_text(message['bytes'])} in {took_s:.1f} s)")
             log.info(
                 "fetched",
-                container=self._place.container_id,
+                container=self._sink.container_id,
                 uri=shown,
-                bytes=word["bytes"],
+                bytes=message["bytes"],
                 seconds=round(took_s, 3),
             )
-        elif word["what"] == "unpacked":
-            text = f"unpacked {shown} ({word['entries']} entries, {size_text(word['bytes'])})"
-            self._place.say(text)
+        elif message["what"] == "unpacked":
+            text = f"unpacked {shown} ({message['entries']} entries, {size_text(message['bytes'])})"
+            self._sink.report(text)
         return True
 
-    def _mention(self, word: Word) -> None:
-        total = word.get("total")
+    def _report_progress(self, message: Message) -> None:
+        total = message.get("total")
         of = f" of {size_text(total)}" if total is not None else ""
-        self._place.say(f"fetching {self.item['shown']}: {size_text(word['bytes'])}{of}")
+        self._sink.report(f"fetching {self.item['shown']}: {size_text(message['bytes'])}{of}")
         log.info(
             "fetch in progress",
-            container=self._place.container_id,
+            container=self._sink.container_id,
             uri=self.item["shown"],
-            bytes=word["bytes"],
+            bytes=message["bytes"],
             total=total,
         )
 
-    def settle(self, errors: str, code: int | None) -> None:
-        """Raise `Failed` unless the exited subprocess's last message was "done"."""
+    def check_result(self, errors: str, code: int | None) -> None:
+        """Raise `FetchFailed` unless the exited subprocess's last message was "done"."""
         last = self._last
         if last is not None and last["what"] == "done":
             return
         if last is not None and last["what"] == "failed":
-            raise Failed(self.item, last["kind"], last["why"])
+            raise FetchFailed(self.item, last["kind"], last["why"])
         log.error("fetcher subprocess crashed", code=code, errors=errors)
-        why = f"the fetcher subprocess exited unexpectedly (status {code})"
-        raise Failed(self.item, "other", f"{why}: {errors}" if errors else why)
+        reason = f"the fetcher subprocess exited unexpectedly (status {code})"
+        raise FetchFailed(self.item, "other", f"{reason}: {errors}" if errors else reason)
 
 
 def size_text(count: int) -> str:

@@ -49,13 +49,13 @@ def select(names: Sequence[str], warn: Callable[[str], None]) -> tuple[str, ...]
     for name in names:
         if name in REFUSED:
             raise InvalidValue("isolation", name, NOT_ENFORCED)
-        ours, difference = APPROXIMATE.get(name, (EQUIVALENT.get(name, name), ""))
+        native, difference = APPROXIMATE.get(name, (EQUIVALENT.get(name, name), ""))
         if difference:
             warn(f"--isolation {name}: {difference}")
-        selected.append(ours)
+        selected.append(native)
     return _merge(names, selected)
 
 
-def _merge(given: Sequence[str], ours: Sequence[str]) -> tuple[str, ...]:
+def _merge(given: Sequence[str], native: Sequence[str]) -> tuple[str, ...]:
     # A name that the user repeated stays, so that `resolve` reports it.
-    return tuple(dict.fromkeys(ours) if len(set(given)) == len(given) else ours)
+    return tuple(dict.fromkeys(native) if len(set(given)) == len(given) else native)

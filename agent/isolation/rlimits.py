@@ -52,7 +52,11 @@ class RlimitsIsolator(Isolator):
             return NOTHING
         may_raise = os.geteuid() == 0
         return Preparation(
-            rlimits=parse(container.info.rlimit_info, most_files(), None if may_raise else own())
+            rlimits=parse(
+                container.info.rlimit_info,
+                max_open_files(),
+                None if may_raise else agent_hard_limits(),
+            )
         )
 
     def join(self, container_id: str, pid: int) -> Preparation:
@@ -75,18 +79,18 @@ def limits_of(text: str) -> list[tuple[int, int, int]]:
     return [(number, value(row[26:46]), value(row[47:67])) for number, row in enumerate(rows)]
 
 
-def most_files() -> int:
+def max_open_files() -> int:
     """Return the kernel's maximum for RLIMIT_NOFILE."""
     return int(Path("/proc/sys/fs/nr_open").read_text())
 
 
-def own() -> dict[int, int]:
+def agent_hard_limits() -> dict[int, int]:
     """Return the agent's hard limits, which are the most that a non-root agent can grant."""
     return {number: resource.getrlimit(number)[1] for number in NUMBERS.values()}
 
 
 def parse(
-    info: pb.RLimitInfo, most_files: int, own: Mapping[int, int] | None
+    info: pb.RLimitInfo, max_files: int, hard_limits: Mapping[int, int] | None
 ) -> tuple[tuple[int, int, int], ...]:
     """Convert RLimitInfo to (resource, soft, hard) tuples. Raises InvalidValue.
 
@@ -102,7 +106,7 @@ def parse(
         if number in found:
             raise InvalidValue(name, _text(limit), "is given twice")
         soft, hard = _pair(name, limit)
-        _check(name, limit, number, hard, most_files, own)
+        _check(name, limit, number, hard, max_files, hard_limits)
         found[number] = (number, soft, hard)
     return tuple(found.values())
 
@@ -127,15 +131,15 @@ def _check(
     limit: pb.RLimitInfo.RLimit,
     number: int,
     hard: int,
-    most_files: int,
-    own: Mapping[int, int] | None,
+    max_files: int,
+    hard_limits: Mapping[int, int] | None,
 ) -> None:
-    if number == resource.RLIMIT_NOFILE and (hard == UNLIMITED or hard > most_files):
-        reason = f"this machine allows at most {most_files} (fs.nr_open)"
+    if number == resource.RLIMIT_NOFILE and (hard == UNLIMITED or hard > max_files):
+        reason = f"this machine allows at most {max_files} (fs.nr_open)"
         raise InvalidValue(name, _text(limit), reason)
-    most = UNLIMITED if own is None else own.get(number, UNLIMITED)
-    if most != UNLIMITED and (hard == UNLIMITED or hard > most):
-        reason = f"this agent is not root and can grant at most {most}"
+    ceiling = UNLIMITED if hard_limits is None else hard_limits.get(number, UNLIMITED)
+    if ceiling != UNLIMITED and (hard == UNLIMITED or hard > ceiling):
+        reason = f"this agent is not root and can grant at most {ceiling}"
         raise InvalidValue(name, _text(limit), reason)
 
 

@@ -20,11 +20,11 @@ log = logs.get("agent.isolation")
 
 THREADS = 4
 # Initial and maximum retry delay for a failed `end` or `cleanup`.
-AGAIN_S = 1.0
-AGAIN_AT_MOST_S = 60.0
+RETRY_S = 1.0
+MAX_RETRY_S = 60.0
 
 
-class Isolating:
+class IsolatorRunner:
     """Calls the agent's isolators, using the same worker thread for all calls of a container.
 
     Even with no active isolators, `run` is available for other blocking launch work.
@@ -50,7 +50,7 @@ class Isolating:
 
     def prepare(self, container: Container) -> Preparation:
         """Call `prepare` on each isolator and merge the results. Blocks; propagates exceptions."""
-        return _sum([each.prepare(container) for each in self._isolators])
+        return _merge([each.prepare(container) for each in self._isolators])
 
     async def join(self, container_id: str, pid: int) -> Preparation:
         """Return the merged isolator settings for an additional process in the container."""
@@ -58,7 +58,7 @@ class Isolating:
             return NOTHING
 
         def work() -> Preparation:
-            return _sum([each.join(container_id, pid) for each in self._isolators])
+            return _merge([each.join(container_id, pid) for each in self._isolators])
 
         return await self.run(container_id, work)
 
@@ -128,12 +128,12 @@ class Isolating:
     def end(
         self,
         container_id: str,
-        gone: Callable[[Limitation | None], None],
-        again_s: float = AGAIN_S,
+        on_exited: Callable[[Limitation | None], None],
+        retry_s: float = RETRY_S,
     ) -> None:
         """Kill the container's remaining processes, retrying until none is left.
 
-        `gone` is then called on the event loop with the limitation that caused the exit, if any.
+        `on_exited` is then called on the event loop with any limitation that caused the exit.
         """
         loop = asyncio.get_running_loop()
 
@@ -142,10 +142,10 @@ class Isolating:
                 found = self._end(container_id)
             except Unavailable as error:
                 log.warning("container processes did not exit", container=container_id, error=error)
-                later_s = min(again_s * 2, AGAIN_AT_MOST_S)
-                self._later(loop, again_s, self.end, container_id, gone, later_s)
+                later_s = min(retry_s * 2, MAX_RETRY_S)
+                self._later(loop, retry_s, self.end, container_id, on_exited, later_s)
             else:
-                loop.call_soon_threadsafe(gone, found)
+                loop.call_soon_threadsafe(on_exited, found)
 
         self._submit(container_id, work)
 
@@ -180,7 +180,7 @@ class Isolating:
                 found = found or limitation
         return found
 
-    def cleanup(self, container_id: str, again_s: float = AGAIN_S) -> None:
+    def cleanup(self, container_id: str, retry_s: float = RETRY_S) -> None:
         """Call `cleanup` on each isolator, retrying with backoff on failure."""
         if not self.active:
             return
@@ -198,25 +198,25 @@ class Isolating:
                         "cleanup failed",
                         container=container_id,
                         isolator=type(each).__name__,
-                        again_s=again_s,
+                        again_s=retry_s,
                         error=error,
                     )
             if not clean:
-                later_s = min(again_s * 2, AGAIN_AT_MOST_S)
-                self._later(loop, again_s, self.cleanup, container_id, later_s)
+                later_s = min(retry_s * 2, MAX_RETRY_S)
+                self._later(loop, retry_s, self.cleanup, container_id, later_s)
 
         self._submit(container_id, work)
 
-    async def used(self, container_id: str) -> Mapping[str, float]:
+    async def read_usage(self, container_id: str) -> Mapping[str, float]:
         """Read the container's usage in its worker thread. Return {} if there are no isolators."""
         return await self.run(container_id, lambda: self.usage(container_id)) if self.active else {}
 
     def usage(self, container_id: str) -> dict[str, float]:
         """Merge the usage that each isolator reports for the container. Blocks."""
-        numbers: dict[str, float] = {}
+        usage: dict[str, float] = {}
         for each in self._isolators:
             try:
-                numbers.update(each.usage(container_id))
+                usage.update(each.usage(container_id))
             except Exception as error:
                 # Keep the other isolators' statistics.
                 log.warning(
@@ -225,7 +225,7 @@ class Isolating:
                     isolator=type(each).__name__,
                     error=error,
                 )
-        return numbers
+        return usage
 
     async def close(self) -> None:
         """Wait for pending calls, stop the threads and close the isolators."""
@@ -260,7 +260,7 @@ class Isolating:
         return self._threads[hash(container_id) % THREADS].submit(work)
 
 
-def _sum(parts: Sequence[Preparation]) -> Preparation:
+def _merge(parts: Sequence[Preparation]) -> Preparation:
     environment: dict[str, str] = {}
     for part in parts:
         environment.update(part.environment)
@@ -272,7 +272,7 @@ def _sum(parts: Sequence[Preparation]) -> Preparation:
     )
 
 
-def described(spec: ContainerSpec, where: str, uid: int, gid: int) -> Container:
+def isolator_container(spec: ContainerSpec, where: str, uid: int, gid: int) -> Container:
     """Build the isolators' view of a container whose sandbox path is `where`."""
     first = next((each for each in spec.holders if isinstance(each, pb.TaskInfo)), None)
     labels = first.labels.labels if first is not None else ()

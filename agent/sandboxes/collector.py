@@ -28,7 +28,7 @@ log = logs.get("agent.sandboxes")
 PUBLISHED: Final = "published"
 TRASH: Final = "trash"
 # Interval at which container exit times are written to sandbox mtimes.
-NOTE_EVERY_S: Final = 5.0
+TOUCH_INTERVAL_S: Final = 5.0
 # Tasks can set any mtime, so ignore ones that are this far in the future.
 _CLOCK_SLACK_S: Final = 3600.0
 # Interval between full scans. In between, only newly exited containers are added.
@@ -46,7 +46,7 @@ class Limits:
     rescan_s: float = RESCAN_S
 
 
-class Found(NamedTuple):
+class SandboxInfo(NamedTuple):
     """A sandbox on disk: its path, last activity time and whether it has published data."""
 
     parts: tuple[str, ...]
@@ -113,7 +113,7 @@ class Collector:
         """Collect sandboxes periodically until cancelled."""
         next_s = time.monotonic()
         while True:
-            await asyncio.to_thread(self._note_ends)
+            await asyncio.to_thread(self._touch_exited)
             if time.monotonic() >= next_s:
                 try:
                     await asyncio.to_thread(self.sweep, time.time())
@@ -121,7 +121,7 @@ class Collector:
                     # Keep collecting after a failed sweep.
                     log.exception("sandbox garbage collection failed", error=error)
                 next_s = time.monotonic() + self._limits.interval_s
-            await asyncio.sleep(min(NOTE_EVERY_S, self._limits.interval_s))
+            await asyncio.sleep(min(TOUCH_INTERVAL_S, self._limits.interval_s))
 
     def sweep(self, now_wall_s: float) -> int:
         """Remove expired sandboxes and return their count.
@@ -130,19 +130,19 @@ class Collector:
         """
         usage = self._usage(self._work_dir)
         oldest_s = now_wall_s - age_limit_s(self._limits, usage)
-        with sandbox.opened(self._work_dir) as root:
+        with sandbox.open_root(self._work_dir) as root:
             trash = Trash(root, TRASH)
             try:
                 due = self._due(root, now_wall_s, oldest_s)
                 removed = self._remove(root, trash, [x for x in due if not x.published], now_wall_s)
                 self._report(trash.empty())
                 # Published data gets the full gc_delay, unless the disk is still too full.
-                pressed = self._usage(self._work_dir) > 1.0 - self._limits.headroom
-                given_s = now_wall_s - self._limits.gc_delay_s
+                disk_full = self._usage(self._work_dir) > 1.0 - self._limits.headroom
+                cutoff_s = now_wall_s - self._limits.gc_delay_s
                 last = [
                     each
                     for each in due
-                    if each.published and (pressed or each.idle_since_wall_s <= given_s)
+                    if each.published and (disk_full or each.idle_since_wall_s <= cutoff_s)
                 ]
                 removed += self._remove(root, trash, last, now_wall_s)
                 self._report(trash.empty())
@@ -152,18 +152,18 @@ class Collector:
             log.info("sandboxes removed", count=removed, disk_usage=round(usage, 3))
         return removed
 
-    def _due(self, root: int, now_wall_s: float, oldest_s: float) -> list[Found]:
+    def _due(self, root: int, now_wall_s: float, oldest_s: float) -> list[SandboxInfo]:
         """Return the expired sandboxes, oldest first."""
         scanned_s = self._scanned_wall_s
         if scanned_s is None or not 0 <= now_wall_s - scanned_s < self._limits.rescan_s:
             self._idle = {each.parts: each.idle_since_wall_s for each in _scan(root, now_wall_s)}
             self._scanned_wall_s = now_wall_s
-        due: list[Found] = []
+        due: list[SandboxInfo] = []
         for parts, since_s in list(self._idle.items()):
             if since_s > oldest_s or self._is_live(parts[-1]):
                 continue
             try:
-                found = _found(root, parts, now_wall_s)
+                found = _inspect(root, parts, now_wall_s)
             except OSError:
                 del self._idle[parts]  # removed externally
                 continue
@@ -173,7 +173,7 @@ class Collector:
                 due.append(found)
         return sorted(due, key=lambda each: each.idle_since_wall_s)
 
-    def _remove(self, root: int, trash: Trash, due: list[Found], now_wall_s: float) -> int:
+    def _remove(self, root: int, trash: Trash, due: list[SandboxInfo], now_wall_s: float) -> int:
         if not due:
             return 0
         mounts = mounted_beneath(Path(self._work_dir))
@@ -182,18 +182,18 @@ class Collector:
         for each in due:
             if self._is_live(each.container_id):
                 continue
-            place = "/".join((base, *each.parts))
-            if any(mount == place or mount.startswith(place + "/") for mount in mounts):
-                self._keep(each, "something is mounted in it")
+            path = "/".join((base, *each.parts))
+            if any(mount == path or mount.startswith(path + "/") for mount in mounts):
+                self._skip(each, "something is mounted in it")
                 continue
             removal = Removal(each.container_id, each.parts[3], each.parts[5], now_wall_s)
             # Record it first, so that a concurrent reader learns why it is missing.
             self._removals.expect(removal)
             try:
-                _take(root, trash, each)
+                _move_to_trash(root, trash, each)
             except OSError as error:
-                self._removals.unexpect(removal)
-                self._keep(each, error.strerror or str(error))
+                self._removals.cancel_expected(removal)
+                self._skip(each, error.strerror or str(error))
                 continue
             removed += 1
             self._idle.pop(each.parts, None)
@@ -201,9 +201,9 @@ class Collector:
             self._remember(removal)
         return removed
 
-    def _keep(self, each: Found, why: str) -> None:
+    def _skip(self, each: SandboxInfo, reason: str) -> None:
         self._failed.inc()
-        log.warning("sandbox cannot be removed", container=each.container_id, why=why)
+        log.warning("sandbox cannot be removed", container=each.container_id, why=reason)
 
     def _remember(self, removal: Removal) -> None:
         try:
@@ -216,12 +216,12 @@ class Collector:
         for error in problems[:_MAX_PROBLEMS_LOGGED]:
             log.warning("failed to remove sandbox file", error=error, in_all=len(problems))
 
-    def _note_ends(self) -> None:
+    def _touch_exited(self) -> None:
         """Touch the sandboxes of exited containers, so that the exit time survives a restart."""
         ended, self._ended = self._ended, []
         if not ended:
             return
-        with contextlib.suppress(OSError), sandbox.opened(self._work_dir) as root:
+        with contextlib.suppress(OSError), sandbox.open_root(self._work_dir) as root:
             for parts in ended:
                 with (
                     contextlib.suppress(OSError),  # never created, or already removed
@@ -231,14 +231,14 @@ class Collector:
                     self._idle[parts] = time.time()
 
 
-def _scan(root: int, now_wall_s: float) -> Iterator[Found]:
+def _scan(root: int, now_wall_s: float) -> Iterator[SandboxInfo]:
     """Yield every sandbox that matches agents/*/frameworks/*/executors/*/runs/*."""
     for agent in _directories(root, ("agents",)):
         for framework in _directories(root, (*agent, "frameworks")):
             for executor in _directories(root, (*framework, "executors")):
                 for run in _directories(root, (*executor, "runs")):
                     with contextlib.suppress(OSError):
-                        yield _found(root, run, now_wall_s)
+                        yield _inspect(root, run, now_wall_s)
 
 
 def _directories(root: int, parts: tuple[str, ...]) -> list[tuple[str, ...]]:
@@ -254,7 +254,7 @@ def _directories(root: int, parts: tuple[str, ...]) -> list[tuple[str, ...]]:
     return [(*parts, name) for name in sorted(names)]
 
 
-def _found(root: int, parts: tuple[str, ...], now_wall_s: float) -> Found:
+def _inspect(root: int, parts: tuple[str, ...], now_wall_s: float) -> SandboxInfo:
     with sandbox.closing(sandbox.open_directory(root, parts)) as fd:
         times = [os.fstat(fd).st_mtime]
         published = False
@@ -269,10 +269,10 @@ def _found(root: int, parts: tuple[str, ...], now_wall_s: float) -> Found:
             os.utime(fd)
             times[0] = now_wall_s
     usable = [each for each in times if each <= now_wall_s + _CLOCK_SLACK_S]
-    return Found(parts, max(usable, default=now_wall_s), published)
+    return SandboxInfo(parts, max(usable, default=now_wall_s), published)
 
 
-def _take(root: int, trash: Trash, each: Found) -> None:
+def _move_to_trash(root: int, trash: Trash, each: SandboxInfo) -> None:
     """Move a sandbox to the trash, and remove its `latest` link and empty parents."""
     *above, name = each.parts
     with sandbox.closing(sandbox.open_directory(root, above)) as runs:

@@ -1,8 +1,8 @@
 """Reading of a rotated log as one continuous stream.
 
 Offsets count from the first byte ever written. Rotation moves the start of the active file into
-numbered parts ("stdout.1" is the newest), and `Cuts` records their offsets. Readers take no lock;
-they retry if a rotation happened during the read.
+numbered parts ("stdout.1" is the newest), and `RotationState` records their offsets. Readers take
+no lock; they retry if a rotation happened during the read.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Extent(NamedTuple):
 
 
 @dataclass(slots=True)
-class Cuts:
+class RotationState:
     """The rotation state of one log.
 
     `version` works as a seqlock: it is odd while the rotating thread is changing the files and
@@ -53,7 +53,9 @@ class Cuts:
 class LogFile:
     """An open sandbox file with its rotated parts. Methods block; the caller must `close` it."""
 
-    def __init__(self, directory: int, parts: list[str], cuts: Callable[[str, int], Cuts]) -> None:
+    def __init__(
+        self, directory: int, parts: list[str], cuts: Callable[[str, int], RotationState]
+    ) -> None:
         """Open the file, raising OSError as `sandbox.open_file` does.
 
         `cuts` returns the rotation state for a log name and directory descriptor.
@@ -61,10 +63,10 @@ class LogFile:
         self._name = parts[-1]
         self.fd = sandbox.open_file(directory, parts)
         self._directory = -1
-        self._cuts = Cuts()
+        self._rotation = RotationState()
         if len(parts) == 1 and self._name in (sandbox.STDOUT, sandbox.STDERR):
             self._directory = os.dup(directory)
-            self._cuts = cuts(self._name, directory)
+            self._rotation = cuts(self._name, directory)
 
     def close(self) -> None:
         os.close(self.fd)
@@ -73,19 +75,19 @@ class LogFile:
 
     @property
     def lossy(self) -> bool:
-        return self._cuts.lossy
+        return self._rotation.lossy
 
     def mark_delivered(self, position: int) -> None:
         """Allow rotation to discard the bytes before `position`."""
-        self._cuts.delivered = position
+        self._rotation.delivered = position
 
     def bounds(self) -> tuple[int, int, int]:
         """Return the oldest available offset, the active file's start offset and the end."""
         for _ in range(_TRIES):
-            version = self._settled()
-            cut, parts = self._cuts.cut, list(self._cuts.parts)
+            version = self._stable_version()
+            cut, parts = self._rotation.cut, list(self._rotation.parts)
             end = cut + os.fstat(self.fd).st_size
-            if self._cuts.version == version:
+            if self._rotation.version == version:
                 return min([cut, *(part.start for part in parts)]), cut, end
         raise OSError(0, "is being rotated too often to read", self._name)
 
@@ -95,21 +97,21 @@ class LogFile:
         Returns the actual offset and the data, which is empty at the end of the log.
         """
         for _ in range(_TRIES):
-            version = self._settled()
+            version = self._stable_version()
             found = self._read(at, count)
-            if self._cuts.version == version:
+            if self._rotation.version == version:
                 return found
         raise OSError(0, "is being rotated too often to read", self._name)
 
-    def _settled(self) -> int:
-        while (version := self._cuts.version) % 2:
+    def _stable_version(self) -> int:
+        while (version := self._rotation.version) % 2:
             time.sleep(_PAUSE_S)
         return version
 
     def _read(self, at: int, count: int) -> tuple[int, bytes]:
-        cut = self._cuts.cut
+        cut = self._rotation.cut
         # Find the oldest part that ends after `at`.
-        for number, part in reversed(list(enumerate(self._cuts.parts, 1))):
+        for number, part in reversed(list(enumerate(self._rotation.parts, 1))):
             start = max(at, part.start)
             if at < cut and start < part.start + part.size:
                 length = min(count, part.start + part.size - start)
@@ -132,7 +134,7 @@ def part_name(name: str, number: int) -> str:
     return f"{name}.{number}"
 
 
-def cuts_on_disk(directory: int, name: str) -> Cuts:
+def load_rotation_state(directory: int, name: str) -> RotationState:
     """Reconstruct a log's rotation state from its parts on disk.
 
     Only parts with the START attribute count, since a task may use the same file names.
@@ -152,4 +154,4 @@ def cuts_on_disk(directory: int, name: str) -> Cuts:
         if part.start < 0 or (parts and part.start + part.size > parts[-1].start):
             break  # inconsistent offsets, so not written by the agent
         parts.append(part)
-    return Cuts(cut=parts[0].start + parts[0].size if parts else 0, parts=parts)
+    return RotationState(cut=parts[0].start + parts[0].size if parts else 0, parts=parts)

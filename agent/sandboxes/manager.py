@@ -9,9 +9,9 @@ from pathlib import Path
 
 from agent.api.http.sandboxes import SandboxFiles
 from agent.sandboxes import collector, rotation
-from agent.sandboxes.logfile import Cuts
+from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
-from agent.sandboxes.rotation import Placed
+from agent.sandboxes.rotation import LiveContainer
 from mesos_py.telemetry.metrics import Metrics
 
 
@@ -23,13 +23,13 @@ class Limits:
     rotation: rotation.Limits = field(default_factory=rotation.Limits)
 
 
-class SandboxKeeper:
+class SandboxManager:
     """Owns the agent's sandbox garbage collector, log rotator and file server."""
 
     def __init__(
         self, work_dir: Path, limits: Limits, agent_id: Callable[[], str], metrics: Metrics
     ) -> None:
-        self._live: Mapping[str, Placed] = {}
+        self._live: Mapping[str, LiveContainer] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self.removals = Removals(work_dir / "sandboxes" / "removed")
         self._collector = collector.Collector(
@@ -42,7 +42,7 @@ class SandboxKeeper:
             str(work_dir), agent_id, self._is_live, self.removals, self.cuts, metrics
         )
 
-    def keep(self, live: Mapping[str, Placed]) -> None:
+    def start(self, live: Mapping[str, LiveContainer]) -> None:
         """Start garbage collection and log rotation.
 
         `live` must contain every active container from now on. Any other sandbox may be deleted.
@@ -62,7 +62,7 @@ class SandboxKeeper:
             self._collector.ended(parts)
             self.files.ended(parts)
 
-    def cuts(self, container_id: str, name: str, directory: int) -> Cuts:
+    def cuts(self, container_id: str, name: str, directory: int) -> RotationState:
         return self._rotator.cuts(container_id, name, directory)
 
     def _is_live(self, container_id: str) -> bool:

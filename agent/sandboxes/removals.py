@@ -45,9 +45,9 @@ class Removals:
 
     def expect(self, removal: Removal) -> None:
         """Record an imminent removal in memory only."""
-        self._take(removal)
+        self._index(removal)
 
-    def unexpect(self, removal: Removal) -> None:
+    def cancel_expected(self, removal: Removal) -> None:
         """Undo `expect` after the removal failed."""
         self._by_container.pop(removal.container_id, None)
         key = (removal.framework_id, removal.executor_id)
@@ -56,7 +56,7 @@ class Removals:
 
     def add(self, removal: Removal) -> None:
         """Record a removal in memory and on disk. If this raises OSError, it stays in memory."""
-        self._take(removal)
+        self._index(removal)
         if self._lines >= 2 * self._limit:
             self._write()
             return
@@ -65,7 +65,7 @@ class Removals:
             file.write(_line(removal))
         self._lines += 1
 
-    def _take(self, removal: Removal) -> None:
+    def _index(self, removal: Removal) -> None:
         self._by_container[removal.container_id] = removal
         self._by_executor[removal.framework_id, removal.executor_id] = removal
         while len(self._by_container) > self._limit:
@@ -84,7 +84,7 @@ class Removals:
             try:
                 container_id, framework_id, executor_id, at_wall_s = json.loads(line)
                 made = Removal(str(container_id), str(framework_id), str(executor_id), 0.0)
-                self._take(made._replace(at_wall_s=float(at_wall_s)))
+                self._index(made._replace(at_wall_s=float(at_wall_s)))
             except (ValueError, TypeError):
                 damaged += 1
         self._lines = len(lines)

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from agent.containers.os_level import sandbox
-from agent.sandboxes.logfile import START, Cuts, Extent, cuts_on_disk, part_name
+from agent.sandboxes.logfile import START, Extent, RotationState, load_rotation_state, part_name
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -43,7 +43,7 @@ _COLLAPSE_RANGE: Final = 0x08
 _NAMES: Final = (sandbox.STDOUT, sandbox.STDERR)
 _COPYING: Final = ".rotating-"
 # A log that is rotated in one piece keeps at most this many times the size limit.
-_MOST: Final = 2
+_MAX_PART_FACTOR: Final = 2
 _NO_COPY_RANGE: Final = frozenset(
     {errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP, errno.EBADF}
 )
@@ -58,13 +58,13 @@ class Limits:
     max_backlog_bytes: int = 2 << 30
 
 
-class Placed(Protocol):
+class LiveContainer(Protocol):
     """The view of a running container that log rotation needs."""
 
     @property
     def output_followed(self) -> bool: ...
 
-    def log_places(self) -> Iterator[tuple[str, tuple[str, ...]]]:
+    def log_directories(self) -> Iterator[tuple[str, tuple[str, ...]]]:
         """Yield a unique name and a work-directory path for each directory that has logs."""
         ...
 
@@ -76,27 +76,27 @@ class Rotator:
         self,
         work_dir: str,
         limits: Limits,
-        live: Callable[[], Mapping[str, Placed]],
+        live: Callable[[], Mapping[str, LiveContainer]],
         metrics: Metrics,
     ) -> None:
         self._work_dir = work_dir
         self._limits = limits
         self._live = live
         self._lock = threading.Lock()
-        self._known: OrderedDict[tuple[str, str], Cuts] = OrderedDict()
+        self._known: OrderedDict[tuple[str, str], RotationState] = OrderedDict()
         self._running: Container[str] = ()
         # Container id -> retry time after a failed rotation, which is logged only once.
         self._failed: dict[str, float] = {}
         self._rotations = metrics.counter("log_rotations_total", "Task log rotations")
 
-    def cuts(self, container_id: str, name: str, directory: int) -> Cuts:
+    def cuts(self, container_id: str, name: str, directory: int) -> RotationState:
         """Return the shared rotation state of a log in the sandbox `directory`. Thread-safe."""
         key = (container_id, name)
         with self._lock:
             cuts = self._known.get(key)
         if cuts is not None:
             return cuts
-        found = cuts_on_disk(directory, name)
+        found = load_rotation_state(directory, name)
         with self._lock:
             # Another thread may have added it, and rotated the log, in the meantime.
             cuts = self._known.setdefault(key, found)
@@ -120,7 +120,7 @@ class Rotator:
             if time.monotonic() >= full_sweep_s:
                 live = self._live()
                 # Take copies, because the event loop changes the originals during the sweep.
-                due = dict(place for each in live.values() for place in each.log_places())
+                due = dict(path for each in live.values() for path in each.log_directories())
                 followed = {name for name, each in live.items() if each.output_followed}
                 self._running = due
                 self._failed = {name: at for name, at in self._failed.items() if name in due}
@@ -141,11 +141,11 @@ class Rotator:
         for container_id, parts in live.items():
             if self._failed.get(container_id, 0.0) > time.monotonic():
                 continue
-            place = "/".join((self._work_dir, *parts))
+            path = "/".join((self._work_dir, *parts))
             for name in _NAMES:
                 # The agent owns the sandbox's ancestors, so only the file can be a symlink.
                 try:
-                    found = os.lstat(f"{place}/{name}")
+                    found = os.lstat(f"{path}/{name}")
                 except OSError:
                     continue
                 if stat.S_ISREG(found.st_mode) and found.st_size > self._limits.max_bytes:
@@ -162,7 +162,7 @@ class Rotator:
     def _rotate(self, container_id: str, parts: tuple[str, ...], name: str, followed: bool) -> None:
         try:
             with (
-                sandbox.opened(self._work_dir) as root,
+                sandbox.open_root(self._work_dir) as root,
                 sandbox.closing(sandbox.open_directory(root, parts)) as directory,
             ):
                 cuts = self.cuts(container_id, name, directory)
@@ -177,9 +177,11 @@ class Rotator:
             log.debug("log rotated", container=container_id, file=name)
 
 
-def enforce_limits(directory: int, name: str, cuts: Cuts, limits: Limits, *, followed: bool) -> int:
+def enforce_limits(
+    directory: int, name: str, cuts: RotationState, limits: Limits, *, followed: bool
+) -> int:
     """Rotate an oversized log and return the number of parts made.  Raises OSError."""
-    with _opened(directory, name) as (fd, found):
+    with _open_log(directory, name) as (fd, found):
         block = os.fstatvfs(fd).f_bsize
         lossless = _can_collapse(fd)
     if not lossless:
@@ -209,7 +211,7 @@ def enforce_limits(directory: int, name: str, cuts: Cuts, limits: Limits, *, fol
 
 
 @contextlib.contextmanager
-def _opened(directory: int, name: str) -> Iterator[tuple[int, os.stat_result]]:
+def _open_log(directory: int, name: str) -> Iterator[tuple[int, os.stat_result]]:
     flags = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     with sandbox.closing(os.open(name, flags, dir_fd=directory)) as fd:
         found = os.fstat(fd)
@@ -219,21 +221,25 @@ def _opened(directory: int, name: str) -> Iterator[tuple[int, os.stat_result]]:
 
 
 def rotate(
-    directory: int, name: str, cuts: Cuts, limits: Limits, span: tuple[int, int] | None = None
+    directory: int,
+    name: str,
+    cuts: RotationState,
+    limits: Limits,
+    span: tuple[int, int] | None = None,
 ) -> None:
     """Move a block-aligned `span` of the file (default: its end) into a new part.
 
     Bytes before the span are discarded.  Raises OSError; the log is unchanged then.
     """
-    with _opened(directory, name) as (fd, found):
+    with _open_log(directory, name) as (fd, found):
         if span is None:
             block = os.fstatvfs(fd).f_bsize
             # A collapsed range must end before the end of the file.
             whole = (found.st_size - 1) // block * block
-            span = max(0, whole - min(_MOST, limits.max_parts) * limits.max_bytes), whole
+            span = max(0, whole - min(_MAX_PART_FACTOR, limits.max_parts) * limits.max_bytes), whole
         start, whole = span
         copying = _COPYING + name
-        out = _new(directory, copying, found)
+        out = _create_like(directory, copying, found)
         with sandbox.closing(out), contextlib.ExitStack() as held:
             # Freeing the oldest part is slow.  Defer it, because a crash between the renames
             # and the cut leaves the log's positions wrong.
@@ -267,7 +273,7 @@ def rotate(
                 raise
 
 
-def _new(directory: int, name: str, like: os.stat_result) -> int:
+def _create_like(directory: int, name: str, like: os.stat_result) -> int:
     """Create or replace a file with the same owner as `like`, and return its descriptor."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(name, dir_fd=directory)
@@ -323,7 +329,7 @@ def _can_collapse(fd: int) -> bool:
     return ctypes.get_errno() == errno.EINVAL
 
 
-def _shift(directory: int, name: str, cuts: Cuts, keep: int) -> None:
+def _shift(directory: int, name: str, cuts: RotationState, keep: int) -> None:
     """Renumber the rotated parts to free number 1, deleting the oldest."""
     del cuts.parts[keep - 1 :]
     # Renaming over an existing file makes ext4 flush the new one, which stalls the rotation.

@@ -54,7 +54,7 @@ class Trash:
         try:
             os.rename(name, target, src_dir_fd=parent, dst_dir_fd=self._fd)
         except PermissionError:
-            soften(parent, name)
+            make_removable(parent, name)
             os.rename(name, target, src_dir_fd=parent, dst_dir_fd=self._fd)
         self._taken.append(target)
 
@@ -82,19 +82,19 @@ class Trash:
 
     def _remove(self, parent: int, name: str, depth: int, problems: list[OSError]) -> None:
         try:
-            if not self._unlinked(parent, name):
+            if not self._try_unlink(parent, name):
                 self._remove_directory(parent, name, depth, problems)
         except FileNotFoundError:
             pass
         except OSError as error:
             problems.append(error)
 
-    def _unlinked(self, parent: int, name: str) -> bool:
+    def _try_unlink(self, parent: int, name: str) -> bool:
         try:
             try:
                 os.unlink(name, dir_fd=parent)
             except PermissionError:
-                soften(parent, name)
+                make_removable(parent, name)
                 os.unlink(name, dir_fd=parent)
         except IsADirectoryError:
             return False
@@ -106,7 +106,7 @@ class Trash:
         if depth >= _MAX_DEPTH:
             self.take(parent, name)
             return
-        fd = _opened(parent, name)
+        fd = _open_directory(parent, name)
         try:
             if os.fstat(fd).st_dev != os.fstat(self._fd).st_dev:
                 raise OSError(errno.EXDEV, "another file system is mounted there", name)
@@ -117,7 +117,7 @@ class Trash:
         try:
             os.rmdir(name, dir_fd=parent)
         except PermissionError:
-            soften(parent, name)
+            make_removable(parent, name)
             os.rmdir(name, dir_fd=parent)
 
     def _free_name(self, name: str) -> str:
@@ -141,9 +141,9 @@ def mounted_beneath(directory: Path) -> set[str]:
     for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
         # Whitespace is octal-escaped.
         escaped = line.split(b" ")[4]
-        place = os.fsdecode(escaped.decode("unicode_escape").encode("latin-1"))
-        if place.startswith(base):
-            found.add(place)
+        path = os.fsdecode(escaped.decode("unicode_escape").encode("latin-1"))
+        if path.startswith(base):
+            found.add(path)
     return found
 
 
@@ -152,7 +152,7 @@ def _names(fd: int) -> list[str]:
         return [entry.name for entry in entries]
 
 
-def _opened(parent: int, name: str) -> int:
+def _open_directory(parent: int, name: str) -> int:
     try:
         return os.open(name, _DIRECTORY, dir_fd=parent)
     except PermissionError:
@@ -162,9 +162,9 @@ def _opened(parent: int, name: str) -> int:
         return os.open(name, _DIRECTORY, dir_fd=parent)
 
 
-def soften(parent: int, name: str) -> None:
+def make_removable(parent: int, name: str) -> None:
     """Clear the flags and permissions on an entry and its parent that prevent its deletion."""
-    for fd in _pliable(parent, name):
+    for fd in _entry_and_parent(parent, name):
         with contextlib.suppress(OSError):
             packed = fcntl.ioctl(fd, _GET_FLAGS, struct.pack("l", 0))
             flags = struct.unpack("l", packed)[0]
@@ -176,7 +176,7 @@ def soften(parent: int, name: str) -> None:
                 os.fchmod(fd, stat.S_IMODE(status.st_mode) | 0o700)
 
 
-def _pliable(parent: int, name: str) -> Iterator[int]:
+def _entry_and_parent(parent: int, name: str) -> Iterator[int]:
     yield parent
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     try:

@@ -10,14 +10,14 @@ from agent.core import operator_views
 from agent.core.operator_views import Container
 from agent.core.state.agent_state import AgentState
 from agent.usage import processes
-from agent.usage.statistics import note_asked, statistics
+from agent.usage.statistics import add_soft_limits, statistics
 from mesos_py.base.clock import Clock
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.usage")
 
 # Timeout after which a slow isolator's statistics are omitted.
-ISOLATORS_S: Final = 1.0
+ISOLATOR_TIMEOUT_S: Final = 1.0
 
 
 # Returns a container's usage (see agent.isolation.base.Usage), or {} if it is not measured.
@@ -33,7 +33,7 @@ class UsageCollector:
         self._clock = clock
         self._running: asyncio.Task[list[Container]] | None = None
         # Queries in progress, so that a slow isolator is not queried twice.
-        self._asked: dict[str, asyncio.Task[Mapping[str, float]]] = {}
+        self._pending: dict[str, asyncio.Task[Mapping[str, float]]] = {}
         self._sample: Callable[[Mapping[str, int]], Mapping[str, Mapping[str, float]]] = (
             processes.sample
         )
@@ -46,7 +46,7 @@ class UsageCollector:
         return await asyncio.shield(self._running)
 
     async def close(self) -> None:
-        pending: list[asyncio.Task[Any]] = list(self._asked.values())
+        pending: list[asyncio.Task[Any]] = list(self._pending.values())
         if self._running is not None:
             pending.append(self._running)
         for each in pending:
@@ -60,44 +60,44 @@ class UsageCollector:
     async def _collect(self) -> list[Container]:
         found = operator_views.containers(self._state)
         ids = [each.container_id.value for each in found]
-        numbers = await self._counted(ids)
-        lacking = {
+        usage = await self._query_isolators(ids)
+        unmeasured = {
             each.container_id.value: each.container_status.executor_pid
             for each in found
             if each.container_status.executor_pid
-            and not numbers.get(each.container_id.value, {}).keys() >= processes.BASICS
+            and not usage.get(each.container_id.value, {}).keys() >= processes.BASICS
         }
-        sampled = await asyncio.to_thread(self._sample, lacking) if lacking else {}
+        sampled = await asyncio.to_thread(self._sample, unmeasured) if unmeasured else {}
         now = self._clock.now()
         for each in found:
             container_id = each.container_id.value
-            own = numbers.get(container_id, {})
+            own = usage.get(container_id, {})
             if own or container_id in sampled:
                 merged = {**sampled.get(container_id, {}), **own}
                 used = statistics(merged, now.wall_s)
-                note_asked(used, each.resources)
+                add_soft_limits(used, each.resources)
                 each.resource_statistics.CopyFrom(used)
         return found
 
-    async def _counted(self, ids: list[str]) -> dict[str, Mapping[str, float]]:
+    async def _query_isolators(self, ids: list[str]) -> dict[str, Mapping[str, float]]:
         for container_id in ids:
-            if container_id not in self._asked:
-                asked = asyncio.create_task(self._usage_of(container_id))
-                self._asked[container_id] = asked
-        if not self._asked:
+            if container_id not in self._pending:
+                query = asyncio.create_task(self._usage_of(container_id))
+                self._pending[container_id] = query
+        if not self._pending:
             return {}
-        await asyncio.wait(self._asked.values(), timeout=ISOLATORS_S)
-        numbers: dict[str, Mapping[str, float]] = {}
-        for container_id, asked in list(self._asked.items()):
-            if not asked.done():
+        await asyncio.wait(self._pending.values(), timeout=ISOLATOR_TIMEOUT_S)
+        usage: dict[str, Mapping[str, float]] = {}
+        for container_id, query in list(self._pending.items()):
+            if not query.done():
                 log.warning("timed out reading usage from isolators", container=container_id)
                 continue
-            del self._asked[container_id]
-            if asked.cancelled():
+            del self._pending[container_id]
+            if query.cancelled():
                 continue
-            error = asked.exception()
+            error = query.exception()
             if error is not None:
                 log.warning("failed to read container usage", container=container_id, error=error)
             else:
-                numbers[container_id] = asked.result()
-        return numbers
+                usage[container_id] = query.result()
+        return usage

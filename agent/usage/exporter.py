@@ -12,7 +12,7 @@ from typing import Final
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from agent.core.operator_views import Container
-from agent.usage.statistics import NUMBERS, Kind, numbers_of
+from agent.usage.statistics import STATISTICS, Kind, values_of
 
 PREFIX: Final = "mesos_py_container_"
 LABELS: Final = ("framework", "executor", "task", "container")
@@ -24,7 +24,7 @@ def families(containers: Iterable[Container]) -> list[Metric]:
     found: dict[str, CounterMetricFamily | GaugeMetricFamily] = {}
     for container in containers:
         labels = labels_of(container)
-        for name, value in numbers_of(container.resource_statistics):
+        for name, value in values_of(container.resource_statistics):
             family = found.get(name) or _family(name)
             if family is not None:
                 found[name] = family
@@ -44,7 +44,7 @@ def _is_of_one_task(container: Container) -> bool:
 
 
 def _family(name: str) -> CounterMetricFamily | GaugeMetricFamily | None:
-    known = NUMBERS.get(name)
+    known = STATISTICS.get(name)
     if known is not None and known.kind is Kind.COUNTER:
         return CounterMetricFamily(PREFIX + name, known.help, labels=LABELS)
     if known is not None:

@@ -17,7 +17,7 @@ class Kind(enum.Enum):
     GAUGE = "gauge"
 
 
-class Number(NamedTuple):
+class Statistic(NamedTuple):
     kind: Kind
     # Field name in ResourceStatistics.
     field: str
@@ -25,37 +25,39 @@ class Number(NamedTuple):
 
 
 # Keyed by the names in agent.isolation.base.Usage.
-NUMBERS: Final[Mapping[str, Number]] = {
-    "cpu_user_seconds": Number(Kind.COUNTER, "cpus_user_time_secs", "User CPU time"),
-    "cpu_system_seconds": Number(Kind.COUNTER, "cpus_system_time_secs", "System CPU time"),
-    "cpu_limit_cores": Number(Kind.GAUGE, "cpus_limit", "CPU limit in cores"),
-    "cpu_periods": Number(Kind.COUNTER, "cpus_nr_periods", "CFS periods with runnable threads"),
-    "cpu_throttled_periods": Number(
+STATISTICS: Final[Mapping[str, Statistic]] = {
+    "cpu_user_seconds": Statistic(Kind.COUNTER, "cpus_user_time_secs", "User CPU time"),
+    "cpu_system_seconds": Statistic(Kind.COUNTER, "cpus_system_time_secs", "System CPU time"),
+    "cpu_limit_cores": Statistic(Kind.GAUGE, "cpus_limit", "CPU limit in cores"),
+    "cpu_periods": Statistic(Kind.COUNTER, "cpus_nr_periods", "CFS periods with runnable threads"),
+    "cpu_throttled_periods": Statistic(
         Kind.COUNTER, "cpus_nr_throttled", "CFS periods that were throttled"
     ),
-    "cpu_throttled_seconds": Number(
+    "cpu_throttled_seconds": Statistic(
         Kind.COUNTER, "cpus_throttled_time_secs", "Time throttled by the CPU limit"
     ),
-    "memory_bytes": Number(Kind.GAUGE, "mem_total_bytes", "Total memory usage"),
-    "memory_rss_bytes": Number(Kind.GAUGE, "mem_rss_bytes", "Anonymous memory usage"),
-    "memory_cache_bytes": Number(Kind.GAUGE, "mem_cache_bytes", "Page cache usage"),
-    "memory_peak_bytes": Number(Kind.GAUGE, "mem_peak_bytes", "Peak memory usage"),
-    "memory_limit_bytes": Number(Kind.GAUGE, "mem_limit_bytes", "Memory limit"),
-    "memory_oom_kills": Number(Kind.COUNTER, "mem_oom_kills", "Processes killed by the OOM killer"),
-    "pids": Number(Kind.GAUGE, "processes", "Number of processes"),
-    "pids_limit": Number(Kind.GAUGE, "processes_limit", "Maximum number of processes"),
-    "io_read_bytes": Number(Kind.COUNTER, "io_read_bytes", "Bytes read from disk"),
-    "io_write_bytes": Number(Kind.COUNTER, "io_write_bytes", "Bytes written to disk"),
-    "io_reads": Number(Kind.COUNTER, "io_reads", "Read operations"),
-    "io_writes": Number(Kind.COUNTER, "io_writes", "Write operations"),
-    "disk_bytes": Number(Kind.GAUGE, "disk_used_bytes", "Disk space used by the sandbox"),
-    "disk_limit_bytes": Number(Kind.GAUGE, "disk_limit_bytes", "Disk quota"),
-    "net_rx_bytes": Number(Kind.COUNTER, "net_rx_bytes", "Bytes received"),
-    "net_tx_bytes": Number(Kind.COUNTER, "net_tx_bytes", "Bytes sent"),
-    "net_rx_packets": Number(Kind.COUNTER, "net_rx_packets", "Packets received"),
-    "net_tx_packets": Number(Kind.COUNTER, "net_tx_packets", "Packets sent"),
-    "net_rx_dropped": Number(Kind.COUNTER, "net_rx_dropped", "Incoming packets dropped"),
-    "net_tx_dropped": Number(Kind.COUNTER, "net_tx_dropped", "Outgoing packets dropped"),
+    "memory_bytes": Statistic(Kind.GAUGE, "mem_total_bytes", "Total memory usage"),
+    "memory_rss_bytes": Statistic(Kind.GAUGE, "mem_rss_bytes", "Anonymous memory usage"),
+    "memory_cache_bytes": Statistic(Kind.GAUGE, "mem_cache_bytes", "Page cache usage"),
+    "memory_peak_bytes": Statistic(Kind.GAUGE, "mem_peak_bytes", "Peak memory usage"),
+    "memory_limit_bytes": Statistic(Kind.GAUGE, "mem_limit_bytes", "Memory limit"),
+    "memory_oom_kills": Statistic(
+        Kind.COUNTER, "mem_oom_kills", "Processes killed by the OOM killer"
+    ),
+    "pids": Statistic(Kind.GAUGE, "processes", "Number of processes"),
+    "pids_limit": Statistic(Kind.GAUGE, "processes_limit", "Maximum number of processes"),
+    "io_read_bytes": Statistic(Kind.COUNTER, "io_read_bytes", "Bytes read from disk"),
+    "io_write_bytes": Statistic(Kind.COUNTER, "io_write_bytes", "Bytes written to disk"),
+    "io_reads": Statistic(Kind.COUNTER, "io_reads", "Read operations"),
+    "io_writes": Statistic(Kind.COUNTER, "io_writes", "Write operations"),
+    "disk_bytes": Statistic(Kind.GAUGE, "disk_used_bytes", "Disk space used by the sandbox"),
+    "disk_limit_bytes": Statistic(Kind.GAUGE, "disk_limit_bytes", "Disk quota"),
+    "net_rx_bytes": Statistic(Kind.COUNTER, "net_rx_bytes", "Bytes received"),
+    "net_tx_bytes": Statistic(Kind.COUNTER, "net_tx_bytes", "Bytes sent"),
+    "net_rx_packets": Statistic(Kind.COUNTER, "net_rx_packets", "Packets received"),
+    "net_tx_packets": Statistic(Kind.COUNTER, "net_tx_packets", "Packets sent"),
+    "net_rx_dropped": Statistic(Kind.COUNTER, "net_rx_dropped", "Incoming packets dropped"),
+    "net_tx_dropped": Statistic(Kind.COUNTER, "net_tx_dropped", "Outgoing packets dropped"),
 }
 
 # Maximum number of statistics passed through from custom isolators.
@@ -68,13 +70,13 @@ _UINT32: Final = frozenset(
 )
 
 
-def statistics(numbers: Mapping[str, float], at_s: float) -> pb.ResourceStatistics:
+def statistics(usage: Mapping[str, float], at_s: float) -> pb.ResourceStatistics:
     """Convert usage to ResourceStatistics, skipping negative and non-finite values."""
     message = pb.ResourceStatistics(timestamp=at_s)
-    for name, value in numbers.items():
+    for name, value in usage.items():
         if not math.isfinite(value) or value < 0:
             continue
-        known = NUMBERS.get(name)
+        known = STATISTICS.get(name)
         if known is not None:
             setattr(message, known.field, _amount(name, value))
         elif len(message.other) < MAX_OTHER:
@@ -82,7 +84,7 @@ def statistics(numbers: Mapping[str, float], at_s: float) -> pb.ResourceStatisti
     return message
 
 
-def note_asked(message: pb.ResourceStatistics, resources: Iterable[pb.Resource]) -> None:
+def add_soft_limits(message: pb.ResourceStatistics, resources: Iterable[pb.Resource]) -> None:
     """Add the allocated CPUs and memory to the statistics as soft limits."""
     for each in resources:
         if each.name == "cpus":
@@ -107,9 +109,9 @@ def as_mesos(given: pb.ResourceStatistics) -> pb.ResourceStatistics:
     return message
 
 
-def numbers_of(message: pb.ResourceStatistics) -> Iterator[tuple[str, float]]:
+def values_of(message: pb.ResourceStatistics) -> Iterator[tuple[str, float]]:
     """Yield (name, value) for each statistic that is set in the message."""
-    for name, known in NUMBERS.items():
+    for name, known in STATISTICS.items():
         if message.HasField(known.field):  # type: ignore[arg-type]
             yield name, getattr(message, known.field)
     yield from sorted(message.other.items())

@@ -22,13 +22,13 @@ class Eraser:
         self._metrics = metrics
         self._lock = threading.Lock()
         # Generations to delete, or None if no pass is requested.
-        self._asked: set[int] | None = None
+        self._pending: set[int] | None = None
         self._thread: threading.Thread | None = None
 
     def erase(self, *generations: int) -> None:
         """Schedule deletion of these checkpointed generations and of any leftover trash."""
         with self._lock:
-            self._asked = {*(self._asked or ()), *generations}
+            self._pending = {*(self._pending or ()), *generations}
             if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="volumes", daemon=True)
                 self._thread.start()
@@ -51,7 +51,7 @@ class Eraser:
 
     def _next(self) -> set[int] | None:
         with self._lock:
-            generations, self._asked = self._asked, None
+            generations, self._pending = self._pending, None
             if generations is None:
                 self._thread = None
             return generations

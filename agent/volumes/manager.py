@@ -8,7 +8,7 @@ from agent.volumes.eraser import Eraser
 from agent.volumes.links import VolumeLinks
 
 
-class VolumeKeeper(NamedTuple):
+class VolumeManager(NamedTuple):
     """An agent's volume linker and background eraser."""
 
     links: VolumeLinks

@@ -8,17 +8,19 @@ from collections.abc import Iterable
 from typing import Final
 
 from agent.containers.os_level import sandbox
-from agent.containers.os_level.volume_links import Place, link_volume, make_source
+from agent.containers.os_level.volume_links import SandboxDir, link_volume, make_source
 from agent.core.resources.sandbox_paths import NamedVolume
 
 DIRECTORY: Final = "named-volumes"
 
 
-def link_named_volumes(volumes: Iterable[NamedVolume], work_dir: str, place: Place) -> None:
+def link_named_volumes(
+    volumes: Iterable[NamedVolume], work_dir: str, directory: SandboxDir
+) -> None:
     """Create missing volumes and link them into a sandbox.  Raises InvalidValue or OSError."""
-    owner = place.uid, place.gid
+    owner = directory.uid, directory.gid
     for volume in volumes:
-        with sandbox.opened(work_dir) as root:
+        with sandbox.open_root(work_dir) as root:
             with contextlib.suppress(FileExistsError):
                 os.close(sandbox.new_directory(root, DIRECTORY, 0o755))
             with sandbox.closing(sandbox.open_directory(root, [DIRECTORY])) as parent:
@@ -26,12 +28,12 @@ def link_named_volumes(volumes: Iterable[NamedVolume], work_dir: str, place: Pla
                 make_source(parent, volume.name, *owner, field=field)
         field = f"{volume.where}.container_path"
         target = f"{work_dir}/{DIRECTORY}/{volume.name}"
-        link_volume(place.fd, volume.link_path, target, *owner, field=field)
+        link_volume(directory.fd, volume.link_path, target, *owner, field=field)
         if volume.link_path != volume.container_path:
             warning = (
                 f"mesos-py: warning: {field}: {volume.container_path!r} is not mounted, because "
                 f"a MESOS container uses the host's file system; volume {volume.name!r} is at "
                 f"$MESOS_SANDBOX/{volume.link_path}\n"
             )
-            with sandbox.closing(sandbox.open_output(place.fd, sandbox.STDERR, *owner)) as log:
+            with sandbox.closing(sandbox.open_output(directory.fd, sandbox.STDERR, *owner)) as log:
                 os.write(log, warning.encode())

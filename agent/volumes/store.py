@@ -27,10 +27,10 @@ from agent.containers.os_level.sandbox import (
     closing,
     new_directory,
     open_directory,
-    opened,
+    open_root,
 )
 from agent.core.state.volume_mounts import VolumeKey
-from agent.sandboxes.tree_removal import Trash, mounted_beneath, soften
+from agent.sandboxes.tree_removal import Trash, make_removable, mounted_beneath
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.telemetry import logs
 
@@ -42,15 +42,15 @@ ROLES: Final = "roles"
 DESTROYED: Final = ".destroyed"
 TRASH: Final = ".trash"
 
-_ABOVE: Final = 0o755
+_PARENT_MODE: Final = 0o755
 # Mode of a volume directory, which is chowned to its user like a sandbox.
 MODE: Final = 0o750
 _MAX_NAMED: Final = 5
 # rmdir errors which mean that the path is occupied.
-_IN_THE_WAY: Final = frozenset({errno.EEXIST, errno.ENOTEMPTY, errno.ENOTDIR, errno.EBUSY})
+_OCCUPIED: Final = frozenset({errno.EEXIST, errno.ENOTEMPTY, errno.ENOTDIR, errno.EBUSY})
 
 
-class _Aside(NamedTuple):
+class _Destroyed(NamedTuple):
     """A volume directory in `.destroyed`."""
 
     key: VolumeKey
@@ -69,8 +69,8 @@ def path_of(work_dir: str, key: VolumeKey) -> str:
     return "/".join((work_dir, VOLUMES, *_parts(key)))
 
 
-def _aside_parts(aside: _Aside) -> tuple[str, ...]:
-    return DESTROYED, str(aside.generation), *_parts(aside.key)[1:]
+def _destroyed_parts(destroyed: _Destroyed) -> tuple[str, ...]:
+    return DESTROYED, str(destroyed.generation), *_parts(destroyed.key)[1:]
 
 
 class VolumeStore:
@@ -83,7 +83,7 @@ class VolumeStore:
     def path_of(self, key: VolumeKey) -> str:
         return path_of(self._work_dir, key)
 
-    def give(self, key: VolumeKey, uid: int, gid: int) -> None:
+    def chown(self, key: VolumeKey, uid: int, gid: int) -> None:
         """Chown a volume's top directory only. Raise Unavailable if it is missing."""
         try:
             with self._volumes() as root, closing(open_directory(root, _parts(key))) as fd:
@@ -101,7 +101,7 @@ class VolumeStore:
     @contextlib.contextmanager
     def _volumes(self) -> Iterator[int]:
         """Open the `volumes` directory. Raises FileNotFoundError if it was never created."""
-        with opened(f"{self._work_dir}/{VOLUMES}") as fd:
+        with open_root(f"{self._work_dir}/{VOLUMES}") as fd:
             yield fd
 
     # --- VolumeStorage ---------------------------------------------------------------------------
@@ -113,30 +113,30 @@ class VolumeStore:
         """
         done: list[VolumeKey] = []
         try:
-            with opened(self._work_dir) as work_dir:
+            with open_root(self._work_dir) as work_dir:
                 _make(work_dir, VOLUMES)
             with self._volumes() as root:
-                made = _Above(root)
+                parents = _ParentDirectories(root)
                 for key in volumes:
-                    self._create(made, key)
+                    self._create(parents, key)
                     done.append(key)
-                made.sync()
+                parents.sync()
         except (OSError, Conflict) as error:
             self._undo_create(done)
             if isinstance(error, Conflict):
                 raise
-            raise _unavailable("cannot be created", _next(volumes, done), error) from None
+            raise _unavailable("cannot be created", _failed_volume(volumes, done), error) from None
 
-    def _create(self, made: _Above, key: VolumeKey) -> None:
+    def _create(self, parents: _ParentDirectories, key: VolumeKey) -> None:
         *above, name = _parts(key)
-        with closing(made.opened(above)) as parent:
+        with closing(parents.open(above)) as parent:
             try:
                 # Recreate it, because it may have been chowned.
                 os.rmdir(name, dir_fd=parent)
             except FileNotFoundError:
                 pass
             except OSError as error:
-                if error.errno not in _IN_THE_WAY:
+                if error.errno not in _OCCUPIED:
                     raise
                 text = f"{self.path_of(key)} already exists and cannot be used ({error.strerror})"
                 hint = "it belongs to no known volume: save any data in it and remove it"
@@ -154,15 +154,15 @@ class VolumeStore:
     def destroy(self, volumes: Sequence[VolumeKey], generation: int) -> None:
         """Move volumes to `.destroyed`, either all or none. Raise Conflict if one has a mount."""
         self._require_unmounted(volumes)
-        begun: list[_Aside] = []
+        begun: list[_Destroyed] = []
         try:
             with self._volumes() as root:
-                made = _Above(root)
+                parents = _ParentDirectories(root)
                 for key in volumes:
                     # Record it first, so that a partial move is rolled back too.
-                    begun.append(_Aside(key, generation))
-                    self._put_aside(made, begun[-1])
-                made.sync()
+                    begun.append(_Destroyed(key, generation))
+                    self._move_to_destroyed(parents, begun[-1])
+                parents.sync()
         except OSError as error:
             self._undo_destroy(begun)
             key = begun[-1].key if begun else volumes[0]
@@ -173,44 +173,44 @@ class VolumeStore:
         mounts = sorted(mounted_beneath(Path(root)))
         base = os.path.realpath(root)
         for key in volumes if mounts else ():
-            place = "/".join((base, *_parts(key)))
+            path = "/".join((base, *_parts(key)))
             for mount in mounts:
-                if mount == place or mount.startswith(place + "/"):
+                if mount == path or mount.startswith(path + "/"):
                     text = f"the volume {key} cannot be destroyed: {mount} is a mount"
                     raise Conflict(f"{text}; unmount it first", field="volumes")
 
-    def _put_aside(self, made: _Above, aside: _Aside) -> None:
-        *above, name = _parts(aside.key)
+    def _move_to_destroyed(self, parents: _ParentDirectories, destroyed: _Destroyed) -> None:
+        *above, name = _parts(destroyed.key)
         with (
             # This is also the fsync order: the new name is durable before the old one goes.
-            closing(made.opened(_aside_parts(aside)[:-1])) as target,
-            closing(made.opened(above)) as source,
+            closing(parents.open(_destroyed_parts(destroyed)[:-1])) as target,
+            closing(parents.open(above)) as source,
         ):
             try:
                 os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
             except FileNotFoundError:
                 # Removed externally.
-                log.warning("volume was gone before it was destroyed", volume=str(aside.key))
+                log.warning("volume was gone before it was destroyed", volume=str(destroyed.key))
             except PermissionError:
                 # Permissions or immutable flags must not prevent destruction.
-                soften(source, name)
+                make_removable(source, name)
                 os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
 
-    def _undo_destroy(self, begun: list[_Aside]) -> None:
-        for aside in begun:
+    def _undo_destroy(self, begun: list[_Destroyed]) -> None:
+        for destroyed in begun:
             try:
                 with self._volumes() as root:
-                    if not _is_there(root, aside.key):
-                        self._put_back(root, aside)
+                    if not _exists(root, destroyed.key):
+                        self._restore(root, destroyed)
             except OSError as error:
                 # The next start restores it.
-                log.error("failed to restore volume", volume=str(aside.key), error=error)
+                log.error("failed to restore volume", volume=str(destroyed.key), error=error)
 
-    def _put_back(self, root: int, aside: _Aside) -> None:
-        *above, name = _parts(aside.key)
+    def _restore(self, root: int, destroyed: _Destroyed) -> None:
+        *above, name = _parts(destroyed.key)
         with (
-            closing(open_directory(root, _aside_parts(aside)[:-1])) as source,
-            closing(_Above(root).opened(above)) as target,
+            closing(open_directory(root, _destroyed_parts(destroyed)[:-1])) as source,
+            closing(_ParentDirectories(root).open(above)) as target,
         ):
             # A replacement created after the destroy was not checkpointed either.
             with contextlib.suppress(FileNotFoundError):
@@ -233,7 +233,7 @@ class VolumeStore:
                 return []
             trash = Trash(root, TRASH)
             stack.callback(trash.close)
-            for fd in _present(root, (DESTROYED,)):
+            for fd in _open_if_exists(root, (DESTROYED,)):
                 for name in map(str, generations):
                     # The operation may have had nothing to move.
                     with contextlib.suppress(FileNotFoundError):
@@ -253,9 +253,9 @@ class VolumeStore:
         """
         try:
             with self._volumes() as root:
-                self._settle(root, known, generation)
+                self._resolve_destroyed(root, known, generation)
                 self._require_all(root, known)
-                return self._left_over(root, known)
+                return self._unknown_directories(root, known)
         except FileNotFoundError:
             if not known:
                 return []
@@ -264,61 +264,61 @@ class VolumeStore:
             text = f"cannot be recovered: {error.strerror} ({error.filename or 'no name'})"
             raise InvalidValue("volumes", f"{self._work_dir}/{VOLUMES}", text) from None
 
-    def _settle(self, root: int, known: Collection[VolumeKey], generation: int) -> None:
+    def _resolve_destroyed(self, root: int, known: Collection[VolumeKey], generation: int) -> None:
         """Restore or trash everything in `.destroyed`, so that generation numbers can be reused."""
-        for fd in _present(root, (DESTROYED,)):
-            asides = sorted(_asides(fd), key=lambda each: each.generation)
-            back: dict[VolumeKey, _Aside] = {}
-            for each in asides:
+        for fd in _open_if_exists(root, (DESTROYED,)):
+            entries = sorted(_list_destroyed(fd), key=lambda each: each.generation)
+            to_restore: dict[VolumeKey, _Destroyed] = {}
+            for each in entries:
                 if each.key not in known:
                     continue
                 if each.generation > generation:
                     # The earliest is the checkpointed volume. Later ones were created after it.
-                    back.setdefault(each.key, each)
-                elif not _is_there(root, each.key):
+                    to_restore.setdefault(each.key, each)
+                elif not _exists(root, each.key):
                     # The rollback of a failed destroy did not complete.
-                    back[each.key] = each
+                    to_restore[each.key] = each
             trash = Trash(root, TRASH)
             try:
                 # Trash these first, so that after another crash they do not look like the earliest.
-                for each in asides:
-                    if back.get(each.key) != each:
-                        self._throw_away(root, trash, each)
-                for each in back.values():
+                for each in entries:
+                    if to_restore.get(each.key) != each:
+                        self._move_to_trash(root, trash, each)
+                for each in to_restore.values():
                     log.warning(
                         "restoring volume whose destruction was not checkpointed",
                         volume=str(each.key),
                     )
-                    self._put_back(root, each)
+                    self._restore(root, each)
                 for name in _names(fd):
                     trash.take(fd, name)
             finally:
                 trash.close()
 
-    def _throw_away(self, root: int, trash: Trash, aside: _Aside) -> None:
-        with closing(open_directory(root, _aside_parts(aside)[:-1])) as parent:
-            trash.take(parent, aside.key.volume_id)
+    def _move_to_trash(self, root: int, trash: Trash, destroyed: _Destroyed) -> None:
+        with closing(open_directory(root, _destroyed_parts(destroyed)[:-1])) as parent:
+            trash.take(parent, destroyed.key.volume_id)
             os.fsync(parent)
 
     def _require_all(self, root: int, known: Collection[VolumeKey]) -> None:
         missing: list[str] = []
         for key in sorted(known):
-            if not _is_there(root, key):
+            if not _exists(root, key):
                 missing.append(self.path_of(key))
         if missing:
             raise _missing(missing)
 
-    def _left_over(self, root: int, known: Collection[VolumeKey]) -> list[str]:
+    def _unknown_directories(self, root: int, known: Collection[VolumeKey]) -> list[str]:
         """Return the directories of unknown volumes, after removing empty ones left by a crash."""
-        places = {_parts(key) for key in known}
+        paths = {_parts(key) for key in known}
         found: list[str] = []
-        for roles in _present(root, (ROLES,)):
+        for roles in _open_if_exists(root, (ROLES,)):
             for role in sorted(_names(roles)):
-                for fd in _present(roles, (role,)):
+                for fd in _open_if_exists(roles, (role,)):
                     for name in sorted(_names(fd)):
-                        place = (ROLES, role, name)
-                        if place not in places and not _is_removed(fd, name):
-                            found.append("/".join((self._work_dir, VOLUMES, *place)))
+                        path = (ROLES, role, name)
+                        if path not in paths and not _try_rmdir(fd, name):
+                            found.append("/".join((self._work_dir, VOLUMES, *path)))
         return found
 
 
@@ -327,16 +327,16 @@ def _names(fd: int) -> list[str]:
         return [entry.name for entry in entries]
 
 
-def _is_there(root: int, key: VolumeKey) -> bool:
+def _exists(root: int, key: VolumeKey) -> bool:
     """Return whether a volume's directory exists, even if it is unreadable."""
     *above, name = _parts(key)
-    for fd in _present(root, above):
+    for fd in _open_if_exists(root, above):
         with contextlib.suppress(FileNotFoundError):
             return stat.S_ISDIR(os.stat(name, dir_fd=fd, follow_symlinks=False).st_mode)
     return False
 
 
-def _is_removed(parent: int, name: str) -> bool:
+def _try_rmdir(parent: int, name: str) -> bool:
     try:
         os.rmdir(name, dir_fd=parent)
     except OSError:
@@ -344,7 +344,7 @@ def _is_removed(parent: int, name: str) -> bool:
     return True
 
 
-def _present(root: int, parts: Sequence[str]) -> Iterator[int]:
+def _open_if_exists(root: int, parts: Sequence[str]) -> Iterator[int]:
     """Yield the directory's descriptor once, or nothing if it does not exist."""
     try:
         fd = open_directory(root, parts)
@@ -354,17 +354,17 @@ def _present(root: int, parts: Sequence[str]) -> Iterator[int]:
         yield fd
 
 
-def _asides(fd: int) -> Iterator[_Aside]:
+def _list_destroyed(fd: int) -> Iterator[_Destroyed]:
     """Yield the volumes in `.destroyed`, ignoring unrelated entries."""
     for generation in filter(str.isdigit, _names(fd)):
-        for roles in _present(fd, (generation,)):
+        for roles in _open_if_exists(fd, (generation,)):
             for role in _names(roles):
-                for names in _present(roles, (role,)):
+                for names in _open_if_exists(roles, (role,)):
                     for name in _names(names):
-                        yield _Aside(VolumeKey(role.replace(" ", "/"), name), int(generation))
+                        yield _Destroyed(VolumeKey(role.replace(" ", "/"), name), int(generation))
 
 
-class _Above:
+class _ParentDirectories:
     """Creates the parent directories for one operation and fsyncs each of them once."""
 
     def __init__(self, root: int) -> None:
@@ -372,7 +372,7 @@ class _Above:
         # Directories to fsync, parents first.
         self._changed: dict[tuple[str, ...], None] = {}
 
-    def opened(self, parts: Sequence[str]) -> int:
+    def open(self, parts: Sequence[str]) -> int:
         """Open or create a directory, and mark it and its ancestors for fsync."""
         fd = os.dup(self._root)
         for depth, part in enumerate(parts):
@@ -380,7 +380,7 @@ class _Above:
                 # Even an existing directory may not have been fsynced before a crash.
                 self._changed[tuple(parts[:depth])] = None
                 with contextlib.suppress(FileExistsError):
-                    os.close(new_directory(fd, part, _ABOVE))
+                    os.close(new_directory(fd, part, _PARENT_MODE))
                 below = open_directory(fd, (part,))
             finally:
                 os.close(fd)
@@ -395,14 +395,14 @@ class _Above:
                 os.fsync(fd)
 
 
-def _next(volumes: Sequence[VolumeKey], done: Sequence[object]) -> VolumeKey:
+def _failed_volume(volumes: Sequence[VolumeKey], done: Sequence[object]) -> VolumeKey:
     """Return the volume that failed, or the last one if the final fsync did."""
     return volumes[min(len(done), len(volumes) - 1)]
 
 
 def _make(parent: int, name: str) -> None:
     with contextlib.suppress(FileExistsError):
-        os.close(new_directory(parent, name, _ABOVE))
+        os.close(new_directory(parent, name, _PARENT_MODE))
     # Even an existing directory may not have been fsynced before a crash.
     os.fsync(parent)
 
@@ -411,12 +411,12 @@ def _unavailable(what: str, key: VolumeKey, error: OSError) -> Unavailable:
     return Unavailable(f"the volume {key} {what}: {error.strerror}", field="volumes")
 
 
-def _missing(places: list[str]) -> InvalidValue:
-    shown = ", ".join(places[:_MAX_NAMED])
-    if len(places) > _MAX_NAMED:
-        shown += f" and {len(places) - _MAX_NAMED} more"
+def _missing(paths: list[str]) -> InvalidValue:
+    shown = ", ".join(paths[:_MAX_NAMED])
+    if len(paths) > _MAX_NAMED:
+        shown += f" and {len(paths) - _MAX_NAMED} more"
     text = (
         f"these directories may have held task data: {shown}; mount or restore them, or create an "
         "empty directory for each to continue without the data"
     )
-    return InvalidValue("volumes", f"{len(places)} missing", text)
+    return InvalidValue("volumes", f"{len(paths)} missing", text)

@@ -19,7 +19,7 @@ import pytest
 import mesos_py
 from agent.containers.docker import settings as docker_settings
 from agent.containers.docker.logs import Entry, Positions
-from agent.containers.warden.client import left_word
+from agent.containers.warden.client import read_results
 from agent.core.state.journal import Kind
 from agent.default_executor.program import limits_of
 from agent.sandboxes.removals import Removals
@@ -111,7 +111,7 @@ def test_checkpoint_record_kinds():
 
 
 def test_warden_exit_statuses(stored):
-    assert left_word(str(stored / "agent")) == samples.WARDEN_RESULTS
+    assert read_results(str(stored / "agent")) == samples.WARDEN_RESULTS
 
 
 def test_removed_sandboxes(stored):

@@ -50,9 +50,9 @@ def _check_status(status: pb.TaskStatus, executor_id: str) -> None:
             "update.status.uuid", status.uuid.hex(), "is not a valid UUID (RFC 4122)"
         )
     if status.HasField("executor_id") and status.executor_id.value != executor_id:
-        told = status.executor_id.value
+        claimed = status.executor_id.value
         raise InvalidValue(
-            "update.status.executor_id", told, f"must match the call's {executor_id!r}"
+            "update.status.executor_id", claimed, f"must match the call's {executor_id!r}"
         )
     if not status.HasField("source") or status.source != pb.TaskStatus.SOURCE_EXECUTOR:
         source = name_of(pb.TaskStatus.Source, status.source) if status.HasField("source") else ""
@@ -60,10 +60,10 @@ def _check_status(status: pb.TaskStatus, executor_id: str) -> None:
     if status.state == pb.TASK_STAGING:
         raise InvalidValue("update.status.state", "TASK_STAGING", "must not be sent by an executor")
     if status.HasField("check_status"):
-        _check_check(status.check_status)
+        _validate_check_status(status.check_status)
 
 
-def _check_check(status: pb.CheckStatusInfo) -> None:
+def _validate_check_status(status: pb.CheckStatusInfo) -> None:
     where = "update.status.check_status"
     body = _CHECKED.get(status.type)
     if body is None:

@@ -13,7 +13,7 @@ from aiohttp import web
 from agent.api.executor_streams import INTERNAL, ExecutorStreams
 from agent.api.http import calls
 from agent.core.state.effects import ExecutorKey
-from agent.core.tasks.executors import Standing
+from agent.core.tasks.executors import SubscriptionStatus
 from mesos_py.errors import Unavailable
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media, accepted_media, content_media
@@ -35,11 +35,13 @@ Event = executor_pb2.Event
 class ExecutorApi:
     """Handler for executor requests. Responds with 503 until `open` is called."""
 
-    def __init__(self, server: HttpServer, heartbeat_s: float, *, echoed: bool = False) -> None:
-        """Create the handler. If `echoed` is set, a heartbeat is sent after every event."""
+    def __init__(
+        self, server: HttpServer, heartbeat_s: float, *, heartbeat_after_event: bool = False
+    ) -> None:
+        """Create the handler, optionally sending a heartbeat after every event."""
         self._server = server
         self._heartbeat_s = heartbeat_s
-        self._echoed = echoed
+        self._heartbeat_after_event = heartbeat_after_event
         self._streams: ExecutorStreams | None = None
 
     def open(self, streams: ExecutorStreams) -> None:
@@ -52,9 +54,9 @@ class ExecutorApi:
             self._streams.close("the agent is shutting down")
             self._streams = None
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def handle(self, request: web.Request) -> web.StreamResponse:
         """Handle one call, validating it in the same order as Mesos. Raises MesosPyError."""
-        self._opened()
+        self._require_open()
         if request.method != "POST":
             raise not_allowed(request.method, "POST")
         media = content_media(request.headers)
@@ -62,28 +64,32 @@ class ExecutorApi:
         calls.check(call)
         key = (call.framework_id.value, call.executor_id.value)
         if call.type == Call.SUBSCRIBE:
-            wanted = accepted_media(request.headers)
-            streams = self._of_one(key, subscribing=True)
-            return await self._subscribe(request, streams, key, call.subscribe, wanted)
+            response_media = accepted_media(request.headers)
+            streams = self._require_executor(key, subscribing=True)
+            return await self._subscribe(request, streams, key, call.subscribe, response_media)
         if call.type != Call.HEARTBEAT:
-            self._take(self._of_one(key, subscribing=False), key, call)
+            self._handle_call(self._require_executor(key, subscribing=False), key, call)
         return empty(202)
 
-    def _opened(self) -> ExecutorStreams:
+    def _require_open(self) -> ExecutorStreams:
         if self._streams is None:
             raise Unavailable("Agent has not finished recovery")
         return self._streams
 
-    def _of_one(self, key: ExecutorKey, *, subscribing: bool) -> ExecutorStreams:
+    def _require_executor(self, key: ExecutorKey, *, subscribing: bool) -> ExecutorStreams:
         """Return the stream registry, or raise HttpRefusal if the executor may not call."""
         # Check again: shutdown may have begun while the body was being read.
-        streams = self._opened()
-        standing = streams.events.executor_standing(key)
-        if standing is Standing.SUBSCRIBED or (subscribing and standing is Standing.SILENT):
+        streams = self._require_open()
+        standing = streams.events.executor_status(key)
+        if standing is SubscriptionStatus.SUBSCRIBED or (
+            subscribing and standing is SubscriptionStatus.NOT_SUBSCRIBED
+        ):
             return streams
-        raise HttpRefusal(403 if standing is Standing.SILENT else 400, standing.value)
+        raise HttpRefusal(
+            403 if standing is SubscriptionStatus.NOT_SUBSCRIBED else 400, standing.value
+        )
 
-    def _take(self, streams: ExecutorStreams, key: ExecutorKey, call: Call) -> None:
+    def _handle_call(self, streams: ExecutorStreams, key: ExecutorKey, call: Call) -> None:
         if call.type == Call.UPDATE:
             refusal = streams.events.executor_update(key, call.update.status)
             if refusal is not None:
@@ -93,7 +99,7 @@ class ExecutorApi:
             streams.events.executor_message(key, call.message.data)
         else:
             raise HttpRefusal(501, f"type: {Call.Type.Name(call.type)}: unsupported call")
-        streams.events.executors_told()
+        streams.events.flush_executor_events()
 
     async def _subscribe(
         self,
@@ -104,7 +110,7 @@ class ExecutorApi:
         media: Media,
     ) -> web.StreamResponse:
         beat = framed(media.dumps(Event(type=Event.HEARTBEAT)))
-        stream = _HttpStream(request, media, beat if self._echoed else b"")
+        stream = _HttpStream(request, media, beat if self._heartbeat_after_event else b"")
         refusal = streams.subscribed(key, call, stream)
         if refusal is not None:
             log.warning("executor refused", framework=key[0], executor=key[1], reason=refusal)
@@ -137,10 +143,10 @@ class _HttpStream:
 
     def put(self, event: Event, _size: int) -> bool:
         record = framed(self._media.dumps(as_mesos(event)))
-        taken = self.records.put(record, len(record))
-        if taken and self._echo:
-            taken = self.records.put(self._echo, len(self._echo))
-        return taken
+        queued = self.records.put(record, len(record))
+        if queued and self._echo:
+            queued = self.records.put(self._echo, len(self._echo))
+        return queued
 
     def close(self, reason: str, *, drain: bool = True) -> None:
         self.records.close(reason, drain=drain)
@@ -150,8 +156,8 @@ def as_mesos(event: Event) -> Event:
     """Adapt an event for Mesos executors, which expect `AgentInfo.port` to be the HTTP port."""
     if event.type != Event.SUBSCRIBED:
         return event
-    told = Event()
-    told.CopyFrom(event)
-    info = told.subscribed.agent_info
+    adapted = Event()
+    adapted.CopyFrom(event)
+    info = adapted.subscribed.agent_info
     info.port = info.http_port
-    return told
+    return adapted

@@ -40,20 +40,20 @@ class FilesEndpoints:
 
     async def browse(self, request: web.Request) -> web.StreamResponse:
         callback_of(request.query)
-        found = await self._opened()[0].entries(path_of(request))
-        return json_answer(request, [_shape(each) for each in found])
+        found = await self._require_open()[0].entries(path_of(request))
+        return json_answer(request, [_file_info_json(each) for each in found])
 
     async def read(self, request: web.Request) -> web.StreamResponse:
         """Return part of a file, or only its size if `offset` is absent or -1."""
         callback_of(request.query)
         path = path_of(request)
         offset, length = number_of(request, "offset"), number_of(request, "length")
-        size, data = await self._opened()[0].read(path, offset, length)
+        size, data = await self._require_open()[0].read(path, offset, length)
         return json_answer(request, shape_of(size, offset, data))
 
     async def download(self, request: web.Request) -> web.StreamResponse:
         path = path_of(request)
-        found = await self._opened()[0].opened(path)
+        found = await self._require_open()[0].open_path(path)
         with contextlib.closing(found):
             if found.is_directory:
                 raise InvalidValue("path", path, "is a directory, which cannot be downloaded")
@@ -62,22 +62,22 @@ class FilesEndpoints:
             return await send(request, found, 0, headers)
 
     async def debug(self, request: web.Request) -> web.StreamResponse:
-        files, state = self._opened()
+        files, state = self._require_open()
         return json_answer(request, files.table(state))
 
-    def _opened(self) -> tuple[VirtualFiles, AgentState]:
+    def _require_open(self) -> tuple[VirtualFiles, AgentState]:
         if self._open is None:
             raise Unavailable("Agent has not finished recovery")
         return self._open
 
 
-def _shape(given: pb.FileInfo) -> dict[str, Any]:
+def _file_info_json(info: pb.FileInfo) -> dict[str, Any]:
     return {
-        "gid": given.gid,
-        "mode": stat.filemode(given.mode),
-        "mtime": float(given.mtime.nanoseconds // _NS),
-        "nlink": given.nlink,
-        "path": given.path,
-        "size": given.size,
-        "uid": given.uid,
+        "gid": info.gid,
+        "mode": stat.filemode(info.mode),
+        "mtime": float(info.mtime.nanoseconds // _NS),
+        "nlink": info.nlink,
+        "path": info.path,
+        "size": info.size,
+        "uid": info.uid,
     }

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from aiohttp import web
 from google.protobuf.message import Message
 
-from agent.api.http.sessions import STREAMED, Records, Sessions, within_time
+from agent.api.http.sessions import STREAMED, Records, Sessions, first_record_timeout
 from agent.api.operator import AgentOperator
 from agent.core.tasks.nested import check_name
 from agent.usage.statistics import as_mesos
@@ -31,7 +31,7 @@ PATH: Final = "/api/v1"
 # Calls whose payload field is optional.
 _OPTIONAL: Final = frozenset({"get_containers", "prune_images"})
 # Responses in which Mesos serializes empty lists too.
-_IN_FULL: Final = frozenset(
+_WITH_EMPTY_LISTS: Final = frozenset(
     {
         Response.GET_STATE,
         Response.GET_FRAMEWORKS,
@@ -43,7 +43,7 @@ _IN_FULL: Final = frozenset(
 _STATUSES: Final[dict[int, int]] = {Response.DONE: 200, Response.DONE_BEFORE: 202}
 _NO_STANDALONE: Final = "standalone containers are not supported (set a parent container)"
 _NO_PROVIDERS: Final = "this agent has no resource providers"
-_NOT_THERE: Final = {
+_UNSUPPORTED: Final = {
     Call.UNKNOWN: "is not a valid call",
     Call.ADD_RESOURCE_PROVIDER_CONFIG: _NO_PROVIDERS,
     Call.UPDATE_RESOURCE_PROVIDER_CONFIG: _NO_PROVIDERS,
@@ -52,7 +52,7 @@ _NOT_THERE: Final = {
 }
 
 
-class _Asked(NamedTuple):
+class _ParsedRequest(NamedTuple):
     call: Call
     # The remaining records of a streaming request.
     rest: Records | None
@@ -81,36 +81,36 @@ class OperatorApi:
             raise Unavailable("Agent has not finished recovery")
         if request.method != "POST":
             raise not_allowed(request.method, "POST")
-        asked = await self._asked(request)
-        call = asked.call
+        parsed = await self._parse_request(request)
+        call = parsed.call
         check(call)
-        if (asked.rest is not None) is not (call.type == Call.ATTACH_CONTAINER_INPUT):
+        if (parsed.rest is not None) is not (call.type == Call.ATTACH_CONTAINER_INPUT):
             name, given = Call.Type.Name(call.type), request.headers.get("Content-Type")
             raise HttpRefusal(415, f"Content-Type: {given!r}: is not supported for {name}")
         if call.type in STREAMED:
-            return await self._sessions_of(operator).answer(request, call, asked.rest)
-        media = _wanted(request, call)
-        _refuse_what_is_not_there(call)
+            return await self._sessions_of(operator).handle(request, call, parsed.rest)
+        media = _response_media(request, call)
+        _reject_unsupported(call)
         response = await operator.answer(call)
         if response.type in _STATUSES:
             return empty(_STATUSES[response.type])
-        body = await written(response, media, self._slice_s)
+        body = await serialize_response(response, media, self._slice_s)
         return web.Response(body=body, content_type=media.value)
 
-    async def _asked(self, request: web.Request) -> _Asked:
+    async def _parse_request(self, request: web.Request) -> _ParsedRequest:
         """Decode the call from the request body or its first record. Raises MesosPyError."""
         headers = request.headers
         if headers.get("Content-Type") != RECORDIO:
             media = content_media(headers)
             if "Message-Content-Type" in headers:
                 raise HttpRefusal(415, "Message-Content-Type: is for streams only")
-            return _Asked(media.loads(Call, await self._server.body(request)), None)
+            return _ParsedRequest(media.loads(Call, await self._server.body(request)), None)
         records = Records(request, content_media(headers, "Message-Content-Type"))
-        async with within_time():
+        async with first_record_timeout():
             first = await records.next()
         if first is None:
             raise InvalidValue("body", "", "ended before the first record")
-        return _Asked(first, records)
+        return _ParsedRequest(first, records)
 
     def _sessions_of(self, operator: AgentOperator) -> Sessions:
         return Sessions(operator.nested, self._heartbeat_s)
@@ -135,16 +135,16 @@ def check(call: Call) -> None:
             raise InvalidValue(f"{member}.container_id.parent", "", "is required")
 
 
-def _names_container(asked: Call.AttachContainerInput) -> bool:
+def _names_container(parsed: Call.AttachContainerInput) -> bool:
     """Return whether an input record carries a container id. Raise InvalidValue if malformed."""
     kinds = {
         Call.AttachContainerInput.CONTAINER_ID: "container_id",
         Call.AttachContainerInput.PROCESS_IO: "process_io",
     }
-    member = kinds.get(asked.type)
+    member = kinds.get(parsed.type)
     if member is None:
         raise InvalidValue("attach_container_input.type", "", "must be CONTAINER_ID or PROCESS_IO")
-    if not asked.HasField(member):  # type: ignore[arg-type]
+    if not parsed.HasField(member):  # type: ignore[arg-type]
         raise InvalidValue(f"attach_container_input.{member}", "", "is required")
     return member == "container_id"
 
@@ -155,7 +155,7 @@ def _check_container(field: str, given: pb.ContainerID) -> None:
         _check_container(f"{field}.parent", given.parent)
 
 
-def _wanted(request: web.Request, call: Call) -> Media:
+def _response_media(request: web.Request, call: Call) -> Media:
     """Negotiate the media type of the response. Raises HttpRefusal (406)."""
     accept = request.headers.get("Accept")
     if accept is not None and accept.strip() == RECORDIO:
@@ -166,34 +166,34 @@ def _wanted(request: web.Request, call: Call) -> Media:
     return accepted_media(request.headers)
 
 
-def _refuse_what_is_not_there(call: Call) -> None:
-    why = _NOT_THERE.get(call.type)
+def _reject_unsupported(call: Call) -> None:
+    reason = _UNSUPPORTED.get(call.type)
     if call.type == Call.LAUNCH_CONTAINER and not call.launch_container.container_id.HasField(
         "parent"
     ):
-        why = _NO_STANDALONE
-    if why is not None:
-        raise HttpRefusal(501, f"type: {Call.Type.Name(call.type)}: {why}")
+        reason = _NO_STANDALONE
+    if reason is not None:
+        raise HttpRefusal(501, f"type: {Call.Type.Name(call.type)}: {reason}")
 
 
 # --- Responses -----------------------------------------------------------------------------------
 
 
-async def written(response: Response, media: Media, slice_s: float = SLICE_S) -> bytes:
+async def serialize_response(response: Response, media: Media, slice_s: float = SLICE_S) -> bytes:
     """Serialize a response in the same form as Mesos."""
     if response.type == Response.GET_CONTAINERS:
         response = _with_mesos_names(response)
     elif response.type == Response.GET_VERSION:
         # Mesos clients use the version for feature detection.
         response.get_version.version_info.version = MESOS_VERSION
-    if media is not Media.JSON or response.type not in _IN_FULL:
+    if media is not Media.JSON or response.type not in _WITH_EMPTY_LISTS:
         return media.dumps(response)
     name = Response.Type.Name(response.type)
-    member = await _in_full(getattr(response, name.lower()), slice_s)
+    member = await _json_with_empty_lists(getattr(response, name.lower()), slice_s)
     return f'{{"type":"{name}","{name.lower()}":{member}}}'.encode()
 
 
-async def _in_full(message: Message, slice_s: float) -> str:
+async def _json_with_empty_lists(message: Message, slice_s: float) -> str:
     """Serialize a message of (possibly nested) repeated fields to JSON, keeping empty lists."""
     members: list[str] = []
     for field in message.DESCRIPTOR.fields:
@@ -204,7 +204,7 @@ async def _in_full(message: Message, slice_s: float) -> str:
             entries = await sliced(lambda each: text(as_object(each)), value, slice_s)
             members.append(f'"{field.name}":[{",".join(entries)}]')
         else:
-            members.append(f'"{field.name}":{await _in_full(value, slice_s)}')
+            members.append(f'"{field.name}":{await _json_with_empty_lists(value, slice_s)}')
     return "{" + ",".join(members) + "}"
 
 

@@ -21,11 +21,11 @@ from typing import Final, NamedTuple
 
 from aiohttp import web
 
-from agent.api.http_paths import LATEST, Location, location_of, offset_of
-from agent.api.inotify import Changes
-from agent.api.threaded_open import opened
+from agent.api.http_paths import LATEST, Location, parse_location, parse_offset
+from agent.api.inotify import FileWatcher
+from agent.api.threaded_open import open_in_thread
 from agent.containers.os_level import sandbox
-from agent.sandboxes.logfile import Cuts, LogFile
+from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused
 from mesos_py.http.error_responses import not_allowed
@@ -39,7 +39,7 @@ MAX_ENTRIES: Final = 10_000
 # Each follower holds several file descriptors.
 MAX_FOLLOWERS: Final = 500
 # Poll interval for followed files, in case inotify reports no change.
-LOOK_AGAIN_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 _STATUS: Final[dict[type[MesosPyError], int]] = {InvalidValue: 400, NotFound: 404, Refused: 403}
 _KINDS: Final = {
     stat.S_IFREG: "file",
@@ -58,7 +58,7 @@ class _Gone(NotFound):
     """The sandbox has been garbage collected."""
 
 
-class InTheWay(Refused):
+class PathBlocked(Refused):
     """A path cannot be opened because a component is a symlink or has the wrong file type."""
 
     def __init__(self, message: str, mode: int, *, last: bool) -> None:
@@ -72,7 +72,7 @@ class InTheWay(Refused):
         return (Refused, (self.message,))
 
 
-class Opened(NamedTuple):
+class OpenFile(NamedTuple):
     """An open sandbox file or directory. The caller must close it."""
 
     # The container's id.
@@ -102,15 +102,15 @@ class SandboxFiles:
         agent_id: Callable[[], str],
         is_live: Callable[[str], bool],
         removals: Removals,
-        cuts: Callable[[str, str, int], Cuts],
+        cuts: Callable[[str, str, int], RotationState],
         metrics: Metrics,
     ) -> None:
-        self._cuts = cuts
+        self._rotation = cuts
         self._work_dir = work_dir
         self._agent_id = agent_id
         self._is_live = is_live
         self._removals = removals
-        self._answers = metrics.counter(
+        self._responses = metrics.counter(
             "http_answers_total", "File server responses, by status code", ("status",)
         )
         self._followers: dict[str, set[asyncio.Event]] = {}
@@ -136,21 +136,21 @@ class SandboxFiles:
         if request.method not in ("GET", "HEAD"):
             raise not_allowed(request.method, "GET", "HEAD")
         try:
-            answer = await self._answer(request)
+            response = await self._serve(request)
         except MesosPyError as error:
             status = 410 if isinstance(error, _Gone) else _status(error)
-            answer = _refusal(status, error.code, error.message)
+            response = _error_response(status, error.code, error.message)
         except OSError as error:
             log.error("failed to read sandbox", error=error)
-            answer = _refusal(503, "unreadable", f"cannot be read: {error.strerror}")
-        self._answers.labels(str(answer.status)).inc()
-        return answer
+            response = _error_response(503, "unreadable", f"cannot be read: {error.strerror}")
+        self._responses.labels(str(response.status)).inc()
+        return response
 
-    async def _answer(self, request: web.Request) -> web.StreamResponse:
-        location = location_of(request.rel_url.raw_path)
+    async def _serve(self, request: web.Request) -> web.StreamResponse:
+        location = parse_location(request.rel_url.raw_path)
         follow = request.query.get("follow") in ("1", "true", "yes")
-        offset = offset_of(request.query.get("offset"))
-        found = await opened(partial(self.open, location, follow))
+        offset = parse_offset(request.query.get("offset"))
+        found = await open_in_thread(partial(self.open, location, follow))
         with contextlib.closing(found):
             if found.is_directory:
                 listing = await asyncio.to_thread(_listing, found.fd)
@@ -161,7 +161,9 @@ class SandboxFiles:
             if found.log is None:
                 return await send(request, found, offset, headers)
             if self._following >= MAX_FOLLOWERS:
-                return _refusal(503, "unavailable", f"limit of {MAX_FOLLOWERS} followers reached")
+                return _error_response(
+                    503, "unavailable", f"limit of {MAX_FOLLOWERS} followers reached"
+                )
             self._following += 1
             try:
                 return await self._follow(request, found.run, found.log, offset, headers)
@@ -171,28 +173,28 @@ class SandboxFiles:
     async def _follow(
         self, request: web.Request, run: str, file: LogFile, offset: int, headers: dict[str, str]
     ) -> web.StreamResponse:
-        answer = web.StreamResponse(headers={**headers, "Accept-Ranges": "none"})
-        answer.enable_chunked_encoding()
-        await answer.prepare(request)
+        response = web.StreamResponse(headers={**headers, "Accept-Ranges": "none"})
+        response.enable_chunked_encoding()
+        await response.prepare(request)
         if request.method == "HEAD":
-            return answer
+            return response
         changed = asyncio.Event()
         self._followers.setdefault(run, set()).add(changed)
         try:
             with contextlib.ExitStack() as stack:
                 # Fall back to polling if inotify watches are exhausted.
                 with contextlib.suppress(OSError):
-                    stack.enter_context(Changes(changed)).watch(file.fd)
+                    stack.enter_context(FileWatcher(changed)).watch(file.fd)
                 with contextlib.suppress(ConnectionError):  # the client disconnected
-                    async for data in self._growing(run, file, offset, changed):
-                        await answer.write(data)
+                    async for data in self._tail(run, file, offset, changed):
+                        await response.write(data)
         finally:
             self._followers[run].discard(changed)
             if not self._followers[run]:
                 del self._followers[run]
-        return answer
+        return response
 
-    async def _growing(
+    async def _tail(
         self, run: str, file: LogFile, offset: int, changed: asyncio.Event
     ) -> AsyncIterator[bytes]:
         first, cut, end = await asyncio.to_thread(file.bounds)
@@ -214,27 +216,27 @@ class SandboxFiles:
             if ended:
                 return
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_AGAIN_S):
+                async with asyncio.timeout(POLL_INTERVAL_S):
                     await changed.wait()
 
     # --- Opening files (blocking) ----------------------------------------------------------------
 
-    def open(self, location: Location, follow: bool = False) -> Opened:
+    def open(self, location: Location, follow: bool = False) -> OpenFile:
         """Open the file or directory at `location`. Raises MesosPyError or OSError."""
         above = (
             *("agents", self._agent_id(), "frameworks", location.framework_id),
             *("executors", location.executor_id, "runs"),
         )
-        with sandbox.opened(self._work_dir) as root:
+        with sandbox.open_root(self._work_dir) as root:
             try:
                 with sandbox.closing(sandbox.open_directory(root, above)) as runs:
-                    run = _run(runs, location)
+                    run = _resolve_run(runs, location)
                     directory = sandbox.open_directory(runs, (run,))
             except (FileNotFoundError, NotADirectoryError):
                 raise self._missing(location) from None
         with sandbox.closing(directory):
-            cuts = partial(self._cuts, run) if follow else None
-            return _opened(directory, run, list(location.parts), cuts)
+            cuts = partial(self._rotation, run) if follow else None
+            return _open_path(directory, run, list(location.parts), cuts)
 
     def _missing(self, location: Location) -> NotFound:
         if location.run == LATEST:
@@ -247,7 +249,7 @@ class SandboxFiles:
         return NotFound("sandbox", location.run, "is not on this agent")
 
 
-def _run(runs: int, location: Location) -> str:
+def _resolve_run(runs: int, location: Location) -> str:
     if location.run != LATEST:
         return location.run
     try:
@@ -256,9 +258,9 @@ def _run(runs: int, location: Location) -> str:
         raise FileNotFoundError(errno.ENOENT, "no latest run", LATEST) from None
 
 
-def _opened(
-    directory: int, run: str, parts: list[str], cuts: Callable[[str, int], Cuts] | None
-) -> Opened:
+def _open_path(
+    directory: int, run: str, parts: list[str], cuts: Callable[[str, int], RotationState] | None
+) -> OpenFile:
     """Open a path under `directory`. If `cuts` is given, open it as a log to follow."""
     path = "/".join(parts)
     try:
@@ -267,7 +269,7 @@ def _opened(
         except NotADirectoryError:
             if cuts is not None:
                 file = LogFile(directory, parts, cuts)
-                return Opened(run, file.fd, os.fstat(file.fd), file)
+                return OpenFile(run, file.fd, os.fstat(file.fd), file)
             fd = sandbox.open_file(directory, parts)
     except FileNotFoundError:
         raise NotFound("file", path, "is not in the sandbox") from None
@@ -276,7 +278,7 @@ def _opened(
         if error.errno in (errno.ELOOP, errno.ENOTDIR):
             message = f"{path!r} contains a symlink or a non-directory; links are not followed"
         raise _refused(message, directory, parts) from None
-    return Opened(run, fd, os.fstat(fd))
+    return OpenFile(run, fd, os.fstat(fd))
 
 
 def _refused(message: str, directory: int, parts: list[str]) -> Refused:
@@ -286,7 +288,7 @@ def _refused(message: str, directory: int, parts: list[str]) -> Refused:
         for index, part in enumerate(parts):
             found = os.stat(part, dir_fd=above, follow_symlinks=False)
             if not stat.S_ISDIR(found.st_mode):
-                return InTheWay(message, found.st_mode, last=index == len(parts) - 1)
+                return PathBlocked(message, found.st_mode, last=index == len(parts) - 1)
             above = sandbox.open_directory(above, (part,))
             stack.callback(os.close, above)
     return Refused(message)
@@ -319,32 +321,32 @@ def _rows(fd: int, names: list[str]) -> Iterator[dict[str, object]]:
 
 
 async def send(
-    request: web.Request, opened: Opened, offset: int, headers: dict[str, str]
+    request: web.Request, opened: OpenFile, offset: int, headers: dict[str, str]
 ) -> web.StreamResponse:
     """Send a file with sendfile, honouring the Range header or `offset`."""
     size = opened.status.st_size
-    start, end, status = _start(size, offset), size, 200
+    start, end, status = _resolve_offset(size, offset), size, 200
     if (
         "Range" in request.headers
         and request.headers.get("If-Range", headers["ETag"]) == headers["ETag"]
     ):
         try:
-            wanted = request.http_range
+            byte_range = request.http_range
         except ValueError:
             return _unsatisfiable(size)
-        start = _start(size, wanted.start if wanted.start is not None else 0)
-        end = min(size, wanted.stop) if wanted.stop is not None else size
+        start = _resolve_offset(size, byte_range.start if byte_range.start is not None else 0)
+        end = min(size, byte_range.stop) if byte_range.stop is not None else size
         if start >= end:
             return _unsatisfiable(size)
         headers["Content-Range"] = f"bytes {start}-{end - 1}/{size}"
         status = 206
     elif headers["ETag"] in request.headers.get("If-None-Match", ""):
         return web.Response(status=304, headers={"ETag": headers["ETag"]})
-    answer = web.StreamResponse(status=status, headers=headers)
-    count = answer.content_length = max(0, end - start)
-    await answer.prepare(request)
+    response = web.StreamResponse(status=status, headers=headers)
+    count = response.content_length = max(0, end - start)
+    await response.prepare(request)
     if request.method == "HEAD" or not count:
-        return answer
+        return response
     transport = request.transport
     with (
         contextlib.suppress(ConnectionError),  # the client disconnected
@@ -355,17 +357,17 @@ async def send(
             if sent < count:
                 # The file was truncated. Abort so the client does not wait for the rest.
                 transport.abort()
-    return answer
+    return response
 
 
-def _start(size: int, offset: int) -> int:
+def _resolve_offset(size: int, offset: int) -> int:
     return offset if offset >= 0 else max(0, size + offset)
 
 
 def _unsatisfiable(size: int) -> web.Response:
-    answer = _refusal(416, "invalid-value", "Range: cannot be satisfied")
-    answer.headers["Content-Range"] = f"bytes */{size}"
-    return answer
+    response = _error_response(416, "invalid-value", "Range: cannot be satisfied")
+    response.headers["Content-Range"] = f"bytes */{size}"
+    return response
 
 
 def file_headers(name: str, status: os.stat_result, *, download: bool) -> dict[str, str]:
@@ -373,7 +375,7 @@ def file_headers(name: str, status: os.stat_result, *, download: bool) -> dict[s
     headers = {
         **_HEADERS,
         "Accept-Ranges": "bytes",
-        "Content-Type": _type(name),
+        "Content-Type": _content_type(name),
         "ETag": f'"{status.st_ino:x}-{status.st_size:x}-{status.st_mtime_ns:x}"',
         "Last-Modified": formatdate(status.st_mtime, usegmt=True),
     }
@@ -385,7 +387,7 @@ def file_headers(name: str, status: os.stat_result, *, download: bool) -> dict[s
     return headers
 
 
-def _type(name: str) -> str:
+def _content_type(name: str) -> str:
     """Return the content type: plain text for logs and text files, otherwise binary."""
     if name in (sandbox.STDOUT, sandbox.STDERR) or name.endswith((".txt", ".log")):
         return "text/plain; charset=utf-8"
@@ -396,5 +398,5 @@ def _status(error: MesosPyError) -> int:
     return next((_STATUS[cls] for cls in type(error).__mro__ if cls in _STATUS), 503)
 
 
-def _refusal(status: int, code: str, message: str) -> web.Response:
+def _error_response(status: int, code: str, message: str) -> web.Response:
     return web.json_response({"code": code, "message": message}, status=status, headers=_HEADERS)

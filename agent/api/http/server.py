@@ -12,7 +12,7 @@ from agent.api.http.files import FilesEndpoints
 from agent.api.http.flags import HttpFlags
 from agent.api.http.operator import OperatorApi
 from agent.api.http.sandboxes import SandboxFiles
-from agent.api.http.v0_routes import OlderEndpoints
+from agent.api.http.v0_routes import V0Endpoints
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.config import mesos_compat
 from mesos_py.errors import PortInUse
@@ -45,21 +45,21 @@ class AgentHttp:
         self.executors = ExecutorApi(
             self._server,
             flags.executor_heartbeat_interval_s,
-            echoed=flags.http_heartbeat_after_event,
+            heartbeat_after_event=flags.http_heartbeat_after_event,
         )
         # Renders /metrics. Set once the agent has started.
         self.metrics: Render | None = None
         self.operator = OperatorApi(self._server, flags.http_heartbeat_interval_s)
-        self.older = OlderEndpoints(mesos_compat.as_texts(flags))
+        self.v0 = V0Endpoints(mesos_compat.as_texts(flags))
         self.files = FilesEndpoints()
-        routes.add(executor.PATH, self.executors.answer)
+        routes.add(executor.PATH, self.executors.handle)
         routes.add(operator.PATH, self.operator.answer)
         routes.add("/files", files.answer)
-        self.older.add_to(routes)
+        self.v0.add_to(routes)
         self.files.add_to(routes)
         routes.add(log_toggle.PATH, LoggingToggle().answer)
         routes.add(help.PATH, Help(routes).answer)
-        routes.add(prometheus.PATH, prometheus.answering(self._rendered), exact=True)
+        routes.add(prometheus.PATH, prometheus.answering(self._render_metrics), exact=True)
 
     @property
     def port(self) -> int:
@@ -71,7 +71,7 @@ class AgentHttp:
         Port 0 reuses the previous run's port if it is free, because running executors and tasks
         still have that address.
         """
-        if port == 0 and (earlier := self._earlier_port()):
+        if port == 0 and (earlier := self._previous_port()):
             try:
                 await self._server.start(ip, earlier)
             except PortInUse:
@@ -111,12 +111,12 @@ class AgentHttp:
     def _refused(self) -> float:
         return sum(n for status, n in self._server.answered.items() if status >= 400)
 
-    def _earlier_port(self) -> int:
+    def _previous_port(self) -> int:
         try:
             port = int(self._port_file.read_text())
         except (OSError, ValueError):
             return 0
         return port if 0 < port < 65536 else 0
 
-    async def _rendered(self) -> bytes:
+    async def _render_metrics(self) -> bytes:
         return await self.metrics() if self.metrics is not None else b""

@@ -21,19 +21,19 @@ from mesos_py.version import MESOS_VERSION, VERSION
 _DURATION: Final = re.compile(r"[0-9]+(\.[0-9]+)?(ns|us|ms|secs|mins|hrs|days|weeks)", re.ASCII)
 
 
-class OlderEndpoints:
+class V0Endpoints:
     """Handlers for the v0 endpoints. As in Mesos, they accept any HTTP method."""
 
     def __init__(self, flags: Mapping[str, str]) -> None:
         self._flags = dict(flags)
         self._cache = PageCache()
         self._pages: Pages | None = None
-        self._numbers: Callable[[], Mapping[str, float]] = dict
+        self._read_metrics: Callable[[], Mapping[str, float]] = dict
 
-    def open(self, pages: Pages, numbers: Callable[[], Mapping[str, float]]) -> None:
-        """Enable the endpoints that need recovered state. `numbers` feeds /metrics/snapshot."""
+    def open(self, pages: Pages, read_metrics: Callable[[], Mapping[str, float]]) -> None:
+        """Enable the endpoints that need the core. `read_metrics` feeds /metrics/snapshot."""
         self._pages = pages
-        self._numbers = numbers
+        self._read_metrics = read_metrics
 
     def add_to(self, routes: Routes) -> None:
         """Register the v0 routes."""
@@ -63,25 +63,27 @@ class OlderEndpoints:
         return json_answer(request, stats())
 
     async def metrics(self, request: web.Request) -> web.StreamResponse:
-        self._opened()
+        self._require_open()
         timeout = request.query.get("timeout")
         if timeout is not None and not _DURATION.fullmatch(timeout):
             raise InvalidValue("timeout", timeout, "is not a valid duration, such as 5secs")
 
         async def make() -> bytes:
-            return text(dict(sorted(self._numbers().items()))).encode()
+            return text(dict(sorted(self._read_metrics().items()))).encode()
 
         return await self._page(request, "metrics", make)
 
     async def state(self, request: web.Request) -> web.StreamResponse:
-        return await self._page(request, "state", self._opened().state)
+        return await self._page(request, "state", self._require_open().state)
 
     async def containers(self, request: web.Request) -> web.StreamResponse:
-        pages, wanted = self._opened(), request.query.get("container_id")
-        return await self._page(request, ("containers", wanted), lambda: pages.containers(wanted))
+        pages, container_id = self._require_open(), request.query.get("container_id")
+        return await self._page(
+            request, ("containers", container_id), lambda: pages.containers(container_id)
+        )
 
     async def statistics(self, request: web.Request) -> web.StreamResponse:
-        return await self._page(request, "statistics", self._opened().statistics)
+        return await self._page(request, "statistics", self._require_open().statistics)
 
     async def _page(
         self, request: web.Request, key: Hashable, make: Callable[[], Awaitable[bytes]]
@@ -89,7 +91,7 @@ class OlderEndpoints:
         callback_of(request.query)
         return await answer(request, await self._cache.get(key, make))
 
-    def _opened(self) -> Pages:
+    def _require_open(self) -> Pages:
         if self._pages is None:
             raise Unavailable("Agent has not finished recovery")
         return self._pages

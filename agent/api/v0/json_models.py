@@ -43,8 +43,12 @@ def agent(s: AgentState, *, version_text: str, started_wall_s: float, as_json: A
     """Build the agent-level fields of `/state`."""
     info = s.info
     total = s.total
-    used = [each for executor in s.executors.values() for each in operator_views.held(executor)]
-    shape = version(version_text) | {
+    used = [
+        each
+        for executor in s.executors.values()
+        for each in operator_views.held_resources(executor)
+    ]
+    model = version(version_text) | {
         "start_time": started_wall_s,
         "id": s.agent_id,
         "pid": agent_pid(info),
@@ -52,8 +56,8 @@ def agent(s: AgentState, *, version_text: str, started_wall_s: float, as_json: A
         "capabilities": [pb.AgentInfo.Capability.Type.Name(each) for each in CAPABILITIES],
     }
     if s.drain is not None:
-        shape["drain_config"] = as_json(s.drain)
-    shape |= {
+        model["drain_config"] = as_json(s.drain)
+    model |= {
         "resources": amounts(total),
         "reserved_resources": reserved_amounts(total),
         "unreserved_resources": amounts(total.unreserved),
@@ -67,18 +71,18 @@ def agent(s: AgentState, *, version_text: str, started_wall_s: float, as_json: A
         "attributes": attributes(info.attributes),
     }
     if s.registered:
-        shape["master_hostname"] = s.master.hostname
-    return shape
+        model["master_hostname"] = s.master.hostname
+    return model
 
 
 # ---- Frameworks and executors ---------------------------------------------------------
 
 
-def framework(given: Framework) -> Shape:
+def framework(record: Framework) -> Shape:
     """Build the JSON object for a framework, without its executors."""
-    info = given.info
-    shape: Shape = {
-        "id": given.framework_id,
+    info = record.info
+    model: Shape = {
+        "id": record.framework_id,
         "name": info.name,
         "user": info.user,
         "failover_timeout": info.failover_timeout,
@@ -86,98 +90,98 @@ def framework(given: Framework) -> Shape:
         "hostname": info.hostname,
     }
     if info.HasField("principal"):
-        shape["principal"] = info.principal
+        model["principal"] = info.principal
     if any(each.type == pb.FrameworkInfo.Capability.MULTI_ROLE for each in info.capabilities):
-        shape["roles"] = list(info.roles)
+        model["roles"] = list(info.roles)
     else:
-        shape["role"] = role_of(pb.TaskInfo(), given)
-    return shape
+        model["role"] = role_of(pb.TaskInfo(), record)
+    return model
 
 
-def executor(given: Executor, directory: str) -> Shape:
+def executor(record: Executor, directory: str) -> Shape:
     """Build the JSON object for an executor, without its tasks."""
-    info = operator_views.executor_info(given)
-    shape: Shape = {
-        "id": given.key[1],
+    info = operator_views.executor_info(record)
+    model: Shape = {
+        "id": record.key[1],
         "name": info.name,
         "source": info.source,
-        "container": given.container_id,
+        "container": record.container_id,
         "directory": directory,
-        "resources": amounts(*operator_views.held(given)),
-        "role": operator_views.role(given),
+        "resources": amounts(*operator_views.held_resources(record)),
+        "role": operator_views.role(record),
     }
     if info.HasField("labels"):
-        shape["labels"] = labels(info.labels)
+        model["labels"] = labels(info.labels)
     if info.HasField("type"):
-        shape["type"] = pb.ExecutorInfo.Type.Name(info.type)
-    return shape
+        model["type"] = pb.ExecutorInfo.Type.Name(info.type)
+    return model
 
 
 # ---- Tasks ----------------------------------------------------------------------------
 
 
-def task(s: AgentState, given: Task, as_json: AsJson) -> Shape:
+def task(s: AgentState, record: Task, as_json: AsJson) -> Shape:
     """Build the JSON object for a launched or completed task."""
-    info, owner = given.info, given.executor
-    shape: Shape = {
-        "id": given.key[1],
+    info, owner = record.info, record.executor
+    model: Shape = {
+        "id": record.key[1],
         "name": info.name,
-        "framework_id": given.key[0],
+        "framework_id": record.key[0],
         # Empty for command tasks.
         "executor_id": owner.key[1] if owner.custom else "",
         "slave_id": s.agent_id,
-        "state": pb.TaskState.Name(given.state),
+        "state": pb.TaskState.Name(record.state),
         "resources": amounts(Resources.from_proto("resources", info.resources)),
     }
     if info.limits:
-        shape["limits"] = {name: limit.value for name, limit in info.limits.items()}
-    shape["role"] = role_of(info, owner.framework)
-    shape["statuses"] = [status(each, as_json) for each in given.statuses]
+        model["limits"] = {name: limit.value for name, limit in info.limits.items()}
+    model["role"] = role_of(info, owner.framework)
+    model["statuses"] = [status(each, as_json) for each in record.statuses]
     user = info.command.user if info.command.HasField("user") else owner.framework.info.user
     if user:
-        shape["user"] = user
+        model["user"] = user
     if info.HasField("labels"):
-        shape["labels"] = labels(info.labels)
+        model["labels"] = labels(info.labels)
     for name in _SHOWN_OF_TASKS:
         if info.HasField(name):
-            shape[name] = as_json(getattr(info, name))
-    return shape
+            model[name] = as_json(getattr(info, name))
+    return model
 
 
-def queued(s: AgentState, given: Task, as_json: AsJson) -> Shape:
+def queued(s: AgentState, record: Task, as_json: AsJson) -> Shape:
     """Build the JSON object for a task that is waiting for its executor."""
-    info = given.info
-    shape: Shape = {
-        "id": given.key[1],
+    info = record.info
+    model: Shape = {
+        "id": record.key[1],
         "name": info.name,
         "slave_id": s.agent_id,
         "resources": amounts(Resources.from_proto("resources", info.resources)),
-        "role": role_of(info, given.executor.framework),
-        "executor_id": given.executor.key[1],
+        "role": role_of(info, record.executor.framework),
+        "executor_id": record.executor.key[1],
     }
     if info.HasField("discovery"):
-        shape["discovery"] = as_json(info.discovery)
-    return shape
+        model["discovery"] = as_json(info.discovery)
+    return model
 
 
 # ---- Containers -------------------------------------------------------------------------
 
 
-def container(given: Container, source: str, as_json: AsJson) -> Shape:
+def container(record: Container, source: str, as_json: AsJson) -> Shape:
     """Build one entry of `/containers`."""
-    shape: Shape = {"container_id": given.container_id.value} | usage(given, source, as_json)
-    shape["status"] = as_json(given.container_status)
-    return shape
+    model: Shape = {"container_id": record.container_id.value} | usage(record, source, as_json)
+    model["status"] = as_json(record.container_status)
+    return model
 
 
-def usage(given: Container, source: str, as_json: AsJson) -> Shape:
+def usage(record: Container, source: str, as_json: AsJson) -> Shape:
     """Build one entry of `/monitor/statistics`."""
-    shape: Shape = {
-        "executor_id": given.executor_id.value,
-        "executor_name": given.executor_name,
-        "framework_id": given.framework_id.value,
+    model: Shape = {
+        "executor_id": record.executor_id.value,
+        "executor_name": record.executor_name,
+        "framework_id": record.framework_id.value,
         "source": source,
     }
-    if given.HasField("resource_statistics"):
-        shape["statistics"] = as_json(as_mesos(given.resource_statistics))
-    return shape
+    if record.HasField("resource_statistics"):
+        model["statistics"] = as_json(as_mesos(record.resource_statistics))
+    return model

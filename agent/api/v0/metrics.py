@@ -19,10 +19,10 @@ from mesos_py.v1 import types_pb2 as pb
 
 _KINDS: Final = ("cpus", "mem", "disk", "gpus")
 # Active states are gauges; terminal states are counters.
-_NOW: Final = ("STAGING", "STARTING", "RUNNING", "KILLING")
-_SO_FAR: Final = ("FINISHED", "FAILED", "KILLED", "LOST", "GONE")
+_ACTIVE_STATES: Final = ("STAGING", "STARTING", "RUNNING", "KILLING")
+_TERMINAL_STATES: Final = ("FINISHED", "FAILED", "KILLED", "LOST", "GONE")
 # Mesos metric name -> equivalent native metric.
-_SAME: Final = {
+_ALIASES: Final = {
     "containerizer/fetcher/cache_size_used_bytes": "fetcher_cache_bytes",
     "containerizer/fetcher/task_fetches_succeeded": 'fetches_total{outcome="fetched"}',
     "containerizer/fetcher/task_fetches_failed": 'fetches_total{outcome="failed"}',
@@ -33,7 +33,7 @@ _SAME: Final = {
 
 
 @dataclass(slots=True)
-class Recovery:
+class RecoveryStats:
     """Duration and error count of checkpoint recovery."""
 
     seconds: float = 0.0
@@ -42,51 +42,51 @@ class Recovery:
 
 def snapshot(
     s: AgentState,
-    ours: Mapping[str, float],
+    native: Mapping[str, float],
     *,
     uptime_s: float,
-    recovery: Recovery,
+    recovery: RecoveryStats,
     cache_bytes: int,
 ) -> dict[str, float]:
     """Return metric values keyed by their Mesos names.
 
-    `ours` holds the native metrics without their prefix. `cache_bytes` is the capacity of the
+    `native` holds the native metrics without their prefix. `cache_bytes` is the capacity of the
     fetcher cache.
     """
-    tally = s.tally
+    tally = s.counters
     found: dict[str, float] = {
         "registered": s.registered,
         "uptime_secs": uptime_s,
         "recovery_errors": recovery.errors,
         "recovery_time_secs": recovery.seconds,
-        "frameworks_active": len(operator_views.present(s)),
+        "frameworks_active": len(operator_views.active_frameworks(s)),
         "container_launch_errors": tally.launches_failed,
         "valid_status_updates": tally.updates,
         "invalid_status_updates": tally.updates_refused,
         "valid_framework_messages": tally.messages,
         "invalid_framework_messages": tally.messages_dropped,
     }
-    found |= _amounts(s)
+    found |= _resources(s)
     found |= _executors(s)
     found |= _tasks(s)
     named = {f"slave/{name}": float(value) for name, value in found.items()}
-    named |= {name: ours.get(own, 0.0) for name, own in _SAME.items()}
+    named |= {name: native.get(own, 0.0) for name, own in _ALIASES.items()}
     named["containerizer/fetcher/cache_size_total_bytes"] = float(cache_bytes)
     return named | system()
 
 
-def _amounts(s: AgentState) -> dict[str, float]:
+def _resources(s: AgentState) -> dict[str, float]:
     total = Resources.from_proto("resources", s.info.resources).plain.scalars
     used: Counter[str] = Counter()
     for executor in s.executors.values():
-        for bundle in operator_views.held(executor):
+        for bundle in operator_views.held_resources(executor):
             used.update(bundle.plain.scalars)
     found: dict[str, float] = {}
     for kind in _KINDS:
-        of = total.get(kind, 0)
-        found[f"{kind}_total"] = of / MILLI
+        capacity = total.get(kind, 0)
+        found[f"{kind}_total"] = capacity / MILLI
         found[f"{kind}_used"] = used[kind] / MILLI
-        found[f"{kind}_percent"] = used[kind] / of if of else 0.0
+        found[f"{kind}_percent"] = used[kind] / capacity if capacity else 0.0
         # The agent has no revocable resources in the Mesos sense.
         for what in ("total", "used", "percent"):
             found[f"{kind}_revocable_{what}"] = 0.0
@@ -95,14 +95,16 @@ def _amounts(s: AgentState) -> dict[str, float]:
 
 def _executors(s: AgentState) -> dict[str, float]:
     """Count executors by state. As in Mesos, each command task counts as an executor."""
-    there = s.executors.values()
-    ending = sum(each.ending for each in there)
-    registering = sum(each.custom and not each.subscribed and not each.ending for each in there)
+    executors = s.executors.values()
+    ending = sum(each.terminating for each in executors)
+    registering = sum(
+        each.custom and not each.subscribed and not each.terminating for each in executors
+    )
     return {
         "executors_registering": registering,
-        "executors_running": len(there) - ending - registering,
+        "executors_running": len(executors) - ending - registering,
         "executors_terminating": ending,
-        "executors_terminated": s.tally.executors_ended,
+        "executors_terminated": s.counters.executors_ended,
         "executors_preempted": 0,
     }
 
@@ -113,7 +115,9 @@ def _tasks(s: AgentState) -> dict[str, float]:
         for executor in s.executors.values()
         for task in executor.tasks.values()
     )
-    found: dict[str, float] = {f"tasks_{name.lower()}": now[f"TASK_{name}"] for name in _NOW}
-    for name in _SO_FAR:
-        found[f"tasks_{name.lower()}"] = s.tally.ended[pb.TaskState.Value(f"TASK_{name}")]
+    found: dict[str, float] = {
+        f"tasks_{name.lower()}": now[f"TASK_{name}"] for name in _ACTIVE_STATES
+    }
+    for name in _TERMINAL_STATES:
+        found[f"tasks_{name.lower()}"] = s.counters.ended[pb.TaskState.Value(f"TASK_{name}")]
     return found

@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class About:
+class ProcessInfo:
     """Process details shown in `/state`. Timestamps are in seconds since the Unix epoch."""
 
     version: str
@@ -39,7 +39,7 @@ class Pages:
     def __init__(
         self,
         state: AgentState,
-        about: About,
+        about: ProcessInfo,
         containers: Callable[[], Awaitable[list[Container]]],
         as_json: AsJson,
         slice_s: float = SLICE_S,
@@ -63,12 +63,14 @@ class Pages:
         if about.log_file is not None:
             head["external_log_file"] = about.log_file
         head["flags"] = about.flags
-        books = [_Book(s, each) for each in operator_views.present(s)]
-        completed = [_Book(s, each) for each in operator_views.completed(s)]
+        active = [_FrameworkSnapshot(s, each) for each in operator_views.active_frameworks(s)]
+        completed = [_FrameworkSnapshot(s, each) for each in operator_views.completed_frameworks(s)]
         pace = Pace(self._slice_s)
         lists = {
-            "frameworks": [await self._framework(book, pace) for book in books],
-            "completed_frameworks": [await self._framework(book, pace) for book in completed],
+            "frameworks": [await self._framework(snapshot, pace) for snapshot in active],
+            "completed_frameworks": [
+                await self._framework(snapshot, pace) for snapshot in completed
+            ],
         }
         return joined(head, lists).encode()
 
@@ -76,7 +78,7 @@ class Pages:
         """Render `/containers`, optionally filtered by container id."""
         found = await self._containers()
         chosen = [each for each in found if container_id in (None, each.container_id.value)]
-        return await self._of(
+        return await self._render_array(
             lambda each: json_models.container(each, self._source(each), self._as_json), chosen
         )
 
@@ -84,20 +86,22 @@ class Pages:
         """Render `/monitor/statistics`, skipping containers without usage data."""
         found = await self._containers()
         known = [each for each in found if each.HasField("resource_statistics")]
-        return await self._of(
+        return await self._render_array(
             lambda each: json_models.usage(each, self._source(each), self._as_json), known
         )
 
     # --- Helpers ---------------------------------------------------------------------------------
 
-    async def _framework(self, book: _Book, pace: Pace) -> str:
+    async def _framework(self, snapshot: _FrameworkSnapshot, pace: Pace) -> str:
         lists = {
-            "executors": [await self._executor(page, pace) for page in book.executors],
-            "completed_executors": [await self._executor(page, pace) for page in book.completed],
+            "executors": [await self._executor(page, pace) for page in snapshot.executors],
+            "completed_executors": [
+                await self._executor(page, pace) for page in snapshot.completed
+            ],
         }
-        return joined(json_models.framework(book.framework), lists)
+        return joined(json_models.framework(snapshot.framework), lists)
 
-    async def _executor(self, page: _Page, pace: Pace) -> str:
+    async def _executor(self, page: _ExecutorSnapshot, pace: Pace) -> str:
         s, given = self._s, page.executor
         directory = posixpath.join(s.settings.work_dir, *given.sandbox)
         head = json_models.executor(given, directory)
@@ -110,11 +114,11 @@ class Pages:
         return joined(head, lists)
 
     async def _tasks(
-        self, shape: Callable[[AgentState, Task, AsJson], Shape], tasks: list[Task], pace: Pace
+        self, to_json: Callable[[AgentState, Task, AsJson], Shape], tasks: list[Task], pace: Pace
     ) -> list[str]:
         made: list[str] = []
         for task in tasks:
-            made.append(text(shape(self._s, task, self._as_json)))
+            made.append(text(to_json(self._s, task, self._as_json)))
             await pace.step()
         return made
 
@@ -122,14 +126,14 @@ class Pages:
         executor = self._s.containers.get(given.container_id.value)
         return operator_views.executor_info(executor).source if executor is not None else ""
 
-    async def _each(self, shape: Callable[[T], Shape], items: Iterable[T]) -> list[str]:
-        return await sliced(lambda item: text(shape(item)), items, self._slice_s)
+    async def _render_items(self, to_json: Callable[[T], Shape], items: Iterable[T]) -> list[str]:
+        return await sliced(lambda item: text(to_json(item)), items, self._slice_s)
 
-    async def _of(self, shape: Callable[[T], Shape], items: Iterable[T]) -> bytes:
-        return f"[{','.join(await self._each(shape, items))}]".encode()
+    async def _render_array(self, to_json: Callable[[T], Shape], items: Iterable[T]) -> bytes:
+        return f"[{','.join(await self._render_items(to_json, items))}]".encode()
 
 
-class _Page:
+class _ExecutorSnapshot:
     """Snapshot of one executor's task lists."""
 
     def __init__(self, executor: Executor) -> None:
@@ -141,11 +145,15 @@ class _Page:
         self.completed = list(executor.completed)
 
 
-class _Book:
+class _FrameworkSnapshot:
     """Snapshot of one framework's executor lists."""
 
     def __init__(self, s: AgentState, framework: Framework) -> None:
         self.framework = framework
-        its = framework.framework_id
-        self.executors = [_Page(each) for each in s.executors.values() if each.key[0] == its]
-        self.completed = [_Page(each) for each in s.past if each.key[0] == its]
+        framework_id = framework.framework_id
+        self.executors = [
+            _ExecutorSnapshot(each) for each in s.executors.values() if each.key[0] == framework_id
+        ]
+        self.completed = [
+            _ExecutorSnapshot(each) for each in s.completed_executors if each.key[0] == framework_id
+        ]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from agent.containers.docker.cgroups import remove_parent
 from agent.containers.docker.engine import Engine
-from agent.containers.docker.retries import Removing, answered
+from agent.containers.docker.retries import ContainerRemover, retry_forever
 from agent.containers.docker.settings import DockerSettings, cgroup_parent
 
 
@@ -24,13 +24,13 @@ def known_agents(work_dir: str) -> set[str]:
 async def clean_up(settings: DockerSettings, work_dir: str, agent_id: str) -> int:
     """Remove the containers and return their count. Raise Unavailable if dockerd is down."""
     engine = Engine(settings)
-    removing = Removing(engine)
+    removing = ContainerRemover(engine)
     ended = 0
     try:
         await engine.connect()
         for each in await asyncio.to_thread(known_agents, work_dir) | {agent_id} - {""}:
-            find = functools.partial(engine.labelled, agent_id=each)
-            for docker_id, _ in await answered(find):
+            find = functools.partial(engine.find_by_labels, agent_id=each)
+            for docker_id, _ in await retry_forever(find):
                 await removing.remove(docker_id)
                 ended += 1
             driver = engine.dockerd.cgroup_driver

@@ -7,10 +7,10 @@ import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from agent.containers.docker.engine import Declined, Engine, EngineError, Silent
+from agent.containers.docker.engine import Engine, EngineError, EngineRejected, EngineUnreachable
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.records import Container, Phase
-from agent.containers.docker.retries import AGAIN_MAX_S
+from agent.containers.docker.retries import MAX_RETRY_S
 from agent.containers.docker.settings import DockerSettings
 from agent.core.state.effects import Signal
 from mesos_py.telemetry import logs
@@ -18,10 +18,10 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.docker")
 
 # Initial delay before repeating an ineffective kill. Doubles on each attempt.
-KILL_AGAIN_S: Final = 1.0
+KILL_RETRY_S: Final = 1.0
 
 
-class Changing:
+class ContainerControl:
     """Kills containers and updates their limits. `spawn` starts a launcher-owned asyncio task."""
 
     def __init__(
@@ -34,46 +34,46 @@ class Changing:
         self.settings = settings
         self._spawn = spawn
 
-    async def insist(self, container: Container) -> None:
+    async def kill_until_gone(self, container: Container) -> None:
         """Signal the container until it exits. SIGTERM is delivered once; SIGKILL is repeated."""
-        pause_s = KILL_AGAIN_S
-        while not container.gone:
+        pause_s = KILL_RETRY_S
+        while not container.exited:
             number = container.signal or Signal.KILL
-            container.asked.clear()
+            container.kill_requested.clear()
             try:
                 await self._engine.kill(container.docker_id, int(number))
                 container.stuck = False
-            except Declined as declined:
+            except EngineRejected as error:
                 # The container has probably exited. Inspect it in any case.
-                container.stuck = not (declined.unknown or declined.conflict)
-                log.info("dockerd rejected kill", container=container.container_id, error=declined)
-            except Silent as silent:
+                container.stuck = not (error.not_found or error.conflict)
+                log.info("dockerd rejected kill", container=container.container_id, error=error)
+            except EngineUnreachable as silent:
                 container.stuck = True
                 log.warning(
                     "dockerd did not respond to kill",
                     container=container.container_id,
                     error=silent,
                 )
-            container.look.set()
-            patient = number is Signal.TERM and not container.stuck
+            container.changed.set()
+            term_delivered = number is Signal.TERM and not container.stuck
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(None if patient else pause_s):
-                    await container.asked.wait()
-            pause_s = min(pause_s * 2, AGAIN_MAX_S)
+                async with asyncio.timeout(None if term_delivered else pause_s):
+                    await container.kill_requested.wait()
+            pause_s = min(pause_s * 2, MAX_RETRY_S)
 
     def apply(self, container: Container) -> None:
         """Update the container's limits in the background to match its current resources."""
-        wanted = limits_of(container.resources, self.settings)
+        limits = limits_of(container.resources, self.settings)
         running = container.phase is Phase.RUNNING
-        if running and not container.applying and wanted != container.applied:
+        if running and not container.applying and limits != container.applied:
             container.applying = True
             self._spawn(self._set_limits(container))
 
     async def _set_limits(self, container: Container) -> None:
         try:
-            while (wanted := limits_of(container.resources, self.settings)) != container.applied:
-                container.applied = wanted
-                await self._engine.update(container.docker_id, wanted.arguments())
+            while (limits := limits_of(container.resources, self.settings)) != container.applied:
+                container.applied = limits
+                await self._engine.update(container.docker_id, limits.arguments())
         except EngineError as error:
             # The limits are now unknown, so the next update must not be skipped.
             container.applied = None

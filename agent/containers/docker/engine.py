@@ -1,8 +1,8 @@
 """Async client for the Docker Engine API.
 
 Short calls use the Docker SDK in a thread pool. Streams (events, logs and pulls) use aiohttp and
-need no threads. A failed call raises `Declined` if dockerd returned an error, or `Silent` if it did
-not respond, in which case the request may still take effect.
+need no threads. A failed call raises `EngineRejected` if dockerd returned an error, or
+`EngineUnreachable` if it did not respond, in which case the request may still take effect.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from docker import errors as docker_errors
 from docker import types as docker_types
 from docker.utils import parse_repository_tag
 
-from agent.containers.docker.exit_status import Standing, standing_of
+from agent.containers.docker.exit_status import ContainerState, parse_state
 from agent.containers.docker.request import CreateRequest, MountPoint
 from agent.containers.docker.settings import (
     LABEL_CONTAINER,
@@ -33,7 +33,7 @@ from agent.containers.docker.settings import (
     DockerSettings,
     negotiate,
 )
-from agent.containers.docker.transport import cut_off, new_client
+from agent.containers.docker.transport import abort_requests, new_client
 from mesos_py.errors import Unavailable, shortened
 
 T = TypeVar("T")
@@ -49,11 +49,11 @@ class EngineError(Exception):
     """Base class for failed Docker Engine calls."""
 
 
-class Silent(EngineError):
+class EngineUnreachable(EngineError):
     """dockerd is down or did not respond in time."""
 
 
-class Declined(EngineError):
+class EngineRejected(EngineError):
     """dockerd returned an error. `status` is the HTTP status code."""
 
     def __init__(self, status: int, text: str) -> None:
@@ -61,7 +61,7 @@ class Declined(EngineError):
         self.status = status
 
     @property
-    def unknown(self) -> bool:
+    def not_found(self) -> bool:
         """Whether the requested object does not exist (HTTP 404)."""
         return self.status == 404
 
@@ -76,7 +76,7 @@ class Engine:
     def __init__(self, settings: DockerSettings) -> None:
         self._settings = settings
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="docker")
-        self._mine = threading.local()
+        self._thread_local = threading.local()
         # Every thread's client, so that `close` can reach them.
         self._clients: list[docker.APIClient] = []
         self._session: aiohttp.ClientSession | None = None
@@ -109,7 +109,7 @@ class Engine:
             await self._session.close()
         self._threads.shutdown(wait=False, cancel_futures=True)
         for client in self._clients:
-            cut_off(client)
+            abort_requests(client)
             client.close()
 
     # ---- Containers ----------------------------------------------------------------
@@ -134,12 +134,12 @@ class Engine:
     async def resize(self, docker_id: str, rows: int, columns: int) -> None:
         await self._call(lambda client: client.resize(docker_id, rows, columns))
 
-    async def inspect(self, name: str) -> Standing | None:
+    async def inspect(self, name: str) -> ContainerState | None:
         """Inspect a container by Docker id or name. Return None if it does not exist."""
         try:
-            return standing_of(await self._call(lambda client: client.inspect_container(name)))
-        except Declined as declined:
-            if declined.unknown:
+            return parse_state(await self._call(lambda client: client.inspect_container(name)))
+        except EngineRejected as error:
+            if error.not_found:
                 return None
             raise
 
@@ -175,24 +175,24 @@ class Engine:
             found.get("Pid") or 0
         )
 
-    async def labelled(self, **wanted: str) -> list[tuple[str, str]]:
+    async def find_by_labels(self, **criteria: str) -> list[tuple[str, str]]:
         """Return (Docker id, container id) for containers with the given `mesos_py.*` labels."""
-        labels = {f"{LABELS}{name}": value for name, value in wanted.items()}
+        labels = {f"{LABELS}{name}": value for name, value in criteria.items()}
         filters = {"label": [f"{name}={value}" for name, value in labels.items()]}
         rows = await self._call(lambda client: client.containers(all=True, filters=filters))
         found = [(str(row["Id"]), row.get("Labels") or {}) for row in rows]
         return [
-            (docker_id, str(theirs.get(LABEL_CONTAINER, "")))
-            for docker_id, theirs in found
+            (docker_id, str(actual.get(LABEL_CONTAINER, "")))
+            for docker_id, actual in found
             # Do not rely on dockerd's filter alone: callers remove what is returned.
-            if labels.items() <= theirs.items()
+            if labels.items() <= actual.items()
         ]
 
     async def has_image(self, image: str) -> bool:
         try:
             await self._call(lambda client: client.inspect_image(image))
-        except Declined as declined:
-            if declined.unknown:
+        except EngineRejected as error:
+            if error.not_found:
                 return False
             raise
         return True
@@ -204,8 +204,8 @@ class Engine:
 
         The first item is ("", "") and signals that the subscription is active.
         """
-        wanted = {"type": ["container"], "label": [LABEL_CONTAINER], "event": ["die", "oom"]}
-        query = {"since": str(since_s), "filters": json.dumps(wanted)}
+        criteria = {"type": ["container"], "label": [LABEL_CONTAINER], "event": ["die", "oom"]}
+        query = {"since": str(since_s), "filters": json.dumps(criteria)}
         async with self._stream("GET", "/events", query) as response:
             yield "", ""
             async for line in _lines(response):
@@ -238,14 +238,14 @@ class Engine:
                     rest = rest[end:]
 
     async def pull(self, image: str) -> AsyncGenerator[Mapping[str, Any], None]:
-        """Pull an image, yielding Docker's progress messages. Raise `Declined` on failure."""
+        """Pull an image, yielding Docker's progress messages. Raise `EngineRejected` on failure."""
         repository, tag = parse_repository_tag(image)
         headers = await self._call(lambda client: _credentials(self._settings, repository))
         query = {"fromImage": repository, "tag": tag or "latest"}
         async with self._stream("POST", "/images/create", query, headers) as response:
             async for line in _lines(response):
                 if error := (line.get("errorDetail") or {}).get("message") or line.get("error"):
-                    raise Declined(500, str(error))
+                    raise EngineRejected(500, str(error))
                 yield line
 
     @contextlib.asynccontextmanager
@@ -264,10 +264,10 @@ class Engine:
                 method, url, params=query, headers=headers, json=body
             ) as response:
                 if response.status >= 400:
-                    raise Declined(response.status, _message(await response.text()))
+                    raise EngineRejected(response.status, _message(await response.text()))
                 yield response
         except (aiohttp.ClientError, OSError) as error:
-            raise Silent(str(error) or type(error).__name__) from None
+            raise EngineUnreachable(str(error) or type(error).__name__) from None
 
     # ---- Threads -------------------------------------------------------------------
 
@@ -276,7 +276,7 @@ class Engine:
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         def run() -> T:
-            with _translated():
+            with _translate_errors():
                 return work()
 
         return await asyncio.get_running_loop().run_in_executor(self._threads, run)
@@ -293,33 +293,33 @@ class Engine:
 
     def _client(self) -> docker.APIClient:
         """Return the calling thread's client. SDK clients are not thread-safe."""
-        client: docker.APIClient | None = getattr(self._mine, "client", None)
+        client: docker.APIClient | None = getattr(self._thread_local, "client", None)
         if client is None:
             client = self._new_client(self.dockerd.api_version)
-            self._mine.client = client
+            self._thread_local.client = client
             self._clients.append(client)
         return client
 
 
 @contextlib.contextmanager
-def _translated() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     """Convert SDK, requests and socket errors to EngineError."""
     try:
         yield
     except docker_errors.APIError as error:
         response = error.response
         status = response.status_code if response is not None else 500
-        raise Declined(status, str(error.explanation or error)) from None
+        raise EngineRejected(status, str(error.explanation or error)) from None
     except (requests.exceptions.RequestException, OSError) as error:
-        raise Silent(_innermost(error)) from None
+        raise EngineUnreachable(_root_cause(error)) from None
     except docker_errors.DockerException as error:
         # Raised by the SDK's argument validation, or when the first connection fails.
         if isinstance(error, docker_errors.InvalidArgument):
-            raise Declined(400, str(error)) from None
-        raise Silent(_innermost(error)) from None
+            raise EngineRejected(400, str(error)) from None
+        raise EngineUnreachable(_root_cause(error)) from None
 
 
-def _innermost(error: BaseException) -> str:
+def _root_cause(error: BaseException) -> str:
     """Return the message of the exception's root cause."""
     seen: BaseException = error
     while (inner := seen.__cause__ or seen.__context__) is not None:
@@ -384,7 +384,7 @@ async def _lines(response: aiohttp.ClientResponse) -> AsyncGenerator[dict[str, A
             if line.strip():
                 yield _object(line)
         if len(rest) > _MAX_LINE:
-            raise Silent("dockerd sent a line that is too long")
+            raise EngineUnreachable("dockerd sent a line that is too long")
     if rest.strip():
         yield _object(rest)
 
@@ -393,7 +393,7 @@ def _object(line: bytes) -> dict[str, Any]:
     try:
         found = json.loads(line)
     except ValueError:
-        raise Silent("dockerd sent invalid JSON") from None
+        raise EngineUnreachable("dockerd sent invalid JSON") from None
     return found if isinstance(found, dict) else {}
 
 

@@ -10,7 +10,7 @@ from agent.core.state.records import Exit
 
 
 @dataclass(frozen=True)
-class Standing:
+class ContainerState:
     """The result of inspecting a container. Only running and paused ones have processes."""
 
     docker_id: str
@@ -52,11 +52,11 @@ class Standing:
         return Exit((self.exit_code & 0xFF) << 8)
 
 
-def standing_of(inspected: Mapping[str, Any]) -> Standing:
+def parse_state(inspected: Mapping[str, Any]) -> ContainerState:
     state = inspected.get("State") or {}
     config = inspected.get("Config") or {}
     networks = (inspected.get("NetworkSettings") or {}).get("Networks") or {}
-    return Standing(
+    return ContainerState(
         docker_id=str(inspected.get("Id", "")),
         status=str(state.get("Status", "")),
         pid=int(state.get("Pid") or 0),

@@ -8,15 +8,15 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
-from agent.containers.docker.engine import Declined, Engine, Silent
+from agent.containers.docker.engine import Engine, EngineRejected, EngineUnreachable
 from agent.containers.docker.settings import DockerSettings
 from mesos_py.errors import Refused, Unavailable
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.docker")
 
-SAY_EVERY_S: Final = 10.0
-AGAIN_S: Final = 1.0
+LOG_INTERVAL_S: Final = 10.0
+RETRY_S: Final = 1.0
 _DONE: Final = ("Pull complete", "Already exists")
 _MB: Final = 2**20
 
@@ -62,11 +62,11 @@ async def ensure_image(
                         )
                     await _pull(engine, image, progress)
                     return
-                except Silent as silent:
+                except EngineUnreachable as silent:
                     log.warning("pull interrupted", image=image, error=silent)
-                    await asyncio.sleep(AGAIN_S)
-    except Declined as declined:
-        raise Unavailable(f"cannot pull image {image!r}: {declined}", image=image) from None
+                    await asyncio.sleep(RETRY_S)
+    except EngineRejected as error:
+        raise Unavailable(f"cannot pull image {image!r}: {error}", image=image) from None
     except TimeoutError:
         raise Unavailable(
             f"cannot pull image {image!r}: timed out after {settings.pull_timeout_s:g} s "
@@ -76,12 +76,12 @@ async def ensure_image(
 
 
 async def _pull(engine: Engine, image: str, progress: Progress) -> None:
-    said_s = time.monotonic()
+    logged_s = time.monotonic()
     log.info("pulling", image=image)
     async with contextlib.aclosing(engine.pull(image)) as lines:
         async for line in lines:
             progress.take(line)
-            if time.monotonic() - said_s > SAY_EVERY_S:
-                said_s = time.monotonic()
+            if time.monotonic() - logged_s > LOG_INTERVAL_S:
+                logged_s = time.monotonic()
                 log.info("pulling", image=image, progress=str(progress))
     log.info("pulled", image=image, progress=str(progress))

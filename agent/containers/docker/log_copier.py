@@ -17,16 +17,16 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.docker")
 
 # Delay before reconnecting, and minimum interval between saves of the log position.
-AGAIN_S: Final = 1.0
-NOTE_EVERY_S: Final = 1.0
+RETRY_S: Final = 1.0
+SAVE_INTERVAL_S: Final = 1.0
 # Timeouts after exit: for the followed stream to close, and for the final read.
-DRY_S: Final = 5.0
-LAST_S: Final = 60.0
+DRAIN_TIMEOUT_S: Final = 5.0
+FINAL_READ_TIMEOUT_S: Final = 60.0
 TAIL: Final = 500
 _LAST_TRIES: Final = 5
 
 
-class Copying:
+class LogCopier:
     """Copies one container's output. Data that cannot be written is dropped and counted."""
 
     def __init__(
@@ -44,23 +44,23 @@ class Copying:
         self._files = files
         self._threads = threads
         self._positions = Positions()
-        self._noted_s = 0.0
+        self._saved_s = 0.0
         self._following: asyncio.Task[None] | None = None
         self._ended = asyncio.Event()
         # The write in progress.
         self._writing: asyncio.Future[None] | None = None
         self.lost_bytes = 0
 
-    async def start(self, *, again: bool) -> None:
-        """Start copying. If `again` is set, continue from the previous agent run's position."""
-        await self._run(self._take_up if again else self._begin)
+    async def start(self, *, resume: bool) -> None:
+        """Start copying. If `resume` is set, continue from the previous agent run's position."""
+        await self._run(self._load_position if resume else self._init_position)
         self._following = asyncio.create_task(self._follow())
 
     async def finish(self, *, removed: bool = False) -> None:
         """Copy an exited container's remaining output, unless dockerd has `removed` it."""
         self._ended.set()
         if self._following is not None:
-            await asyncio.wait([self._following], timeout=0 if removed else DRY_S)
+            await asyncio.wait([self._following], timeout=0 if removed else DRAIN_TIMEOUT_S)
             await self.cancel()
         if not removed:
             await self._read_the_rest()
@@ -70,13 +70,13 @@ class Copying:
         """Read the log once more, because a followed stream can miss the last entries."""
         for _ in range(_LAST_TRIES):
             try:
-                async with asyncio.timeout(LAST_S):
+                async with asyncio.timeout(FINAL_READ_TIMEOUT_S):
                     if not await self._copy_tail():
                         await self._copy(follow=False)
                 break
             except (EngineError, ValueError, TimeoutError) as error:
                 log.warning("failed to read final output", container=self._docker_id, error=error)
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_S)
 
     async def cancel(self) -> None:
         """Stop following and wait for the write in progress."""
@@ -94,7 +94,7 @@ class Copying:
             except (EngineError, ValueError) as error:
                 log.info("output interrupted", container=self._docker_id, error=error)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(AGAIN_S):
+                async with asyncio.timeout(RETRY_S):
                     await self._ended.wait()
 
     async def _copy(self, *, follow: bool) -> None:
@@ -106,8 +106,8 @@ class Copying:
             self._engine.logs(self._docker_id, since=since, follow=follow)
         ) as chunks:
             async for chunk in chunks:
-                await self._take_in(functools.partial(frames.feed, chunk))
-        await self._take_in(frames.flush)
+                await self._process_entries(functools.partial(frames.feed, chunk))
+        await self._process_entries(frames.flush)
 
     async def _copy_tail(self) -> bool:
         """Copy only the last TAIL entries. Return False if that could leave a gap."""
@@ -115,13 +115,13 @@ class Copying:
         async with contextlib.aclosing(self._engine.logs(self._docker_id, tail=TAIL)) as chunks:
             entries = [entry async for chunk in chunks for entry in frames.feed(chunk)]
         entries += frames.flush()
-        if len(entries) >= TAIL and not self._positions.know(entries[0]):
+        if len(entries) >= TAIL and not self._positions.covers(entries[0]):
             return False
         self._positions.resume()
-        await self._take_in(lambda: entries)
+        await self._process_entries(lambda: entries)
         return True
 
-    async def _take_in(self, entries: Callable[[], list[Entry]]) -> None:
+    async def _process_entries(self, entries: Callable[[], list[Entry]]) -> None:
         """Parse and write entries in a thread, so heavy output does not block the event loop."""
         self._writing = self._run(lambda: self._write(self._positions.take(entries())))
         # An interrupted write would leave the position wrong.
@@ -133,25 +133,25 @@ class Copying:
             return
         try:
             sizes = self._files.append(pieces)
-            if time.monotonic() - self._noted_s > NOTE_EVERY_S:
-                self._noted_s = time.monotonic()
-                self._files.note(self._positions.to_text(sizes))
+            if time.monotonic() - self._saved_s > SAVE_INTERVAL_S:
+                self._saved_s = time.monotonic()
+                self._files.save_position(self._positions.to_text(sizes))
         except OSError as error:
             lost = sum(map(len, pieces))
             self.lost_bytes += lost
             log.warning("output lost", container=self._docker_id, bytes=lost, error=error)
 
-    def _begin(self) -> None:
+    def _init_position(self) -> None:
         """Save the initial position. Existing log content was written by the fetcher."""
         with contextlib.suppress(OSError):
-            self._files.note(self._positions.to_text(self._files.append([b"", b""])))
+            self._files.save_position(self._positions.to_text(self._files.append([b"", b""])))
 
-    def _take_up(self) -> None:
+    def _load_position(self) -> None:
         try:
             sizes = self._files.append([b"", b""])
         except OSError:
             return
-        self._positions = Positions.resumed(self._files.noted(), sizes)
+        self._positions = Positions.resumed(self._files.load_position(), sizes)
 
     def _run(self, work: Callable[[], None]) -> asyncio.Future[None]:
         return asyncio.get_running_loop().run_in_executor(self._threads, work)

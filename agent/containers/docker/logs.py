@@ -111,8 +111,8 @@ class Position:
     time: str = ""
     since: int = 0
     # Bytes to skip when resuming: from entries with that timestamp, and from later ones.
-    again: int = 0
-    grown: int = 0
+    skip_same_time: int = 0
+    skip_later: int = 0
     resuming: bool = False
     # Recent timestamps. dockerd 20.10 resends entries when it rotates its log, and these
     # distinguish a replay from a clock that was set back.
@@ -121,7 +121,7 @@ class Position:
 
     def resume(self) -> None:
         """Prepare for a new stream that starts before the current position."""
-        self.again += self.since
+        self.skip_same_time += self.since
         self.since = 0
         self.resuming = True
 
@@ -130,19 +130,19 @@ class Position:
         if time < self.time:
             if not self.resuming and time in self.recent and not self.replaying:
                 self.replaying = True
-                self.again, self.since = self.again + self.since, 0
+                self.skip_same_time, self.since = self.skip_same_time + self.since, 0
             if self.resuming or time in self.recent:
                 return b""
         self.resuming = False
         if time != self.time:
-            self.time, self.since, self.again, self.replaying = time, 0, 0, False
+            self.time, self.since, self.skip_same_time, self.replaying = time, 0, 0, False
             self._remember(time)
         self.since += len(data)
-        again = min(self.again, len(data))
-        self.again -= again
-        grown = min(self.grown, len(data) - again)
-        self.grown -= grown
-        return data[again + grown :]
+        resume = min(self.skip_same_time, len(data))
+        self.skip_same_time -= resume
+        grown = min(self.skip_later, len(data) - resume)
+        self.skip_later -= grown
+        return data[resume + grown :]
 
     def _remember(self, time: str) -> None:
         self.recent[time] = None
@@ -169,11 +169,11 @@ class Positions:
         """Return the new bytes in `entries` for stdout and for stderr."""
         pieces: tuple[list[bytes], list[bytes]] = ([], [])
         for entry in entries:
-            kept = self.streams[entry.stream].take(entry.time, entry.data)
-            pieces[entry.stream].append(kept)
+            fresh = self.streams[entry.stream].take(entry.time, entry.data)
+            pieces[entry.stream].append(fresh)
         return [b"".join(each) for each in pieces]
 
-    def know(self, entry: Entry) -> bool:
+    def covers(self, entry: Entry) -> bool:
         """Return whether the entry and all earlier ones have certainly been written."""
         return entry.time < self.streams[entry.stream].time
 
@@ -184,7 +184,7 @@ class Positions:
     def to_text(self, sizes: list[int]) -> str:
         """Serialize the positions, given the current `sizes` of the log files."""
         rows = [
-            [each.time, each.since + each.again, size - each.grown]
+            [each.time, each.since + each.skip_same_time, size - each.skip_later]
             for each, size in zip(self.streams, sizes, strict=True)
         ]
         return json.dumps(rows)
@@ -203,23 +203,23 @@ class Positions:
             time, since, before = row
             position.time, position.since = str(time), int(since)
             # A smaller file was rotated, so its growth is unknown.
-            position.grown = max(0, size - int(before))
+            position.skip_later = max(0, size - int(before))
         return found
 
 
 class OutputFiles:
     """A sandbox's stdout and stderr files, reopened for each write to allow for rotation."""
 
-    def __init__(self, work_dir: str, parts: tuple[str, ...], note: str) -> None:
-        """Create the writer. `note` is the path of the file that stores the positions."""
+    def __init__(self, work_dir: str, parts: tuple[str, ...], position_path: str) -> None:
+        """Create the writer. `position_path` is the path of the file that stores the positions."""
         self._work_dir = work_dir
         self._parts = parts
-        self._note = note
+        self._position_path = position_path
 
     def append(self, pieces: list[bytes]) -> list[int]:
         """Append to stdout and stderr, and return their new sizes. Raises OSError."""
         sizes = []
-        with sandbox.opened(self._work_dir) as root:
+        with sandbox.open_root(self._work_dir) as root:
             with sandbox.closing(sandbox.open_directory(root, self._parts)) as here:
                 owner = os.fstat(here)
                 for name, data in zip(STREAMS, pieces, strict=True):
@@ -229,22 +229,22 @@ class OutputFiles:
                         sizes.append(os.fstat(fd).st_size)
         return sizes
 
-    def note(self, text: str) -> None:
-        temporary = f"{self._note}.new"
+    def save_position(self, text: str) -> None:
+        temporary = f"{self._position_path}.new"
         with open(temporary, "w") as file:  # noqa: PTH123
             file.write(text)
-        os.replace(temporary, self._note)  # noqa: PTH105
+        os.replace(temporary, self._position_path)  # noqa: PTH105
 
-    def noted(self) -> str:
+    def load_position(self) -> str:
         try:
-            with open(self._note) as file:  # noqa: PTH123
+            with open(self._position_path) as file:  # noqa: PTH123
                 return file.read()
         except OSError:
             return ""
 
     def forget(self) -> None:
         with contextlib.suppress(OSError):
-            os.unlink(self._note)  # noqa: PTH108
+            os.unlink(self._position_path)  # noqa: PTH108
 
 
 def _write(fd: int, data: bytes) -> None:

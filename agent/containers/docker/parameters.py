@@ -18,16 +18,16 @@ from mesos_py.v1 import types_pb2 as pb
 FIELD: Final = "container.docker.parameters"
 
 
-class _Known(NamedTuple):
+class _Option(NamedTuple):
     """How a supported option maps to a container config or HostConfig argument."""
 
     name: str
     parse: Callable[[str], Any]
     # Whether repeated options accumulate in a list or dict.
-    many: bool = False
+    repeatable: bool = False
     in_config: bool = False
     # Values that require --docker-privileged. None means all values.
-    leads_out: tuple[str, ...] | None = ()
+    privileged_values: tuple[str, ...] | None = ()
 
 
 def _text(value: str) -> str:
@@ -85,41 +85,41 @@ def _entrypoint(value: str) -> list[str]:
     return [_text(value)]
 
 
-_KNOWN: Final = {
-    "add-host": _Known("extra_hosts", _pair(":"), many=True),
-    "blkio-weight": _Known("blkio_weight", _integer),
-    "cap-add": _Known("cap_add", _text, many=True, leads_out=None),
-    "cap-drop": _Known("cap_drop", _text, many=True),
-    "cpuset-cpus": _Known("cpuset_cpus", _text),
-    "cpuset-mems": _Known("cpuset_mems", _text),
-    "device": _Known("devices", _text, many=True, leads_out=None),
-    "dns": _Known("dns", _text, many=True),
-    "dns-option": _Known("dns_opt", _text, many=True),
-    "dns-search": _Known("dns_search", _text, many=True),
-    "domainname": _Known("domainname", _text, in_config=True),
-    "entrypoint": _Known("entrypoint", _entrypoint, in_config=True),
-    "group-add": _Known("group_add", _text, many=True),
-    "hostname": _Known("hostname", _text, in_config=True),
-    "init": _Known("init", _boolean),
-    "ipc": _Known("ipc_mode", _text, leads_out=("host", "container")),
-    "label": _Known("labels", _label, many=True, in_config=True),
-    "mac-address": _Known("mac_address", _text, in_config=True),
-    "memory-reservation": _Known("mem_reservation", _size),
-    "memory-swappiness": _Known("mem_swappiness", _integer),
-    "oom-score-adj": _Known("oom_score_adj", _integer),
-    "pid": _Known("pid_mode", _text, leads_out=("host", "container")),
-    "pids-limit": _Known("pids_limit", _integer),
-    "read-only": _Known("read_only", _boolean),
-    "runtime": _Known("runtime", _text),
-    "security-opt": _Known("security_opt", _text, many=True, leads_out=None),
-    "shm-size": _Known("shm_size", _size),
-    "storage-opt": _Known("storage_opt", _pair("="), many=True),
-    "sysctl": _Known("sysctls", _pair("="), many=True),
-    "tmpfs": _Known("tmpfs", _tmpfs, many=True),
-    "user": _Known("user", _text, in_config=True),
-    "userns": _Known("userns_mode", _text, leads_out=("host",)),
-    "uts": _Known("uts_mode", _text, leads_out=("host",)),
-    "workdir": _Known("working_dir", _text, in_config=True),
+_SUPPORTED: Final = {
+    "add-host": _Option("extra_hosts", _pair(":"), repeatable=True),
+    "blkio-weight": _Option("blkio_weight", _integer),
+    "cap-add": _Option("cap_add", _text, repeatable=True, privileged_values=None),
+    "cap-drop": _Option("cap_drop", _text, repeatable=True),
+    "cpuset-cpus": _Option("cpuset_cpus", _text),
+    "cpuset-mems": _Option("cpuset_mems", _text),
+    "device": _Option("devices", _text, repeatable=True, privileged_values=None),
+    "dns": _Option("dns", _text, repeatable=True),
+    "dns-option": _Option("dns_opt", _text, repeatable=True),
+    "dns-search": _Option("dns_search", _text, repeatable=True),
+    "domainname": _Option("domainname", _text, in_config=True),
+    "entrypoint": _Option("entrypoint", _entrypoint, in_config=True),
+    "group-add": _Option("group_add", _text, repeatable=True),
+    "hostname": _Option("hostname", _text, in_config=True),
+    "init": _Option("init", _boolean),
+    "ipc": _Option("ipc_mode", _text, privileged_values=("host", "container")),
+    "label": _Option("labels", _label, repeatable=True, in_config=True),
+    "mac-address": _Option("mac_address", _text, in_config=True),
+    "memory-reservation": _Option("mem_reservation", _size),
+    "memory-swappiness": _Option("mem_swappiness", _integer),
+    "oom-score-adj": _Option("oom_score_adj", _integer),
+    "pid": _Option("pid_mode", _text, privileged_values=("host", "container")),
+    "pids-limit": _Option("pids_limit", _integer),
+    "read-only": _Option("read_only", _boolean),
+    "runtime": _Option("runtime", _text),
+    "security-opt": _Option("security_opt", _text, repeatable=True, privileged_values=None),
+    "shm-size": _Option("shm_size", _size),
+    "storage-opt": _Option("storage_opt", _pair("="), repeatable=True),
+    "sysctl": _Option("sysctls", _pair("="), repeatable=True),
+    "tmpfs": _Option("tmpfs", _tmpfs, repeatable=True),
+    "user": _Option("user", _text, in_config=True),
+    "userns": _Option("userns_mode", _text, privileged_values=("host",)),
+    "uts": _Option("uts_mode", _text, privileged_values=("host",)),
+    "workdir": _Option("working_dir", _text, in_config=True),
 }
 _SHORT: Final = {
     "e": "env",
@@ -137,7 +137,7 @@ _SHORT: Final = {
 
 _RESOURCES: Final = "comes from the task's resources"
 _NETWORK: Final = "is set by container.docker.network and network_infos"
-_OURS: Final = {
+_REJECTED: Final = {
     "name": "is set by the agent",
     "cgroup-parent": "is set by the agent",
     "cidfile": "is not needed: the container's name is in MESOS_CONTAINER_NAME",
@@ -185,8 +185,8 @@ def apply(request: CreateRequest, parameters: Iterable[pb.Parameter], *, privile
 
 
 def _apply(request: CreateRequest, key: str, value: str, privileged: bool) -> None:
-    if key in _OURS:
-        raise ValueError(_OURS[key])
+    if key in _REJECTED:
+        raise ValueError(_REJECTED[key])
     if "\0" in value:
         raise ValueError("has a null character")
     if key == "env":
@@ -198,24 +198,26 @@ def _apply(request: CreateRequest, key: str, value: str, privileged: bool) -> No
         request.mount("volume", volume(value))
     elif key == "ulimit":
         request.ulimits.append(ulimit(value))
-    elif key in _KNOWN:
-        known = _KNOWN[key]
-        leads_out = known.leads_out is None or value.partition(":")[0] in known.leads_out
-        if leads_out and not privileged:
+    elif key in _SUPPORTED:
+        option = _SUPPORTED[key]
+        needs_privilege = (
+            option.privileged_values is None or value.partition(":")[0] in option.privileged_values
+        )
+        if needs_privilege and not privileged:
             raise ValueError("needs an agent that allows privileged containers")
-        arguments = request.config if known.in_config else request.host
-        _put(arguments, known, known.parse(value))
+        arguments = request.config if option.in_config else request.host
+        _put(arguments, option, option.parse(value))
     else:
         raise ValueError("is not a known parameter")
 
 
-def _put(arguments: dict[str, Any], known: _Known, value: Any) -> None:
-    if not known.many:
-        arguments[known.name] = value
+def _put(arguments: dict[str, Any], option: _Option, value: Any) -> None:
+    if not option.repeatable:
+        arguments[option.name] = value
     elif isinstance(value, tuple):
-        arguments.setdefault(known.name, {})[value[0]] = value[1]
+        arguments.setdefault(option.name, {})[value[0]] = value[1]
     else:
-        arguments.setdefault(known.name, []).append(value)
+        arguments.setdefault(option.name, []).append(value)
 
 
 def volume(text: str) -> MountPoint:

@@ -7,7 +7,7 @@ import enum
 from dataclasses import dataclass, field
 
 from agent.containers.docker.limits import Limits
-from agent.containers.docker.log_copier import Copying
+from agent.containers.docker.log_copier import LogCopier
 from agent.core.state.effects import Signal
 from mesos_py.resources import Resources
 
@@ -31,16 +31,16 @@ class Container:
     # Empty until the container is created.
     docker_id: str = ""
     # Whether all its processes have exited.
-    gone: bool = False
+    exited: bool = False
     # The last requested signal, and an event that is set on each request and on exit.
     signal: Signal | None = None
-    asked: asyncio.Event = field(default_factory=asyncio.Event)
+    kill_requested: asyncio.Event = field(default_factory=asyncio.Event)
     # Set when the container should be inspected again.
-    look: asyncio.Event = field(default_factory=asyncio.Event)
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
     # The limits in effect (None if unknown), and whether an update is in progress.
     applied: Limits | None = None
     applying: bool = False
     # Whether dockerd failed or ignored the last request.
     stuck: bool = False
     oom_kills: int = 0
-    copying: Copying | None = None
+    copier: LogCopier | None = None

@@ -7,28 +7,28 @@ import functools
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Final, Self, TypeVar
 
-from agent.containers.docker.engine import Declined, Engine, EngineError, Silent
+from agent.containers.docker.engine import Engine, EngineError, EngineRejected, EngineUnreachable
 from mesos_py.telemetry import logs
 
 T = TypeVar("T")
 log = logs.get("agent.docker")
 
 # Initial and maximum retry delay.
-AGAIN_S: Final = 0.1
-AGAIN_MAX_S: Final = 10.0
+RETRY_S: Final = 0.1
+MAX_RETRY_S: Final = 10.0
 # Number of "removal already in progress" responses to tolerate before warning.
-PATIENCE: Final = 5
+QUIET_CONFLICTS: Final = 5
 
 
-class Pauses:
+class Attempts:
     """Endless async iterator that yields immediately and then after doubling delays."""
 
     def __init__(
-        self, most_s: float = AGAIN_MAX_S, failed: Callable[[], None] = lambda: None
+        self, max_delay_s: float = MAX_RETRY_S, failed: Callable[[], None] = lambda: None
     ) -> None:
         """Create the iterator. `failed` is called before each delay."""
         self._pause_s = 0.0
-        self._most_s = most_s
+        self._max_delay_s = max_delay_s
         self._failed = failed
 
     def __aiter__(self) -> Self:
@@ -38,30 +38,30 @@ class Pauses:
         if self._pause_s:
             self._failed()
             await asyncio.sleep(self._pause_s)
-        self._pause_s = min(self._pause_s * 2 or AGAIN_S, self._most_s)
+        self._pause_s = min(self._pause_s * 2 or RETRY_S, self._max_delay_s)
 
 
-async def answered(ask: Callable[[], Awaitable[T]]) -> T:
+async def retry_forever(call: Callable[[], Awaitable[T]]) -> T:
     """Retry a dockerd call until it succeeds, and return its result."""
-    async for _ in Pauses():
+    async for _ in Attempts():
         try:
-            return await ask()
+            return await call()
         except EngineError as error:
             log.warning("dockerd call failed; retrying", error=error)
     raise AssertionError
 
 
-class Removing:
+class ContainerRemover:
     """Removes containers, retrying until dockerd confirms it.
 
-    `asked` holds the unconfirmed removals. `remove` adds to it synchronously, because the returned
-    coroutine may be cancelled before it starts. `orphans` is the subset for which an attempt has
-    failed.
+    `pending` holds the unconfirmed removals. `remove` adds to it synchronously, because the
+    returned coroutine may be cancelled before it starts. `orphans` is the subset for which an
+    attempt has failed.
     """
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self.asked: set[str] = set()
+        self.pending: set[str] = set()
         self.orphans: set[str] = set()
 
     async def remove_unknown(self, agent_id: str, container_id: str) -> None:
@@ -70,31 +70,31 @@ class Removing:
         It is found by label, because its name could belong to an unrelated container.
         """
         find = functools.partial(
-            self._engine.labelled, agent_id=agent_id, container_id=container_id
+            self._engine.find_by_labels, agent_id=agent_id, container_id=container_id
         )
-        for docker_id, _ in await answered(find):
+        for docker_id, _ in await retry_forever(find):
             await self.remove(docker_id)
 
     def remove(self, docker_id: str) -> Coroutine[None, None, None]:
         """Record the removal and return a coroutine that completes when it is confirmed."""
-        self.asked.add(docker_id)
+        self.pending.add(docker_id)
         return self._remove(docker_id)
 
     async def _remove(self, docker_id: str) -> None:
-        patience = PATIENCE
-        async for _ in Pauses():
+        conflicts_left = QUIET_CONFLICTS
+        async for _ in Attempts():
             try:
                 await self._engine.remove(docker_id)
                 break
-            except Declined as declined:
-                if declined.unknown:
+            except EngineRejected as error:
+                if error.not_found:
                     break
-                patience -= declined.conflict
-                if declined.conflict and patience >= 0:
+                conflicts_left -= error.conflict
+                if error.conflict and conflicts_left >= 0:
                     continue  # removal already in progress
-                log.warning("dockerd rejected removal", docker_id=docker_id, error=declined)
-            except Silent as silent:
+                log.warning("dockerd rejected removal", docker_id=docker_id, error=error)
+            except EngineUnreachable as silent:
                 log.warning("dockerd did not respond to removal", docker_id=docker_id, error=silent)
             self.orphans.add(docker_id)
         self.orphans.discard(docker_id)
-        self.asked.discard(docker_id)
+        self.pending.discard(docker_id)

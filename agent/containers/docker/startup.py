@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from agent.containers.docker import translate
-from agent.containers.docker.engine import Declined, Engine, Silent
+from agent.containers.docker.engine import Engine, EngineRejected, EngineUnreachable
 from agent.containers.docker.images import ensure_image
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.records import Container, NotStarted
 from agent.containers.docker.request import CreateRequest
-from agent.containers.docker.retries import Pauses, answered
+from agent.containers.docker.retries import Attempts, retry_forever
 from agent.containers.docker.settings import DockerSettings
 from agent.containers.launcher import STOPPED
 from agent.containers.os_level import sandbox
@@ -29,10 +29,10 @@ from mesos_py.v1 import types_pb2 as pb
 log = logs.get("agent.docker")
 
 # How long to wait for a start request that timed out but may still be in progress.
-START_UNSURE_S: Final = 60.0
+START_CONFIRM_TIMEOUT_S: Final = 60.0
 
 
-class Fetching(Protocol):
+class UriFetcher(Protocol):
     """The part of `agent.fetcher.fetcher.Fetcher` that a Docker launch uses."""
 
     async def run(self, spec: ContainerSpec, find_user: Callable[[str], User]) -> None:
@@ -40,7 +40,7 @@ class Fetching(Protocol):
         ...
 
 
-class Starting:
+class ContainerStarter:
     """Prepares, creates and starts Docker containers."""
 
     def __init__(
@@ -49,7 +49,7 @@ class Starting:
         settings: DockerSettings,
         work_dir: str,
         endpoint: str,
-        fetcher: Fetching,
+        fetcher: UriFetcher,
     ) -> None:
         self._engine = engine
         self._settings = settings
@@ -66,14 +66,16 @@ class Starting:
         Raises NotStarted, MesosPyError, OSError or EngineError.
         """
         if spec.command.uris:
-            await unless_asked(container, self._fetcher.run(spec, self._users.find))
+            await unless_killed(container, self._fetcher.run(spec, self._users.find))
         # Create volume directories after fetching, to detect fetched files in their place.
         user = await asyncio.to_thread(self._make_sandbox, spec)
         groups = tuple(user.switch[2]) if user.switch is not None else ()
-        place = translate.Place(self._work_dir, user.uid, user.gid, groups, str(self.socket_dir))
-        request = translate.create_request(spec, place, self._settings, self._engine.dockerd)
+        host = translate.HostContext(
+            self._work_dir, user.uid, user.gid, groups, str(self.socket_dir)
+        )
+        request = translate.create_request(spec, host, self._settings, self._engine.dockerd)
         force = spec.container is not None and spec.container.docker.force_pull_image
-        await unless_asked(
+        await unless_killed(
             container, ensure_image(self._engine, self._settings, request.image, force=force)
         )
         # Resources may have changed during the pull.
@@ -90,20 +92,20 @@ class Starting:
         async for _ in _attempts(container):
             try:
                 docker_id = await self._engine.create(request)
-            except Silent as silent:
+            except EngineUnreachable as silent:
                 log.warning(
                     "dockerd did not respond to create",
                     container=container.container_id,
                     error=silent,
                 )
-                _stop_if_asked(container)
+                _raise_if_killed(container)
                 continue
-            except Declined as declined:
+            except EngineRejected as error:
                 found = None
-                if declined.conflict:
-                    found = await answered(lambda: self._engine.inspect(request.name))
-                ours = request.config["labels"].items()
-                if found is None or not found.is_new or not ours <= found.labels.items():
+                if error.conflict:
+                    found = await retry_forever(lambda: self._engine.inspect(request.name))
+                labels = request.config["labels"].items()
+                if found is None or not found.is_new or not labels <= found.labels.items():
                     raise
                 docker_id = found.docker_id
             container.stuck = False
@@ -112,22 +114,22 @@ class Starting:
 
     async def start(self, container: Container) -> None:
         """Start the container at most once. Raises NotStarted or EngineError."""
-        _stop_if_asked(container)
+        _raise_if_killed(container)
         docker_id = container.docker_id
         try:
             await self._engine.start(docker_id)
             return
-        except Silent as silent:
+        except EngineUnreachable as error:
             log.warning(
-                "dockerd did not respond to start", container=container.container_id, error=silent
+                "dockerd did not respond to start", container=container.container_id, error=error
             )
         # Poll instead of retrying: the container may already have run and exited.
-        until_s = time.monotonic() + START_UNSURE_S
+        until_s = time.monotonic() + START_CONFIRM_TIMEOUT_S
         async for _ in _attempts(container):
-            found = await answered(lambda: self._engine.inspect(docker_id))
+            found = await retry_forever(lambda: self._engine.inspect(docker_id))
             if found is None or not found.is_new:
                 break
-            _stop_if_asked(container)
+            _raise_if_killed(container)
             if time.monotonic() > until_s:
                 raise NotStarted("timed out waiting for dockerd to start the container")
         container.stuck = False
@@ -138,7 +140,7 @@ class Starting:
             return
         try:
             await self._engine.resize(container.docker_id, *request.window)
-        except (Declined, Silent) as error:
+        except (EngineRejected, EngineUnreachable) as error:
             # Usually the task has already exited.
             log.warning("terminal not resized", container=container.container_id, error=error)
 
@@ -161,41 +163,41 @@ class Starting:
         """Create the sandbox and its volume directories, and return their owner. Blocks."""
         user = self._users.find(spec.user)
         directories = translate.sandbox_directories(spec.container or pb.ContainerInfo())
-        with sandbox.opened(self._work_dir) as root:
+        with sandbox.open_root(self._work_dir) as root:
             with sandbox.closing(sandbox.create(root, spec.sandbox, user.uid, user.gid)) as here:
                 for name in (sandbox.STDOUT, sandbox.STDERR):
                     os.close(sandbox.open_output(here, name, user.uid, user.gid))
                 for parts in directories:
                     os.close(sandbox.make_directory(here, parts, user.uid, user.gid))
         for use in spec.volumes:
-            self._volumes.give(use.key, user.uid, user.gid)
+            self._volumes.chown(use.key, user.uid, user.gid)
         if ENDPOINT in spec.environment:
             self.link_socket()
         return user
 
 
-async def unless_asked(container: Container, work: Coroutine[Any, Any, object]) -> None:
+async def unless_killed(container: Container, work: Coroutine[Any, Any, object]) -> None:
     """Await `work`. If the container is killed first, cancel it and raise NotStarted."""
-    doing = asyncio.ensure_future(work)
-    asked = asyncio.ensure_future(container.asked.wait())
+    task = asyncio.ensure_future(work)
+    killed = asyncio.ensure_future(container.kill_requested.wait())
     try:
-        await asyncio.wait((doing, asked), return_when=asyncio.FIRST_COMPLETED)
-        _stop_if_asked(container)
-        doing.result()
+        await asyncio.wait((task, killed), return_when=asyncio.FIRST_COMPLETED)
+        _raise_if_killed(container)
+        task.result()
     finally:
-        asked.cancel()
-        doing.cancel()
+        killed.cancel()
+        task.cancel()
 
 
-def _stop_if_asked(container: Container) -> None:
+def _raise_if_killed(container: Container) -> None:
     if container.signal is not None:
         raise NotStarted(STOPPED)
 
 
-def _attempts(container: Container) -> Pauses:
+def _attempts(container: Container) -> Attempts:
     """Return a retry iterator that marks the container as stuck after a failed attempt."""
 
     def failed() -> None:
         container.stuck = True
 
-    return Pauses(failed=failed)
+    return Attempts(failed=failed)

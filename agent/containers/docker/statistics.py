@@ -28,44 +28,44 @@ def usage_of(stats: Mapping[str, Any], limits: Limits) -> dict[str, float]:
         usage["cpu_limit_cores"] = limits.cpu_quota_us / CPU_PERIOD_US
     _memory(_part(stats, "memory_stats"), usage)
     pids = _part(stats, "pids_stats")
-    _take(usage, "pids", pids, "current")
-    _take(usage, "pids_limit", pids, "limit")
+    _copy_value(usage, "pids", pids, "current")
+    _copy_value(usage, "pids_limit", pids, "limit")
     if not 0 < usage.get("pids_limit", 1) < _NO_LIMIT:
         del usage["pids_limit"]
     blkio = _part(stats, "blkio_stats")
     _io(usage, blkio.get("io_service_bytes_recursive"), "io_read_bytes", "io_write_bytes")
     _io(usage, blkio.get("io_serviced_recursive"), "io_reads", "io_writes")
     networks = _part(stats, "networks")
-    for theirs, ours in _NET:
-        found = [_number(_part(networks, name), theirs) for name in networks]
+    for docker_key, usage_key in _NET:
+        found = [_number(_part(networks, name), docker_key) for name in networks]
         if found:
-            usage[ours] = sum(each or 0.0 for each in found)
+            usage[usage_key] = sum(each or 0.0 for each in found)
     return usage
 
 
 def _cpu(cpu: Mapping[str, Any], usage: dict[str, float]) -> None:
     used = _part(cpu, "cpu_usage")
-    _take(usage, "cpu_user_seconds", used, "usage_in_usermode", 1 / _NS)
-    _take(usage, "cpu_system_seconds", used, "usage_in_kernelmode", 1 / _NS)
+    _copy_value(usage, "cpu_user_seconds", used, "usage_in_usermode", 1 / _NS)
+    _copy_value(usage, "cpu_system_seconds", used, "usage_in_kernelmode", 1 / _NS)
     throttling = _part(cpu, "throttling_data")
-    _take(usage, "cpu_periods", throttling, "periods")
-    _take(usage, "cpu_throttled_periods", throttling, "throttled_periods")
-    _take(usage, "cpu_throttled_seconds", throttling, "throttled_time", 1 / _NS)
+    _copy_value(usage, "cpu_periods", throttling, "periods")
+    _copy_value(usage, "cpu_throttled_periods", throttling, "throttled_periods")
+    _copy_value(usage, "cpu_throttled_seconds", throttling, "throttled_time", 1 / _NS)
 
 
 def _memory(memory: Mapping[str, Any], usage: dict[str, float]) -> None:
-    _take(usage, "memory_bytes", memory, "usage")
-    _take(usage, "memory_peak_bytes", memory, "max_usage")
+    _copy_value(usage, "memory_bytes", memory, "usage")
+    _copy_value(usage, "memory_peak_bytes", memory, "max_usage")
     if 0 < (_number(memory, "limit") or 0) < _NO_LIMIT:
-        _take(usage, "memory_limit_bytes", memory, "limit")
+        _copy_value(usage, "memory_limit_bytes", memory, "limit")
     details = _part(memory, "stats")
-    for ours, names in (
+    for usage_key, names in (
         ("memory_rss_bytes", ("total_rss", "anon", "rss")),
         ("memory_cache_bytes", ("total_cache", "file", "cache")),
     ):
         found = next((name for name in names if name in details), None)
         if found is not None:
-            _take(usage, ours, details, found)
+            _copy_value(usage, usage_key, details, found)
 
 
 def _io(usage: dict[str, float], rows: Any, read: str, write: str) -> None:
@@ -86,9 +86,13 @@ def _number(part: Mapping[str, Any], name: str) -> float | None:
     return float(value) if isinstance(value, (int, float)) else None
 
 
-def _take(
-    usage: dict[str, float], ours: str, part: Mapping[str, Any], theirs: str, factor: float = 1.0
+def _copy_value(
+    usage: dict[str, float],
+    usage_key: str,
+    part: Mapping[str, Any],
+    docker_key: str,
+    factor: float = 1.0,
 ) -> None:
-    value = _number(part, theirs)
+    value = _number(part, docker_key)
     if value is not None:
-        usage[ours] = value * factor
+        usage[usage_key] = value * factor

@@ -17,8 +17,8 @@ from agent.containers.docker.limits import limits_of
 from agent.containers.docker.request import CreateRequest, MountPoint, Ulimit
 from agent.containers.docker.settings import Dockerd, DockerSettings
 from agent.core.state.effects import ContainerSpec
-from agent.core.state.volume_mounts import PATH_FIELD, VolumeUse
-from agent.core.tasks.nested import size_of
+from agent.core.state.volume_mounts import PATH_FIELD, VolumeMount
+from agent.core.tasks.nested import terminal_size
 from agent.volumes.store import path_of
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
@@ -41,7 +41,7 @@ _VOLUME_NAME: Final = re.compile(r"[^/\0][^\0]*")
 
 
 @dataclass(frozen=True)
-class Place:
+class HostContext:
     """Host paths and user ids resolved for a launch."""
 
     work_dir: str
@@ -54,14 +54,14 @@ class Place:
 
 
 def create_request(
-    spec: ContainerSpec, place: Place, settings: DockerSettings, dockerd: Dockerd
+    spec: ContainerSpec, host: HostContext, settings: DockerSettings, dockerd: Dockerd
 ) -> CreateRequest:
     """Build the create request for `spec`. Raise InvalidValue for unsupported settings."""
     info = spec.container or pb.ContainerInfo()
     docker = info.docker
     if not docker.image:
         raise InvalidValue("container.docker.image", docker.image, "must name an image")
-    sandbox = "/".join((place.work_dir, *spec.sandbox))
+    sandbox = "/".join((host.work_dir, *spec.sandbox))
     request = CreateRequest(known.container_name(spec.container_id), docker.image)
     request.config["labels"] = labels_of(spec)
     request.config["environment"] = {
@@ -71,11 +71,11 @@ def create_request(
     }
     request.config.update(_command(spec.command, has_init=dockerd.has_init))
     if spec.command.user and settings.switch_user:
-        request.config["user"] = f"{place.uid}:{place.gid}"
-        request.host["group_add"] = [str(gid) for gid in place.groups]
+        request.config["user"] = f"{host.uid}:{host.gid}"
+        request.host["group_add"] = [str(gid) for gid in host.groups]
     if info.HasField("tty_info"):
         request.config["tty"] = True
-        size = size_of("container.tty_info", info.tty_info)
+        size = terminal_size("container.tty_info", info.tty_info)
         request.window = size if any(size) else None
     request.host["init"] = dockerd.has_init
     request.host["log"] = {"max-size": settings.log_size, "max-file": _LOG_FILES}
@@ -84,12 +84,12 @@ def create_request(
     )
     request.mount("sandbox", MountPoint(sandbox, SANDBOX))
     if ENDPOINT in spec.environment:
-        request.mount("agent", MountPoint(place.socket_dir, AGENT, read_only=True))
+        request.mount("agent", MountPoint(host.socket_dir, AGENT, read_only=True))
     for number, each in enumerate(info.volumes):
         where = f"container.volumes[{number}]"
         request.mount(f"{where}.container_path", _volume(where, each, sandbox, settings))
     for use in spec.volumes:
-        request.mount(PATH_FIELD, _persistent(use, place.work_dir))
+        request.mount(PATH_FIELD, _persistent(use, host.work_dir))
     resources = spec.resources()
     request.host.update(limits_of(resources, settings).arguments())
     request.ulimits.extend(_ulimits(info.rlimit_info))
@@ -147,9 +147,9 @@ def _command(command: pb.CommandInfo, *, has_init: bool) -> dict[str, Any]:
         # shell gets SIGTERM, so omit the trap and let it exec the program.
         waiting = "trap exit TERM; " if has_init else ""
         return {"entrypoint": ["/bin/sh"], "command": ["-c", waiting + command.value]}
-    words = [command.value] if command.value else []
-    words += command.arguments
-    return {"command": words} if words else {}
+    arguments = [command.value] if command.value else []
+    arguments += command.arguments
+    return {"command": arguments} if arguments else {}
 
 
 def _bound_pids(request: CreateRequest, settings: DockerSettings) -> None:
@@ -174,13 +174,15 @@ def _volume(where: str, volume: pb.Volume, sandbox: str, settings: DockerSetting
     if not target.startswith("/"):
         target = f"{SANDBOX}/{target}"
     if volume.source.type == pb.Volume.Source.DOCKER_VOLUME:
-        return _named_volume(f"{where}.source.docker_volume", volume, _place(target), settings)
+        return _named_volume(
+            f"{where}.source.docker_volume", volume, _normalize_target(target), settings
+        )
     source = volume.host_path
     if not source or "\0" in source:
         raise InvalidValue(f"{where}.host_path", source, "must be a host path")
     if not source.startswith("/"):
         source = "/".join((sandbox, *_beneath(f"{where}.host_path", source)))
-    return MountPoint(source, _place(target), volume.mode == pb.Volume.RO)
+    return MountPoint(source, _normalize_target(target), volume.mode == pb.Volume.RO)
 
 
 def _named_volume(
@@ -197,14 +199,14 @@ def _named_volume(
     return MountPoint(named.name, target, volume.mode == pb.Volume.RO, named.driver, options)
 
 
-def _persistent(use: VolumeUse, work_dir: str) -> MountPoint:
+def _persistent(use: VolumeMount, work_dir: str) -> MountPoint:
     target = use.container_path
     if not target.startswith("/"):
         target = f"{SANDBOX}/{target}"
-    return MountPoint(path_of(work_dir, use.key), _place(target), use.read_only)
+    return MountPoint(path_of(work_dir, use.key), _normalize_target(target), use.read_only)
 
 
-def _place(target: str) -> str:
+def _normalize_target(target: str) -> str:
     """Normalize a mount target, including a leading "//", which pathlib preserves."""
     return str(PurePosixPath("/", target.lstrip("/")))
 
@@ -226,8 +228,8 @@ def _network(request: CreateRequest, info: pb.ContainerInfo, resources: Resource
     field = "container.network_infos"
     for each in info.network_infos:
         if each.port_mappings:
-            what = "port mappings of a docker container are in container.docker.port_mappings"
-            raise InvalidValue(f"{field}.port_mappings", len(each.port_mappings), what)
+            problem = "port mappings of a docker container are in container.docker.port_mappings"
+            raise InvalidValue(f"{field}.port_mappings", len(each.port_mappings), problem)
     if network == Docker.USER:
         if len(named) != 1:
             raise InvalidValue(
@@ -235,8 +237,8 @@ def _network(request: CreateRequest, info: pb.ContainerInfo, resources: Resource
             )
         request.host["network_mode"] = named[0]
     elif named:
-        word = name_of(Docker.Network, network)
-        raise InvalidValue(f"{field}.name", named[0], f"requires network USER, not {word}")
+        mode_name = name_of(Docker.Network, network)
+        raise InvalidValue(f"{field}.name", named[0], f"requires network USER, not {mode_name}")
     else:
         modes = {Docker.HOST: "host", Docker.BRIDGE: "bridge", Docker.NONE: "none"}
         if network not in modes:
@@ -260,8 +262,8 @@ def _ports(
     """Add port mappings. Each host port must be allocated to the task and mapped only once."""
     field = "container.docker.port_mappings"
     if network not in (Docker.BRIDGE, Docker.USER):
-        word = name_of(Docker.Network, network)
-        raise InvalidValue(field, word, "require network BRIDGE or USER")
+        mode_name = name_of(Docker.Network, network)
+        raise InvalidValue(field, mode_name, "require network BRIDGE or USER")
     offered = resources.ranges.get("ports", ())
     taken: set[tuple[int, str]] = set()
     bindings: dict[str, list[int]] = {}

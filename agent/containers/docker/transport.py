@@ -19,14 +19,14 @@ _BASE = "http+docker://localhost"
 
 class _Connection(unixconn.UnixHTTPConnection):
     def connect(self) -> None:
-        made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
-            made.settimeout(self.timeout)
-            made.connect(self.unix_socket)
+            sock.settimeout(self.timeout)
+            sock.connect(self.unix_socket)
         except BaseException:
-            made.close()
+            sock.close()
             raise
-        self.sock = made
+        self.sock = sock
 
 
 class _Pool(unixconn.UnixHTTPConnectionPool):
@@ -65,12 +65,12 @@ def new_client(path: str, version: str, timeout_s: float) -> docker.APIClient:
     return client
 
 
-def cut_off(client: docker.APIClient) -> None:
+def abort_requests(client: docker.APIClient) -> None:
     """Shut down a client's sockets, to unblock a thread that is waiting on a hung dockerd."""
     adapter = client.get_adapter(_BASE)
     assert isinstance(adapter, _Adapter)
     for connection in list(adapter.connections):
-        made = connection.sock
-        if made is not None:
+        sock = connection.sock
+        if sock is not None:
             with contextlib.suppress(OSError):
-                made.shutdown(socket.SHUT_RDWR)
+                sock.shutdown(socket.SHUT_RDWR)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from agent.containers.nested.nested_processes import Within
+from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
 from agent.containers.os_level import sandbox
 from agent.containers.os_level.spawn import StartRequest
@@ -22,8 +22,8 @@ from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Signal
 from agent.core.state.records import Executor, Exit
 from agent.core.tasks import nested
-from agent.core.tasks.nested import Allowed, Names, Outer, Wanted
-from agent.isolation.runner import Isolating
+from agent.core.tasks.nested import ContainerPath, NestedPolicy, NestedSpec, ParentContext
+from agent.isolation.runner import IsolatorRunner
 from agent.sandboxes.collector import TRASH
 from agent.sandboxes.tree_removal import Trash
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused, Unavailable
@@ -45,74 +45,74 @@ _SIGNALS: Final = frozenset({0, *map(int, signal.valid_signals())})
 
 @dataclass(slots=True, eq=False)
 class _Container:
-    names: Names
-    outer: Outer
+    names: ContainerPath
+    parent: ParentContext
     # The user, environment and sandbox that its children inherit. Set during launch.
-    gives: Outer | None = None
+    context: ParentContext | None = None
     pid: int = 0
     # Exit status of its own processes. Its children may still be running.
     exit: Exit | None = None
     # A signal requested during launch. It aborts the launch, or is sent right after it.
     pending: int = 0
-    over: asyncio.Future[Exit] = field(default_factory=asyncio.Future)
+    exited: asyncio.Future[Exit] = field(default_factory=asyncio.Future)
     session: Session | None = None
     # Whether the launch timed out and was reported as failed.
-    given_up: bool = False
+    abandoned: bool = False
     # Whether this launch created the directory. An abandoned launch must not delete the files of an
     # earlier container with the same id.
     owns_directory: bool = False
 
     @property
     def alive(self) -> bool:
-        return not self.over.done()
+        return not self.exited.done()
 
     def end(self, exit: Exit) -> None:
-        self.over.set_result(exit)
+        self.exited.set_result(exit)
         if self.session is not None:
-            self.session.over()
+            self.session.mark_exited()
 
 
 class Host(Protocol):
     """The part of the launcher that nested containers use."""
 
     users: Users
-    isolating: Isolating
-    within: Within
+    isolator_runner: IsolatorRunner
+    nested_processes: NestedProcesses
 
     def flush(self) -> None: ...
 
 
-class Nested:
+class NestedContainers:
     """Manages the agent's nested containers. Must be used from the event loop."""
 
     def __init__(
         self,
         state: AgentState,
         launcher: Host,
-        end: Callable[[str, Signal], None],
+        kill_container: Callable[[str, Signal], None],
         is_docker: Callable[[str], bool],
-        allowed: Allowed = Allowed.OWN_USER,
+        allowed: NestedPolicy = NestedPolicy.OWN_USER,
         start_limit_s: float = START_LIMIT_S,
     ) -> None:
-        """Create the manager. `end` is called to kill a top-level container."""
+        """Create the manager. `kill_container` is called to kill a top-level container."""
         self._s = state
         self._launcher = launcher
-        self._end = end
+        self._kill_container = kill_container
         self._is_docker = is_docker
         self._allowed = allowed
         self._start_limit_s = start_limit_s
         # Keyed by top-level container id, in order of launch or exit.
-        self._of: dict[str, dict[Names, _Container]] = {}
+        self._by_root: dict[str, dict[ContainerPath, _Container]] = {}
         # Futures for callers that wait on a top-level container.
         self._awaited: dict[str, asyncio.Future[Exit]] = {}
         self._starting: set[asyncio.Task[None]] = set()
         # Containers whose directories are being removed.
-        self._removing: set[Names] = set()
+        self._removing: set[ContainerPath] = set()
 
     # --- Commands --------------------------------------------------------------------------------
 
     async def launch(
-        self, container_id: pb.ContainerID, wanted: Wanted, session: Session | None = None
+        self, container_id: pb.ContainerID, spec: NestedSpec, session: Session | None = None
     ) -> bool:
         """Launch a nested container. Return False if it is already running.
 
@@ -124,50 +124,50 @@ class Nested:
             Conflict: An earlier container with this id is still being cleaned up.
             Unavailable: The launch timed out. If the process starts later, it is killed.
         """
-        if self._allowed is Allowed.OFF:
+        if self._allowed is NestedPolicy.OFF:
             raise Refused("nested containers are disabled on this agent (--nested-containers)")
-        names = nested.names_of(_FIELD, container_id)
+        names = nested.container_path(_FIELD, container_id)
         if len(names) == 1:
             raise InvalidValue(
                 f"{_FIELD}.parent", "", "is required: standalone containers are not supported"
             )
         known = self._find(names)
         if known is not None and known.alive:
-            if known.given_up:
+            if known.abandoned:
                 raise _busy(names, "a timed-out launch with this id is still being cleaned up")
             return False
         self._require_not_removed(names)
-        executor, outer = self._outer(names)
-        self._require_room(names[0])
-        container = _Container(names, outer, session=session)
-        of = self._of.setdefault(names[0], {})
-        of.pop(names, None)
-        of[names] = container
+        executor, parent = self._parent(names)
+        self._require_capacity(names[0])
+        container = _Container(names, parent, session=session)
+        family = self._by_root.setdefault(names[0], {})
+        family.pop(names, None)
+        family[names] = container
         # Use a separate task, so that the launch completes even if the caller is cancelled.
-        starting = asyncio.create_task(self._start(container, executor, wanted))
+        starting = asyncio.create_task(self._start(container, executor, spec))
         self._starting.add(starting)
         starting.add_done_callback(self._started)
         await asyncio.wait([starting], timeout=self._start_limit_s)
         if not starting.done():
-            self._give_up(container)
+            self._abandon(container)
             text = f"it has not started within {self._start_limit_s:g} s"
-            raise Unavailable(_failed(names, text).message, container=nested.text_of(names))
+            raise Unavailable(_failed(names, text).message, container=nested.format_path(names))
         starting.result()
         return True
 
-    async def open_session(self, container_id: pb.ContainerID, wanted: Wanted) -> Session | None:
+    async def open_session(self, container_id: pb.ContainerID, spec: NestedSpec) -> Session | None:
         """Launch a container with attached stdio. Return None if it is already running.
 
         The caller must pass a returned session to `end_session`. Raises as `launch` does.
         """
         # Validate before opening any descriptors.
-        names = nested.names_of(_FIELD, container_id)
+        names = nested.container_path(_FIELD, container_id)
         try:
-            session = Session(wanted.terminal)
+            session = Session(spec.terminal)
         except OSError as error:
             raise Unavailable(f"cannot open a session: {error.strerror}") from None
         try:
-            launched = await self.launch(container_id, wanted, session)
+            launched = await self.launch(container_id, spec, session)
         except BaseException:
             self._end_session(names, session)
             raise
@@ -178,21 +178,21 @@ class Nested:
 
     def end_session(self, container_id: pb.ContainerID, session: Session) -> None:
         """Kill the session's container and release the session once its client has left."""
-        self._end_session(nested.names_of(_FIELD, container_id), session)
+        self._end_session(nested.container_path(_FIELD, container_id), session)
 
-    def _end_session(self, names: Names, session: Session) -> None:
+    def _end_session(self, names: ContainerPath, session: Session) -> None:
         container = self._find(names)
         if container is not None and container.session is session and container.alive:
             self._signal(container, _KILL)
             self._launcher.flush()
-            session.leave()
+            session.detach()
         else:
             session.close()
-            session.handed_over()
+            session.close_child_fds()
 
     def session(self, container_id: pb.ContainerID) -> Session:
         """Return a running container's session. Raises NotFound, or InvalidValue if it has none."""
-        names = nested.names_of(_FIELD, container_id)
+        names = nested.container_path(_FIELD, container_id)
         if len(names) > 1:
             container = self._known(names)
             if container.alive and container.session is not None:
@@ -202,13 +202,13 @@ class Nested:
         elif names[0] not in self._s.containers:
             raise _unknown(names)
         text = "is not a session: its output goes to files and it has no stdin"
-        raise InvalidValue(_FIELD, nested.text_of(names), text)
+        raise InvalidValue(_FIELD, nested.format_path(names), text)
 
     async def wait(self, container_id: pb.ContainerID) -> Exit:
         """Wait for a container to exit and return its status. Raises NotFound."""
-        names = nested.names_of(_FIELD, container_id)
+        names = nested.container_path(_FIELD, container_id)
         if len(names) > 1:
-            return await asyncio.shield(self._known(names).over)
+            return await asyncio.shield(self._known(names).exited)
         if names[0] not in self._s.containers:
             raise _unknown(names)
         loop = asyncio.get_running_loop()
@@ -216,11 +216,11 @@ class Nested:
 
     def kill(self, container_id: pb.ContainerID, number: int = _KILL) -> None:
         """Signal all of a container's processes. Raises NotFound or InvalidValue."""
-        names = nested.names_of(_FIELD, container_id)
+        names = nested.container_path(_FIELD, container_id)
         if number not in _SIGNALS:
             raise InvalidValue("signal", number, "is not a valid signal")
         if len(names) == 1:
-            self._kill_executors(names, number)
+            self._kill_root(names, number)
             return
         container = self._known(names)
         if not container.alive:
@@ -234,28 +234,28 @@ class Nested:
         Raises NotFound for an unknown root container, InvalidValue for a top-level container, and
         Conflict if the container is running or already being removed.
         """
-        names = nested.names_of(_FIELD, container_id)
+        names = nested.container_path(_FIELD, container_id)
         executor = self._s.containers.get(names[0])
         if executor is None:
             raise _unknown(names)
         self._require_not_removed(names)
         if len(names) == 1:
             text = "belongs to a task or an executor; the agent removes it automatically"
-            raise InvalidValue(_FIELD, nested.text_of(names), text)
-        of = self._of.get(names[0], {})
-        doomed = [each for each in of.values() if each.names[: len(names)] == names]
-        if any(each.alive for each in doomed):
+            raise InvalidValue(_FIELD, nested.format_path(names), text)
+        family = self._by_root.get(names[0], {})
+        subtree = [each for each in family.values() if each.names[: len(names)] == names]
+        if any(each.alive for each in subtree):
             raise _busy(names, "is still running")
-        for each in doomed:
-            del of[each.names]
+        for each in subtree:
+            del family[each.names]
         parts = executor.sandbox
         for name in names[1:]:
-            parts = nested.sandbox_within(parts, name)
-        await asyncio.shield(self._begin_to_remove(names, parts))
+            parts = nested.nested_sandbox(parts, name)
+        await asyncio.shield(self._start_removal(names, parts))
 
     # --- Queries ---------------------------------------------------------------------------------
 
-    def shown(self) -> list[Response.GetContainers.Container]:
+    def list_running(self) -> list[Response.GetContainers.Container]:
         """List running nested containers. As in Mesos, only the status carries the full id."""
         return [
             Response.GetContainers.Container(
@@ -264,40 +264,40 @@ class Nested:
                     container_id=nested.id_of(each.names), executor_pid=each.pid
                 ),
             )
-            for of in self._of.values()
-            for each in of.values()
+            for family in self._by_root.values()
+            for each in family.values()
             if each.alive and each.pid
         ]
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def outermost_over(self, container_id: str, exit: Exit) -> None:
+    def on_root_exited(self, container_id: str, exit: Exit) -> None:
         """Handle the exit of a top-level container, ending all containers nested in it."""
         awaited = self._awaited.pop(container_id, None)
         if awaited is not None and not awaited.done():
             awaited.set_result(exit)
-        for each in self._of.pop(container_id, {}).values():
+        for each in self._by_root.pop(container_id, {}).values():
             if each.alive:
                 self._signal(each, _KILL)
                 each.end(each.exit or Exit(None, "its parent container exited"))
 
     # --- Helpers ---------------------------------------------------------------------------------
 
-    def _find(self, names: Names) -> _Container | None:
-        return self._of.get(names[0], {}).get(names)
+    def _find(self, names: ContainerPath) -> _Container | None:
+        return self._by_root.get(names[0], {}).get(names)
 
-    def _known(self, names: Names) -> _Container:
+    def _known(self, names: ContainerPath) -> _Container:
         found = self._find(names)
         if found is None:
             raise _unknown(names)
         return found
 
-    def _outer(self, names: Names) -> tuple[Executor, Outer]:
+    def _parent(self, names: ContainerPath) -> tuple[Executor, ParentContext]:
         """Return the root executor and the parent's context. Raise InvalidValue if unusable."""
         executor = self._s.containers.get(names[0])
         if len(names) > 2 and executor is not None:
             above = self._find(names[:-1])
-            if above is None or not above.alive or above.gives is None:
+            if above is None or not above.alive or above.context is None:
                 raise _no_parent(names, "does not exist")
             if not above.pid:
                 raise _no_parent(names, "has not started yet")
@@ -307,46 +307,46 @@ class Nested:
             if above.session is not None:
                 # A session borrows its parent's sandbox, so child directories could collide.
                 raise _no_parent(names, "is a session, which cannot have nested containers")
-            return executor, above.gives
+            return executor, above.context
         if executor is None:
             raise _no_parent(names, "does not exist")
         if self._is_docker(names[0]):
             raise _no_parent(names, "is a Docker container, which cannot have nested containers")
         if executor.pid is None:
             raise _no_parent(names, "has not started yet")
-        return executor, nested.outer(self._s, executor)
+        return executor, nested.parent_context(self._s, executor)
 
-    def _require_not_removed(self, names: Names) -> None:
+    def _require_not_removed(self, names: ContainerPath) -> None:
         if names in self._removing:
             raise _busy(names, "is being removed")
 
-    def _require_room(self, outermost: str) -> None:
-        running = sum(each.alive for each in self._of.get(outermost, {}).values())
+    def _require_capacity(self, root_id: str) -> None:
+        running = sum(each.alive for each in self._by_root.get(root_id, {}).values())
         if running >= MAX_RUNNING:
             text = f"has reached the limit of {running} running nested containers"
-            raise InvalidValue(f"{_FIELD}.parent", outermost, text)
+            raise InvalidValue(f"{_FIELD}.parent", root_id, text)
 
-    async def _start(self, container: _Container, executor: Executor, wanted: Wanted) -> None:
+    async def _start(self, container: _Container, executor: Executor, spec: NestedSpec) -> None:
         session = container.session
         try:
-            request = await self._request(container, executor, wanted)
+            request = await self._request(container, executor, spec)
             if container.pending:
                 raise _failed(container.names, "stopped before it was started")
             stdio = session.stdio(*request["owner"]) if session is not None else None
-            starting = self._launcher.within.start(
+            starting = self._launcher.nested_processes.start(
                 request, container.names[0], stdio, lambda exit: self._ended(container, exit)
             )
             self._launcher.flush()
             container.pid = await starting
         except Exception as error:
-            self._left(container, Exit(None, "it was not started"), forget=True)
+            self._finish(container, Exit(None, "it was not started"), forget=True)
             if isinstance(error, InvalidValue):
                 raise
-            why = error.message if isinstance(error, MesosPyError) else str(error)
-            raise _failed(container.names, why) from None
+            reason = error.message if isinstance(error, MesosPyError) else str(error)
+            raise _failed(container.names, reason) from None
         finally:
             if session is not None:
-                session.handed_over()
+                session.close_child_fds()
         self._send_pending(container)
 
     def _send_pending(self, container: _Container) -> None:
@@ -356,26 +356,26 @@ class Nested:
             self._launcher.flush()
 
     async def _request(
-        self, container: _Container, executor: Executor, wanted: Wanted
+        self, container: _Container, executor: Executor, spec: NestedSpec
     ) -> StartRequest:
-        names, outer = container.names, container.outer
-        user = await asyncio.to_thread(self._user, wanted.user, outer.user)
-        extra = await self._launcher.isolating.join(names[0], executor.pid or 0)
+        names, parent = container.names, container.parent
+        user = await asyncio.to_thread(self._user, spec.user, parent.user)
+        extra = await self._launcher.isolator_runner.join(names[0], executor.pid or 0)
         session = container.session is not None
-        parts = outer.sandbox if session else nested.sandbox_within(outer.sandbox, names[-1])
+        parts = parent.sandbox if session else nested.nested_sandbox(parent.sandbox, names[-1])
         if session:
-            given = {**extra.environment, **wanted.environment}
-            environment = nested.environment_of_session(names, outer, given)
+            given = {**extra.environment, **spec.environment}
+            environment = nested.session_environment(names, parent, given)
         else:
             directory = "/".join((self._s.settings.work_dir, *parts))
             container.owns_directory = await asyncio.to_thread(_is_missing, directory)
-            given = {**extra.environment, **wanted.environment}
-            environment = nested.environment_within(names, directory, given)
-        container.gives = Outer(wanted.user or outer.user, environment, parts)
+            given = {**extra.environment, **spec.environment}
+            environment = nested.nested_environment(names, directory, given)
+        container.context = ParentContext(spec.user or parent.user, environment, parts)
         request = StartRequest(
-            id=nested.mark_of(names),
-            exe=wanted.executable,
-            argv=wanted.argv,
+            id=nested.warden_id_of(names),
+            exe=spec.executable,
+            argv=spec.argv,
             env=environment,
             sandbox=list(parts),
             owner=(user.uid, user.gid),
@@ -384,16 +384,16 @@ class Nested:
             namespaces=list(extra.namespaces),
             rlimits=list(extra.rlimits),
         )
-        if wanted.terminal is not None:
+        if spec.terminal is not None:
             request["terminal"] = True
         return request
 
-    def _user(self, wanted: str, outer: str) -> User:
+    def _user(self, spec: str, parent: str) -> User:
         """Resolve the user to run as. Blocks; raises Refused, or InvalidValue if not allowed."""
-        user = self._launcher.users.find(wanted or outer)
-        if self._allowed is not Allowed.ANY_USER and user != self._launcher.users.find(outer):
+        user = self._launcher.users.find(spec or parent)
+        if self._allowed is not NestedPolicy.ANY_USER and user != self._launcher.users.find(parent):
             text = "must be the parent container's user (--nested-containers)"
-            raise InvalidValue("command.user", wanted, text)
+            raise InvalidValue("command.user", spec, text)
         return user
 
     def _started(self, starting: asyncio.Task[None]) -> None:
@@ -401,18 +401,18 @@ class Nested:
         if not starting.cancelled():
             starting.exception()  # mark as retrieved, in case the caller has left
 
-    def _kill_executors(self, names: Names, number: int) -> None:
+    def _kill_root(self, names: ContainerPath, number: int) -> None:
         if names[0] not in self._s.containers:
             raise _unknown(names)
         if number not in (Signal.TERM, Signal.KILL):
             text = "must be 15 or 9 for the container of a task or an executor"
             raise InvalidValue("signal", number, text)
         # Go through the core, which escalates from SIGTERM to SIGKILL.
-        self._end(names[0], Signal(number))
+        self._kill_container(names[0], Signal(number))
 
     def _signal(self, container: _Container, number: int) -> None:
         if container.pid:
-            self._launcher.within.signal(nested.mark_of(container.names), number)
+            self._launcher.nested_processes.signal(nested.warden_id_of(container.names), number)
         elif container.pending != _KILL:
             container.pending = number
 
@@ -421,46 +421,48 @@ class Nested:
         if not container.alive:
             return
         container.exit = exit
-        within = list(self._alive_within(container.names))
-        for each in within:
+        descendants = list(self._live_descendants(container.names))
+        for each in descendants:
             self._signal(each, _KILL)
         self._launcher.flush()
-        if not within:
-            self._left(container, exit)
+        if not descendants:
+            self._finish(container, exit)
 
-    def _left(self, container: _Container, exit: Exit, *, forget: bool = False) -> None:
+    def _finish(self, container: _Container, exit: Exit, *, forget: bool = False) -> None:
         """Record that a container and its children have exited, and finish a waiting parent."""
         if container.alive:
             container.end(exit)
         names = container.names
-        of = self._of.get(names[0])
-        if of is None or of.pop(names, None) is None:
+        family = self._by_root.get(names[0])
+        if family is None or family.pop(names, None) is None:
             return
-        if container.given_up and container.owns_directory:
-            self._begin_to_remove(names, nested.sandbox_within(container.outer.sandbox, names[-1]))
-        if not forget and not container.given_up:
-            of[names] = container
-            ended = [each.names for each in of.values() if not each.alive]
+        if container.abandoned and container.owns_directory:
+            self._start_removal(names, nested.nested_sandbox(container.parent.sandbox, names[-1]))
+        if not forget and not container.abandoned:
+            family[names] = container
+            ended = [each.names for each in family.values() if not each.alive]
             for oldest in ended[:-MAX_ENDED]:
-                del of[oldest]
-        above = of.get(names[:-1])
-        waits = above is not None and above.alive and not any(self._alive_within(above.names))
+                del family[oldest]
+        above = family.get(names[:-1])
+        waits = above is not None and above.alive and not any(self._live_descendants(above.names))
         if above is not None and waits and above.exit is not None:
-            self._left(above, above.exit)
+            self._finish(above, above.exit)
 
-    def _alive_within(self, names: Names) -> Iterator[_Container]:
-        for each in self._of.get(names[0], {}).values():
+    def _live_descendants(self, names: ContainerPath) -> Iterator[_Container]:
+        for each in self._by_root.get(names[0], {}).values():
             if each.alive and len(each.names) > len(names) and each.names[: len(names)] == names:
                 yield each
 
-    def _give_up(self, container: _Container) -> None:
+    def _abandon(self, container: _Container) -> None:
         """Abandon a timed-out launch. Its id and slot stay in use until the attempt resolves."""
-        container.given_up = True
-        log.warning("nested container launch timed out", container=nested.text_of(container.names))
+        container.abandoned = True
+        log.warning(
+            "nested container launch timed out", container=nested.format_path(container.names)
+        )
         self._signal(container, _KILL)
         self._launcher.flush()
 
-    def _begin_to_remove(self, names: Names, parts: tuple[str, ...]) -> asyncio.Task[None]:
+    def _start_removal(self, names: ContainerPath, parts: tuple[str, ...]) -> asyncio.Task[None]:
         """Remove a container's directory in the background, reserving its id until then."""
         self._removing.add(names)
         removing = asyncio.create_task(self._remove(names, parts))
@@ -468,11 +470,13 @@ class Nested:
         removing.add_done_callback(self._started)
         return removing
 
-    async def _remove(self, names: Names, parts: tuple[str, ...]) -> None:
+    async def _remove(self, names: ContainerPath, parts: tuple[str, ...]) -> None:
         try:
-            await asyncio.to_thread(discard, self._s.settings.work_dir, parts)
+            await asyncio.to_thread(remove_directory, self._s.settings.work_dir, parts)
         except OSError as error:
-            log.warning("failed to remove directory", container=nested.text_of(names), error=error)
+            log.warning(
+                "failed to remove directory", container=nested.format_path(names), error=error
+            )
         finally:
             self._removing.discard(names)
 
@@ -486,26 +490,26 @@ def _is_missing(path: str) -> bool:
     return False
 
 
-def _unknown(names: Names, reason: str = "cannot be found") -> NotFound:
-    return NotFound("container", nested.text_of(names), reason)
+def _unknown(names: ContainerPath, reason: str = "cannot be found") -> NotFound:
+    return NotFound("container", nested.format_path(names), reason)
 
 
-def _no_parent(names: Names, reason: str) -> InvalidValue:
-    return InvalidValue(f"{_FIELD}.parent", nested.text_of(names[:-1]), reason)
+def _no_parent(names: ContainerPath, reason: str) -> InvalidValue:
+    return InvalidValue(f"{_FIELD}.parent", nested.format_path(names[:-1]), reason)
 
 
-def _busy(names: Names, why: str) -> Conflict:
-    text = nested.text_of(names)
-    return Conflict(f"{_FIELD}: {text!r}: {why}", container=text)
+def _busy(names: ContainerPath, reason: str) -> Conflict:
+    text = nested.format_path(names)
+    return Conflict(f"{_FIELD}: {text!r}: {reason}", container=text)
 
 
-def _failed(names: Names, why: str) -> InvalidValue:
-    return InvalidValue(_FIELD, nested.text_of(names), f"cannot be launched: {why}")
+def _failed(names: ContainerPath, reason: str) -> InvalidValue:
+    return InvalidValue(_FIELD, nested.format_path(names), f"cannot be launched: {reason}")
 
 
-def discard(work_dir: str, parts: tuple[str, ...]) -> None:
+def remove_directory(work_dir: str, parts: tuple[str, ...]) -> None:
     """Delete a nested container's directory if it exists. Blocks; raises OSError."""
-    with sandbox.opened(work_dir) as root:
+    with sandbox.open_root(work_dir) as root:
         try:
             above = sandbox.open_directory(root, parts[:-1])
         except FileNotFoundError:

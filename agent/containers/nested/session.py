@@ -20,7 +20,7 @@ from agent.containers.nested.nested_processes import Stdio
 from agent.core.tasks.nested import Size
 from mesos_py.errors import Conflict, InvalidValue
 
-PIECE_BYTES: Final = 65_536
+CHUNK_BYTES: Final = 65_536
 MAX_LISTENERS: Final = 16
 
 
@@ -34,7 +34,7 @@ class Kind(enum.Enum):
 class Listener(Protocol):
     """An observer that receives a copy of the session's output."""
 
-    def heard(self, kind: Kind, data: bytes) -> None: ...
+    def on_output(self, kind: Kind, data: bytes) -> None: ...
 
     def ended(self) -> None:
         """Handle the end of the output."""
@@ -44,7 +44,7 @@ class Listener(Protocol):
 class Session:
     """The descriptors that connect the agent to a session's process.
 
-    Must be used from one event loop. Call both `handed_over` and `close` to release them.
+    Must be used from one event loop. Call both `close_child_fds` and `close` to release them.
     """
 
     def __init__(self, terminal: Size | None = None) -> None:
@@ -54,9 +54,9 @@ class Session:
         # Resolved by `close`.
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         # The process's ends of the pipes or terminal.
-        self._theirs: list[int] = []
-        self._taken = asyncio.Event()
-        self._input = self._held = -1
+        self._child_fds: list[int] = []
+        self._writable = asyncio.Event()
+        self._input = self._terminal_fd = -1
         self._outputs: dict[Kind, int] = {}
         try:
             if terminal is not None:
@@ -65,32 +65,32 @@ class Session:
                 self._open_pipes()
         except BaseException:
             self.close()
-            self.handed_over()
+            self.close_child_fds()
             raise
-        self._over = self._left = False
+        self._exited = self._detached = False
         # After exit, the number of bytes left to read from each stream.
-        self._rest: dict[Kind, int] = {}
-        self._news = asyncio.Event()
+        self._unread: dict[Kind, int] = {}
+        self._readable = asyncio.Event()
         self._writing = False
 
     def _open_pipes(self) -> None:
         reading, self._input = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-        self._theirs.append(reading)
+        self._child_fds.append(reading)
         for kind in Kind:
             self._outputs[kind], writing = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-            self._theirs.append(writing)
+            self._child_fds.append(writing)
 
     def _open_terminal(self, size: Size) -> None:
-        ours, theirs = os.openpty()
-        self._outputs[Kind.STDOUT] = ours
-        self._theirs.append(theirs)
+        controller, terminal = os.openpty()
+        self._outputs[Kind.STDOUT] = controller
+        self._child_fds.append(terminal)
         # Hold the terminal open, so that closing and reopening it does not look like EOF.
-        self._held = os.dup(theirs)
-        os.set_blocking(ours, False)
+        self._terminal_fd = os.dup(terminal)
+        os.set_blocking(controller, False)
         # Input needs its own descriptor, because it is polled separately.
-        self._input = os.dup(ours)
+        self._input = os.dup(controller)
         if any(size):
-            _resize(ours, size)
+            _resize(controller, size)
 
     def resize(self, size: Size) -> None:
         """Set the terminal's window size. Raise InvalidValue if there is no terminal."""
@@ -100,51 +100,51 @@ class Session:
             _resize(self._input, size)
 
     def stdio(self, uid: int, gid: int) -> Stdio:
-        """Return paths for the process's stdio, valid until `handed_over`.
+        """Return paths for the process's stdio, valid until `close_child_fds`.
 
         The files are chowned to the user, so that the process can reopen them.
         """
         if self.terminal:
             # Otherwise members of the terminal's group could write to it.
-            os.fchmod(self._theirs[0], 0o600)
-        for fd in self._theirs:
+            os.fchmod(self._child_fds[0], 0o600)
+        for fd in self._child_fds:
             if os.fstat(fd).st_uid != uid:
                 os.fchown(fd, uid, gid)
         if self.terminal:
-            name = os.ttyname(self._theirs[0])
+            name = os.ttyname(self._child_fds[0])
             return name, name, name
-        reading, out, err = (f"/proc/{os.getpid()}/fd/{fd}" for fd in self._theirs)
+        reading, out, err = (f"/proc/{os.getpid()}/fd/{fd}" for fd in self._child_fds)
         return reading, out, err
 
-    def handed_over(self) -> None:
+    def close_child_fds(self) -> None:
         """Close the agent's copies of the process's descriptors. Idempotent.
 
         Call this only once the warden has opened them or never will, because the descriptor numbers
         can then be reused.
         """
-        while self._theirs:
-            os.close(self._theirs.pop())
+        while self._child_fds:
+            os.close(self._child_fds.pop())
 
-    def over(self) -> None:
+    def mark_exited(self) -> None:
         """Mark the process as exited. Only output that is already buffered will be read."""
-        self._over = True
-        self._rest = {kind: self._kept(fd) for kind, fd in self._outputs.items()}
-        self._let_go()
-        self._news.set()
-        self._taken.set()
-        if self._left:
+        self._exited = True
+        self._unread = {kind: self._buffered_bytes(fd) for kind, fd in self._outputs.items()}
+        self._release_terminal()
+        self._readable.set()
+        self._writable.set()
+        if self._detached:
             self.close()
 
-    def _kept(self, fd: int) -> int:
+    def _buffered_bytes(self, fd: int) -> int:
         """Return the bytes buffered in a pipe, or an upper bound for a terminal."""
         if self.terminal:
-            return PIECE_BYTES
+            return CHUNK_BYTES
         found: int = struct.unpack("i", fcntl.ioctl(fd, termios.FIONREAD, bytes(4)))[0]
         return found
 
-    def leave(self) -> None:
+    def detach(self) -> None:
         """Close the session when the process exits, so that it never sees a broken pipe."""
-        self._left = True
+        self._detached = True
 
     def close(self) -> None:
         """Close the agent's ends of the streams and notify the listeners. Idempotent."""
@@ -153,14 +153,14 @@ class Session:
         while self._listeners:
             self._listeners.pop().ended()
         self._close_input()
-        self._let_go()
+        self._release_terminal()
         for kind in list(self._outputs):
             os.close(self._outputs.pop(kind))
 
-    def _let_go(self) -> None:
-        if self._held >= 0:
-            os.close(self._held)
-            self._held = -1
+    def _release_terminal(self) -> None:
+        if self._terminal_fd >= 0:
+            os.close(self._terminal_fd)
+            self._terminal_fd = -1
 
     # ---- Output --------------------------------------------------------------------
 
@@ -173,29 +173,29 @@ class Session:
             found = False
             for kind, fd in list(self._outputs.items()):
                 # Anything written after the exit comes from outside the container.
-                most = self._rest[kind] if self._over else PIECE_BYTES
-                data = _read(fd, most)
+                limit = self._unread[kind] if self._exited else CHUNK_BYTES
+                data = _read(fd, limit)
                 if data is None:
                     continue
                 found = True
-                if self._over:
-                    self._rest[kind] -= len(data)
+                if self._exited:
+                    self._unread[kind] -= len(data)
                 if not data:
                     os.close(self._outputs.pop(kind))
                     continue
                 for listener in list(self._listeners):
-                    listener.heard(kind, data)
+                    listener.on_output(kind, data)
                 yield kind, data
             if found:
                 # Yield to the event loop, because a fast reader may never block.
                 await asyncio.sleep(0)
                 continue
-            if self._over:
+            if self._exited:
                 break
-            await self._some()
+            await self._wait_readable()
 
     @contextlib.contextmanager
-    def told(self, listener: Listener) -> Iterator[None]:
+    def subscribe(self, listener: Listener) -> Iterator[None]:
         """Subscribe a listener to future output. Raise Conflict if there are too many."""
         if len(self._listeners) >= MAX_LISTENERS:
             raise Conflict(f"output: limit of {MAX_LISTENERS} attached clients reached")
@@ -209,14 +209,14 @@ class Session:
             with contextlib.suppress(ValueError):
                 self._listeners.remove(listener)
 
-    async def _some(self) -> None:
+    async def _wait_readable(self) -> None:
         loop = asyncio.get_running_loop()
-        self._news.clear()
+        self._readable.clear()
         watched = list(self._outputs.values())
         for fd in watched:
-            loop.add_reader(fd, self._news.set)
+            loop.add_reader(fd, self._readable.set)
         try:
-            await self._news.wait()
+            await self._readable.wait()
         finally:
             for fd in watched:
                 loop.remove_reader(fd)
@@ -238,12 +238,12 @@ class Session:
         """Write all of `data` to stdin, waiting for space. Return False if stdin is closed."""
         left = memoryview(data)
         while left:
-            if self._input < 0 or self._over:
+            if self._input < 0 or self._exited:
                 return False
             try:
                 left = left[os.write(self._input, left) :]
             except BlockingIOError:
-                await self._room()
+                await self._wait_writable()
             except OSError as error:
                 if error.errno not in (errno.EPIPE, errno.EIO):
                     raise
@@ -259,25 +259,25 @@ class Session:
         if self._input >= 0:
             os.close(self._input)
             self._input = -1
-            self._taken.set()
+            self._writable.set()
 
-    async def _room(self) -> None:
+    async def _wait_writable(self) -> None:
         loop = asyncio.get_running_loop()
         fd = self._input
-        self._taken.clear()
-        loop.add_writer(fd, self._taken.set)
+        self._writable.clear()
+        loop.add_writer(fd, self._writable.set)
         try:
-            await self._taken.wait()
+            await self._writable.wait()
         finally:
             loop.remove_writer(fd)
 
 
-def _read(fd: int, most: int) -> bytes | None:
+def _read(fd: int, limit: int) -> bytes | None:
     """Read without blocking. Return b"" at EOF, or None if no data is available."""
-    if not most:
+    if not limit:
         return None
     try:
-        return os.read(fd, min(most, PIECE_BYTES))
+        return os.read(fd, min(limit, CHUNK_BYTES))
     except BlockingIOError:
         return None
     except OSError as error:

@@ -23,13 +23,13 @@ from typing import Final, NamedTuple
 # Identifies processes that have left their container's session or process group.
 MARKER: Final = b"MESOS_CONTAINER_ID="
 _PR_SET_CHILD_SUBREAPER: Final = 36
-_ENDED: Final = b"Z"
+_ZOMBIE: Final = b"Z"
 # OOM killer adjustment of this process; -1000 exempts it.
 OOM_SCORE: Final = "/proc/self/oom_score_adj"
 # Retry interval for a process whose container cannot be identified yet, followed by the timeouts
 # for one that is in exec or exiting, and for one with an empty environment.
-UNSURE_RETRY_S: Final = 0.002
-_UNSURE_S: Final = 2.0
+IDENTIFY_RETRY_S: Final = 0.002
+_IDENTIFY_TIMEOUT_S: Final = 2.0
 _NO_ENVIRONMENT_S: Final = 0.1
 
 
@@ -41,7 +41,7 @@ def become_subreaper() -> None:
         raise OSError(number, f"prctl(PR_SET_CHILD_SUBREAPER): {os.strerror(number)}")
 
 
-def lose_protection(score_file: str) -> None:
+def reset_oom_score(score_file: str) -> None:
     """Reset a negative oom_score_adj to 0, so that tasks do not inherit it. Raises OSError."""
     with open(score_file) as score:  # noqa: PTH123
         spared = int(score.read()) < 0
@@ -50,7 +50,7 @@ def lose_protection(score_file: str) -> None:
             score.write("0")
 
 
-class Gone(NamedTuple):
+class Exited(NamedTuple):
     """A container with no processes left. `status` is None if it was reaped elsewhere."""
 
     container_id: str
@@ -60,7 +60,7 @@ class Gone(NamedTuple):
 class _Group:
     """The processes of one container."""
 
-    __slots__ = ("container_id", "has_ended", "orphans", "pid", "spared", "status")
+    __slots__ = ("container_id", "has_ended", "in_grace", "orphans", "pid", "status")
 
     def __init__(self, container_id: str, pid: int) -> None:
         self.container_id = container_id
@@ -70,7 +70,7 @@ class _Group:
         # Adopted descendants that have not been reaped.
         self.orphans: set[int] = set()
         # After SIGTERM, remaining processes may run until SIGKILL is requested.
-        self.spared = False
+        self.in_grace = False
 
 
 class Processes:
@@ -99,11 +99,11 @@ class Processes:
         # Unreaped main processes and known orphans.
         self._owner: dict[int, _Group] = {}
         # Groups whose main process has exited.
-        self._leaving: dict[str, _Group] = {}
+        self._exiting: dict[str, _Group] = {}
         # Children whose container is not yet known -> deadline for identifying them.
-        self._unsure: dict[int, float] = {}
+        self._unidentified: dict[int, float] = {}
         # Children that could not be identified before their deadline.
-        self._strangers: set[int] = set()
+        self._unrelated: set[int] = set()
 
     def __len__(self) -> int:
         return len(self._groups)
@@ -112,9 +112,9 @@ class Processes:
         return container_id in self._groups
 
     @property
-    def unsure(self) -> bool:
-        """Whether `reap` must be called again after `UNSURE_RETRY_S`, even without SIGCHLD."""
-        return bool(self._unsure)
+    def needs_rescan(self) -> bool:
+        """Whether `reap` must be called again after `IDENTIFY_RETRY_S`, even without SIGCHLD."""
+        return bool(self._unidentified)
 
     def running(self) -> list[tuple[str, int]]:
         """Return (container id, main pid) for each container that still has processes."""
@@ -126,7 +126,7 @@ class Processes:
         self._groups[container_id] = group
         self._owner[pid] = group
 
-    def led(self, container_id: str) -> bool:
+    def leader_alive(self, container_id: str) -> bool:
         """Return whether the container's main process is unreaped, so its pid is still valid."""
         group = self._groups.get(container_id)
         return group is not None and not group.has_ended
@@ -139,31 +139,31 @@ class Processes:
         group = self._groups.get(container_id)
         if group is None:
             return
-        group.spared = spare and number != signal.SIGKILL
+        group.in_grace = spare and number != signal.SIGKILL
         if not group.has_ended:
             # The leader is unreaped, so the group id cannot have been reused.
             _kill_group(group.pid, number)
         else:
             self._signal_orphans(group, number)
 
-    def reap(self) -> list[Gone]:
+    def reap(self) -> list[Exited]:
         """Reap exited children and return the containers that are now empty."""
         self._collect()
         # An adopted child may already be a zombie, which sends no further SIGCHLD.
-        while self._leaving and self._adopt():
+        while self._exiting and self._adopt():
             self._collect()
-        if not self._leaving:
-            self._unsure.clear()
-        ended: list[Gone] = []
-        for group in list(self._leaving.values()):
+        if not self._exiting:
+            self._unidentified.clear()
+        ended: list[Exited] = []
+        for group in list(self._exiting.values()):
             if group.orphans:
-                if not group.spared:
+                if not group.in_grace:
                     self._signal_orphans(group, signal.SIGKILL)
-            elif not self._unsure:
-                del self._leaving[group.container_id]
+            elif not self._unidentified:
+                del self._exiting[group.container_id]
                 if self._groups.get(group.container_id) is group:
                     del self._groups[group.container_id]
-                ended.append(Gone(group.container_id, group.status))
+                ended.append(Exited(group.container_id, group.status))
         return ended
 
     def kill_all(self) -> None:
@@ -187,7 +187,7 @@ class Processes:
                 continue
             if pid == group.pid:
                 group.has_ended, group.status = True, status
-                self._leaving[group.container_id] = group
+                self._exiting[group.container_id] = group
             else:
                 group.orphans.discard(pid)
 
@@ -215,26 +215,26 @@ class Processes:
     def _wait_for_orphans(self) -> Iterator[tuple[int, int]]:
         if self._others is None:
             return
-        while (pid := _first_ended()) is not None:
+        while (pid := _peek_exited()) is not None:
             if self._others(pid):
                 break
-            yield from _reaped(pid)
+            yield from _try_reap(pid)
         else:
             return
         # waitid keeps returning that unrelated zombie, so check each child instead.
         for pid in children():
             if not self._others(pid):
-                yield from _reaped(pid)
+                yield from _try_reap(pid)
 
     def _adopt(self) -> bool:
         """Assign untracked children to their containers. Return whether any was assigned."""
         unknown = {pid for pid in children() if pid not in self._owner}
-        self._strangers &= unknown
-        before, self._unsure = self._unsure, {}
+        self._unrelated &= unknown
+        before, self._unidentified = self._unidentified, {}
         found = False
         now_s = time.monotonic()
         by_pid = {group.pid: group for group in self._groups.values()} if unknown else {}
-        for pid in unknown - self._strangers:
+        for pid in unknown - self._unrelated:
             try:
                 group = by_pid.get(os.getsid(pid)) or by_pid.get(os.getpgid(pid))
             except ProcessLookupError:
@@ -243,16 +243,16 @@ class Processes:
                 group = self._groups.get(marked)
             elif group is None:
                 if now_s > before.get(pid, now_s):
-                    self._strangers.add(pid)
+                    self._unrelated.add(pid)
                 else:
-                    until_s = now_s + _patience_s(pid)
-                    self._unsure[pid] = min(until_s, before.get(pid, until_s))
+                    until_s = now_s + _identify_timeout_s(pid)
+                    self._unidentified[pid] = min(until_s, before.get(pid, until_s))
             if group is not None:
                 self._owner[pid] = group
                 group.orphans.add(pid)
                 found = True
-                if group.spared:
-                    _ask(pid, group.pid)
+                if group.in_grace:
+                    _terminate_if_detached(pid, group.pid)
         return found
 
     def _signal_orphans(self, group: _Group, number: int) -> None:
@@ -266,7 +266,7 @@ class Processes:
             _kill(pid, number)
 
 
-def _ask(pid: int, pgid: int) -> None:
+def _terminate_if_detached(pid: int, pgid: int) -> None:
     """Send SIGTERM to a process that left group `pgid` and so missed the group signal."""
     with contextlib.suppress(ProcessLookupError):
         if os.getpgid(pid) != pgid:
@@ -297,7 +297,7 @@ def children() -> list[int]:
     return found
 
 
-def _first_ended() -> int | None:
+def _peek_exited() -> int | None:
     """Return the pid of an exited child without reaping it, or None."""
     try:
         found = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
@@ -306,7 +306,7 @@ def _first_ended() -> int | None:
     return found.si_pid if found is not None else None
 
 
-def _reaped(pid: int) -> Iterator[tuple[int, int]]:
+def _try_reap(pid: int) -> Iterator[tuple[int, int]]:
     """Reap a child and yield (pid, status), unless it is running or already reaped."""
     with contextlib.suppress(ChildProcessError):
         found, status = os.waitpid(pid, os.WNOHANG)
@@ -357,19 +357,19 @@ def container_of(pid: int | str, marker: bytes = MARKER) -> str | None:
     return ""
 
 
-def _patience_s(pid: int | str) -> float:
+def _identify_timeout_s(pid: int | str) -> float:
     """Return how long to keep retrying a process whose environment appears empty."""
     fields = _stat(pid)
-    if len(fields) <= 48 or fields[0] == _ENDED:
+    if len(fields) <= 48 or fields[0] == _ZOMBIE:
         return 0  # its children are already reparented, so one more pass finds them
     # env_start == env_end (proc_pid_stat(5)): the environment is empty or not yet copied.
-    return _NO_ENVIRONMENT_S if fields[47] == fields[48] != b"0" else _UNSURE_S
+    return _NO_ENVIRONMENT_S if fields[47] == fields[48] != b"0" else _IDENTIFY_TIMEOUT_S
 
 
 def start_ticks(pid: int | str) -> int:
     """Return a process's start time in clock ticks since boot, or 0 if it has exited."""
     fields = _stat(pid)
-    return int(fields[19]) if len(fields) > 19 and fields[0] not in (_ENDED, b"X") else 0
+    return int(fields[19]) if len(fields) > 19 and fields[0] not in (_ZOMBIE, b"X") else 0
 
 
 def _stat(pid: int | str) -> list[bytes]:

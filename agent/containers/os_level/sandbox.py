@@ -41,7 +41,7 @@ def check_part(part: str) -> str:
 
 
 @contextlib.contextmanager
-def opened(path: str) -> Iterator[int]:
+def open_root(path: str) -> Iterator[int]:
     """Open a trusted directory, following symlinks, and yield its descriptor."""
     with closing(os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)) as fd:
         yield fd
@@ -66,21 +66,21 @@ def create(root: int, parts: Iterable[str], uid: int, gid: int) -> int:
     for _ in range(_CREATE_TRIES - 1):
         # The garbage collector may remove an empty parent between two steps.
         with contextlib.suppress(FileNotFoundError):
-            return _created(root, names, uid, gid)
-    return _created(root, names, uid, gid)
+            return _create_once(root, names, uid, gid)
+    return _create_once(root, names, uid, gid)
 
 
-def _created(root: int, names: list[str], uid: int, gid: int) -> int:
+def _create_once(root: int, names: list[str], uid: int, gid: int) -> int:
     *above, name = names
     parent = os.dup(root)
     try:
         for part in above:
-            parent = _swap(parent, _made(parent, part, 0o755))
-        fd = _made(parent, name, MODE)
+            parent = _swap(parent, _ensure_directory(parent, part, 0o755))
+        fd = _ensure_directory(parent, name, MODE)
         try:
-            _give(fd, uid, gid)
+            _chown(fd, uid, gid)
             if above[-1:] not in ([TASKS], [CONTAINERS]):
-                _point(parent, LATEST, name)
+                _replace_symlink(parent, LATEST, name)
         except BaseException:
             os.close(fd)
             raise
@@ -101,7 +101,7 @@ def open_output(sandbox: int, name: str, uid: int, gid: int) -> int:
             raise OSError(errno.EINVAL, "is not a regular file", name)
         if found.st_nlink > 1 and (found.st_uid, found.st_gid) != (uid, gid):
             raise OSError(errno.EACCES, "is a hard link to another user's file", name)
-        _give(fd, uid, gid)
+        _chown(fd, uid, gid)
         # Tasks expect blocking output.
         os.set_blocking(fd, True)
     except BaseException:
@@ -127,8 +127,8 @@ def make_directory(root: int, parts: Iterable[str], uid: int, gid: int) -> int:
     fd = os.dup(root)
     for part in parts:
         try:
-            fd = _swap(fd, _made(fd, check_part(part), MODE))
-            _give(fd, uid, gid)
+            fd = _swap(fd, _ensure_directory(fd, check_part(part), MODE))
+            _chown(fd, uid, gid)
         except BaseException:
             os.close(fd)
             raise
@@ -158,7 +158,7 @@ def open_file(sandbox: int, parts: list[str]) -> int:
     return fd
 
 
-def _made(parent: int, name: str, mode: int) -> int:
+def _ensure_directory(parent: int, name: str, mode: int) -> int:
     try:
         return os.open(name, _DIRECTORY, dir_fd=parent)
     except FileNotFoundError:
@@ -183,13 +183,13 @@ def new_directory(parent: int, name: str, mode: int) -> int:
     return fd
 
 
-def _give(fd: int, uid: int, gid: int) -> None:
+def _chown(fd: int, uid: int, gid: int) -> None:
     found = os.fstat(fd)
     if (found.st_uid, found.st_gid) != (uid, gid):
         os.fchown(fd, uid, gid)
 
 
-def _point(parent: int, link: str, target: str) -> None:
+def _replace_symlink(parent: int, link: str, target: str) -> None:
     try:
         os.symlink(target, link, dir_fd=parent)
     except FileExistsError:

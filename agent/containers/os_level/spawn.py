@@ -87,12 +87,12 @@ class Spawner:
         If `stdio` is given, the sandbox must already exist. Set `joins` when entering an existing
         container, whose cgroup may be frozen, to limit the wait for exec.
         """
-        directory = _opened_sandbox(self._root, request, made=stdio is None)
+        directory = _open_sandbox(self._root, request, create=stdio is None)
         fds = [directory]
         try:
             if stdio is None:
                 for name in (sandbox.STDOUT, sandbox.STDERR):
-                    fds.append(_opened_output(directory, name, request))
+                    fds.append(_open_output(directory, name, request))
                 stdio = (self.null, fds[1], fds[2])
             else:
                 # Checks copy their task's request, but have streams of their own.
@@ -108,7 +108,7 @@ class Spawner:
             for fd in fds:
                 os.close(fd)
 
-    def _start(self, request: StartRequest, stdio: Stdio, patience_s: float | None) -> int:
+    def _start(self, request: StartRequest, stdio: Stdio, exec_timeout_s: float | None) -> int:
         special = request["user"] or request["enter"] or request["namespaces"]
         relayed = "tty" in request or request.get("piped")
         forked = bool(special or request["rlimits"] or request.get("terminal") or relayed)
@@ -118,7 +118,7 @@ class Spawner:
         for path in candidates:
             try:
                 if forked:
-                    return _fork(request, path, stdio, patience_s, session=self._sessions)
+                    return _fork(request, path, stdio, exec_timeout_s, session=self._sessions)
                 return _posix_spawn(request, path, stdio, session=self._sessions)
             except OSError as error:
                 # Like execvp, try the next PATH entry unless the error is fatal.
@@ -131,34 +131,34 @@ class Spawner:
         raise StartError(_reason(exe, env, candidates, failure))
 
 
-def _opened_sandbox(root: int, request: StartRequest, *, made: bool) -> int:
+def _open_sandbox(root: int, request: StartRequest, *, create: bool) -> int:
     try:
-        if not made:
+        if not create:
             return sandbox.open_directory(root, request["sandbox"])
         return sandbox.create(root, request["sandbox"], *request["owner"])
     except (OSError, ValueError) as error:
         where = "/".join(request["sandbox"])
-        what = "create" if made else "open"
-        raise StartError(f"cannot {what} the sandbox {where}: {_why(error)}") from None
+        action = "create" if create else "open"
+        raise StartError(f"cannot {action} the sandbox {where}: {_error_text(error)}") from None
 
 
-def _opened_output(directory: int, name: str, request: StartRequest) -> int:
+def _open_output(directory: int, name: str, request: StartRequest) -> int:
     try:
         return sandbox.open_output(directory, name, *request["owner"])
     except OSError as error:
-        raise StartError(f"cannot open {name} in the sandbox: {_why(error)}") from None
+        raise StartError(f"cannot open {name} in the sandbox: {_error_text(error)}") from None
 
 
 def _candidates(exe: str, env: dict[str, str]) -> list[str]:
     if "/" in exe:
         return [exe]
-    return [f"{place or '.'}/{exe}" for place in env.get("PATH", "").split(":")]
+    return [f"{directory or '.'}/{exe}" for directory in env.get("PATH", "").split(":")]
 
 
 def _reason(exe: str, env: dict[str, str], candidates: list[str], failure: OSError | None) -> str:
     if isinstance(failure, _StageError):
         return str(failure)
-    text = f"cannot run {exe!r}: {_why(failure) if failure else 'PATH is empty'}"
+    text = f"cannot run {exe!r}: {_error_text(failure) if failure else 'PATH is empty'}"
     if failure is not None and failure.errno == errno.ENOENT:
         if any(os.access(path, os.F_OK) for path in candidates):
             return f"{text} (the file exists, but its interpreter does not)"
@@ -167,7 +167,7 @@ def _reason(exe: str, env: dict[str, str], candidates: list[str], failure: OSErr
     return text
 
 
-def _why(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     if isinstance(error, OSError) and error.errno is not None:
         return error.strerror if error.strerror else os.strerror(error.errno)
     return str(error)
@@ -201,7 +201,7 @@ class _StageError(OSError):
 
 
 def _fork(
-    request: StartRequest, path: str, stdio: Stdio, patience_s: float | None, *, session: bool
+    request: StartRequest, path: str, stdio: Stdio, exec_timeout_s: float | None, *, session: bool
 ) -> int:
     """Fork and exec, returning the pid. The child reports errors on a close-on-exec pipe."""
     reading, writing = os.pipe2(os.O_CLOEXEC)
@@ -215,15 +215,15 @@ def _fork(
     finally:
         os.close(writing)
     try:
-        if patience_s is not None and not select.select([reading], [], [], patience_s)[0]:
+        if exec_timeout_s is not None and not select.select([reading], [], [], exec_timeout_s)[0]:
             return pid
-        told = os.read(reading, 4096).decode("utf-8", "replace")
+        report = os.read(reading, 4096).decode("utf-8", "replace")
     finally:
         os.close(reading)
-    if not told:
+    if not report:
         return pid
     os.waitpid(pid, 0)
-    number, _, stage = told.partition(" ")
+    number, _, stage = report.partition(" ")
     if stage:
         raise _StageError(int(number), stage)
     raise OSError(int(number), os.strerror(int(number)))

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from mesos_py.errors import Refused
 
 # Accounts rarely change, and a directory service lookup can take seconds.
-_KEPT_S: Final = 60.0
+_CACHE_TTL_S: Final = 60.0
 
 
 class User(NamedTuple):
@@ -27,18 +27,18 @@ class Users:
     def __init__(self, *, switch: bool = True) -> None:
         """Resolve every name to the agent's own user if `switch` is false."""
         self._switch = switch
-        self._me = User(os.geteuid(), os.getegid(), None)
+        self._agent_user = User(os.geteuid(), os.getegid(), None)
         self._groups = set(os.getgroups()) | {os.getegid()}
-        self._found: dict[str, tuple[float, User]] = {}
+        self._cache: dict[str, tuple[float, User]] = {}
 
     def known(self, name: str) -> User | None:
         """Return the user if no lookup is needed, otherwise None."""
         if not name or not self._switch:
-            return self._me
-        kept = self._found.get(name)
-        if kept is None or kept[0] < time.monotonic():
+            return self._agent_user
+        cached = self._cache.get(name)
+        if cached is None or cached[0] < time.monotonic():
             return None
-        return kept[1]
+        return cached[1]
 
     def find(self, name: str) -> User:
         """Look up a user. Raise Refused if it does not exist or the agent cannot switch to it."""
@@ -51,15 +51,15 @@ class Users:
             raise Refused(f"user {name!r} does not exist on this agent", user=name) from None
         groups = os.getgrouplist(name, entry.pw_gid)
         user = User(entry.pw_uid, entry.pw_gid, (entry.pw_uid, entry.pw_gid, groups))
-        if entry.pw_uid == self._me.uid:
+        if entry.pw_uid == self._agent_user.uid:
             # The uid is the same, so switch only to pick up different groups.
-            same = entry.pw_gid == self._me.gid and set(groups) == self._groups
-            if same or self._me.uid != 0:
-                user = self._me
-        elif self._me.uid != 0:
+            same = entry.pw_gid == self._agent_user.gid and set(groups) == self._groups
+            if same or self._agent_user.uid != 0:
+                user = self._agent_user
+        elif self._agent_user.uid != 0:
             raise Refused(
-                f"cannot run as user {name!r}: this agent is not root (uid {self._me.uid})",
+                f"cannot run as user {name!r}: this agent is not root (uid {self._agent_user.uid})",
                 user=name,
             )
-        self._found[name] = (time.monotonic() + _KEPT_S, user)
+        self._cache[name] = (time.monotonic() + _CACHE_TTL_S, user)
         return user

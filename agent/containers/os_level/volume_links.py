@@ -15,18 +15,18 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.containers.os_level.sandbox import closing
-from agent.core.resources.sandbox_paths import Link, names_beneath, names_of_link
+from agent.core.resources.sandbox_paths import Link, split_link_path, split_relative_path
 from mesos_py.errors import InvalidValue
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 # New directories are private until they have been chowned.
-_NEW: Final = 0o700
-_MADE: Final = 0o755
-_ALL: Final = 0o777
+_PRIVATE_MODE: Final = 0o700
+_FINAL_MODE: Final = 0o755
+_PERMISSION_BITS: Final = 0o777
 
 
 @dataclass(frozen=True)
-class Place:
+class SandboxDir:
     """An open sandbox directory, with its path and the owner for new entries."""
 
     fd: int
@@ -35,17 +35,17 @@ class Place:
     gid: int
 
 
-def show(links: Iterable[Link], own: Place, parent: Place | None = None) -> None:
+def link_all(links: Iterable[Link], own: SandboxDir, parent: SandboxDir | None = None) -> None:
     """Create volume symlinks in the sandbox `own`, and any missing source directories.
 
     `parent` is the source sandbox for PARENT volumes. Raises InvalidValue at the first failure,
     leaving earlier links in place.
     """
     for link in links:
-        place = parent if link.of_parent else own
-        assert place is not None
-        make_source(place.fd, link.path, place.uid, place.gid, field=link.path_field)
-        target = "/".join((place.path, *names_beneath(link.path_field, link.path)))
+        source = parent if link.in_parent else own
+        assert source is not None
+        make_source(source.fd, link.path, source.uid, source.gid, field=link.path_field)
+        target = "/".join((source.path, *split_relative_path(link.path_field, link.path)))
         at = f"{link.where}.container_path"
         link_volume(own.fd, link.container_path, target, own.uid, own.gid, field=at)
 
@@ -65,12 +65,15 @@ def link_volume(
     InvalidValue for `field` if the path is occupied, escapes the sandbox, traverses a symlink or
     file, or cannot be created.
     """
-    names = names_of_link(field, container_path)
-    with _told(field, container_path), closing(_made(sandbox, names[:-1], uid, gid)) as parent:
+    names = split_link_path(field, container_path)
+    with (
+        _translate_errors(field, container_path),
+        closing(_make_directories(sandbox, names[:-1], uid, gid)) as parent,
+    ):
         try:
             os.symlink(target, names[-1], dir_fd=parent)
         except FileExistsError:
-            if not leads_to(parent, names[-1], target):
+            if not is_link_to(parent, names[-1], target):
                 raise
             # An earlier launch attempt created the link.
 
@@ -83,17 +86,20 @@ def make_source(
     An existing final component may be of any type, such as a symlink to a persistent volume. Raises
     InvalidValue as `link_volume` does.
     """
-    names = names_beneath(field, path)
-    with _told(field, path), closing(_made(sandbox, names[:-1], uid, gid)) as parent:
+    names = split_relative_path(field, path)
+    with (
+        _translate_errors(field, path),
+        closing(_make_directories(sandbox, names[:-1], uid, gid)) as parent,
+    ):
         with contextlib.suppress(FileNotFoundError):
             os.stat(names[-1], dir_fd=parent, follow_symlinks=False)
             return
         # A directory that was created concurrently is reused.
-        os.close(_entered(parent, names[-1], uid, gid))
+        os.close(_ensure_directory(parent, names[-1], uid, gid))
 
 
 @contextlib.contextmanager
-def _told(field: str, path: str) -> Iterator[None]:
+def _translate_errors(field: str, path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -106,22 +112,22 @@ def _told(field: str, path: str) -> Iterator[None]:
         raise InvalidValue(field, path, text) from None
 
 
-def _made(root: int, names: tuple[str, ...], uid: int, gid: int) -> int:
+def _make_directories(root: int, names: tuple[str, ...], uid: int, gid: int) -> int:
     """Create the directories `names` under `root` and return the last one's descriptor."""
     fd = os.dup(root)
     for name in names:
         try:
-            below = _entered(fd, name, uid, gid)
+            below = _ensure_directory(fd, name, uid, gid)
         finally:
             os.close(fd)
         fd = below
     return fd
 
 
-def _entered(parent: int, name: str, uid: int, gid: int) -> int:
+def _ensure_directory(parent: int, name: str, uid: int, gid: int) -> int:
     """Open a subdirectory, creating and chowning it if it is missing."""
     try:
-        os.mkdir(name, _NEW, dir_fd=parent)
+        os.mkdir(name, _PRIVATE_MODE, dir_fd=parent)
     except FileExistsError:
         return os.open(name, _DIRECTORY, dir_fd=parent)
     fd = os.open(name, _DIRECTORY, dir_fd=parent)
@@ -129,17 +135,17 @@ def _entered(parent: int, name: str, uid: int, gid: int) -> int:
         found = os.fstat(fd)
         # A task may have swapped in another directory, which must not be chowned. It cannot obtain
         # one that is ours with mode 0700. Ignore an inherited setgid bit.
-        if (found.st_uid, found.st_mode & _ALL) == (os.geteuid(), _NEW):
+        if (found.st_uid, found.st_mode & _PERMISSION_BITS) == (os.geteuid(), _PRIVATE_MODE):
             if (found.st_uid, found.st_gid) != (uid, gid):
                 os.fchown(fd, uid, gid)
-            os.fchmod(fd, _MADE)
+            os.fchmod(fd, _FINAL_MODE)
     except BaseException:
         os.close(fd)
         raise
     return fd
 
 
-def leads_to(parent: int, name: str, target: str) -> bool:
+def is_link_to(parent: int, name: str, target: str) -> bool:
     """Return whether `name` is a symlink to `target`.
 
     Real paths are compared too, because an earlier run may have used another path to the work

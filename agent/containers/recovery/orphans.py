@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from agent.containers.os_level.processes import (
-    UNSURE_RETRY_S,
+    IDENTIFY_RETRY_S,
     Processes,
     children,
     container_of,
@@ -21,44 +21,44 @@ from agent.containers.os_level.processes import (
     start_ticks,
 )
 from agent.containers.recovery import pidfd_watcher
-from agent.containers.recovery.reconcile import UNSEEN
+from agent.containers.recovery.reconcile import EXIT_UNOBSERVED
 from agent.core.state.records import Exit
 
 # How long to wait for an exec, which normally takes about a millisecond.
 _EXEC_S: Final = 0.1
 
 
-class Strays:
+class Orphans:
     """Watches containers that have no warden. Must run on the main thread's event loop.
 
-    `ended` is called for each container that exits, and `told` after each batch.
+    `ended` is called for each container that exits, and `flush` after each batch.
     """
 
-    def __init__(self, ended: Callable[[str, Exit], None], told: Callable[[], None]) -> None:
+    def __init__(self, ended: Callable[[str, Exit], None], flush: Callable[[], None]) -> None:
         self._ended = ended
-        self._told = told
+        self._flush = flush
         self._orphans = Processes(shared=True)
-        self._adrift = pidfd_watcher.Adrift(self._adrift_ended)
-        self._look_again: asyncio.TimerHandle | None = None
+        self._detached = pidfd_watcher.PidfdWatcher(self._detached_exited)
+        self._retry: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()
 
     def __len__(self) -> int:
-        return len(self._orphans) + len(self._adrift)
+        return len(self._orphans) + len(self._detached)
 
     def __contains__(self, container_id: str) -> bool:
-        return container_id in self._orphans or container_id in self._adrift
+        return container_id in self._orphans or container_id in self._detached
 
     def add_child(self, container_id: str, pid: int) -> None:
         """Track a container that was reparented to this process. Call `reap` afterwards."""
         asyncio.get_running_loop().add_signal_handler(signal.SIGCHLD, self.reap)
         self._orphans.add(container_id, pid)
 
-    def add_adrift(self, container_id: str, found: pidfd_watcher.Found) -> None:
-        self._adrift.add(container_id, found)
+    def add_detached(self, container_id: str, found: pidfd_watcher.LiveProcess) -> None:
+        self._detached.add(container_id, found)
 
-    def end_child(self, container_id: str, pid: int) -> None:
+    def kill_child(self, container_id: str, pid: int) -> None:
         """Kill and reap a container that was reparented to this process. `pid` is 0 if unknown."""
-        found = just_started(container_id)
+        found = find_started_pid(container_id)
         if found is None and pid in children() and leads_session(pid) and not container_of(pid):
             # The process removed the container id from its environment.
             found = pid
@@ -67,50 +67,50 @@ class Strays:
         if found:
             self.signal(container_id, signal.SIGKILL)
 
-    def end_adrift(self, container_id: str, _pid: int) -> None:
+    def kill_detached(self, container_id: str, _pid: int) -> None:
         """Find and kill a container that is not a child of this process."""
         if found := pidfd_watcher.find(container_id, None, 0):
-            self.add_adrift(container_id, found)
+            self.add_detached(container_id, found)
             self.signal(container_id, signal.SIGKILL)
 
     def signal(self, container_id: str, number: int) -> None:
         self._orphans.signal(container_id, number)
-        self._adrift.signal(container_id, number)
+        self._detached.signal(container_id, number)
 
     def kill_all(self) -> None:
         """Kill all tracked containers, including nested ones."""
-        for container_id in [*(each for each, _ in self._orphans.running()), *self._adrift.ids()]:
+        for container_id in [*(each for each, _ in self._orphans.running()), *self._detached.ids()]:
             self.signal(container_id, signal.SIGKILL)
 
     def reap(self) -> None:
         for container_id, status in self._orphans.reap():
-            self._ended(container_id, Exit(status, UNSEEN if status is None else ""))
-        if self._orphans.unsure and self._look_again is None:
+            self._ended(container_id, Exit(status, EXIT_UNOBSERVED if status is None else ""))
+        if self._orphans.needs_rescan and self._retry is None:
             loop = asyncio.get_running_loop()
-            self._look_again = loop.call_later(UNSURE_RETRY_S, self._reap_again)
+            self._retry = loop.call_later(IDENTIFY_RETRY_S, self._reap_again)
         self._changed.set()
-        self._told()
+        self._flush()
 
-    async def all_gone(self) -> None:
+    async def wait_empty(self) -> None:
         while len(self):
             self._changed.clear()
             await self._changed.wait()
 
-    def leave(self) -> None:
+    def detach(self) -> None:
         """Stop watching and leave the containers running."""
-        self._adrift.close()
+        self._detached.close()
 
     def _reap_again(self) -> None:
-        self._look_again = None
+        self._retry = None
         self.reap()
 
-    def _adrift_ended(self, container_id: str) -> None:
-        self._ended(container_id, Exit(None, UNSEEN))
+    def _detached_exited(self, container_id: str) -> None:
+        self._ended(container_id, Exit(None, EXIT_UNOBSERVED))
         self._changed.set()
-        self._told()
+        self._flush()
 
 
-def just_started(container_id: str) -> int | None:
+def find_started_pid(container_id: str) -> int | None:
     """Return the pid of a container that the warden was starting when it died, or None.
 
     Blocks briefly if a candidate process is in the middle of an exec.
@@ -122,7 +122,7 @@ def just_started(container_id: str) -> int | None:
         unsure = any(marked is None and start_ticks(pid) for pid, marked in leaders.items())
         if pid is not None or not unsure or time.monotonic() > until_s:
             break
-        time.sleep(UNSURE_RETRY_S)
+        time.sleep(IDENTIFY_RETRY_S)
     if pid is None and (found := pidfd_watcher.find(container_id, None, 0)) is not None:
         pid = found.pid
     return pid

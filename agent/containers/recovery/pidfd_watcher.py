@@ -26,42 +26,42 @@ class _Group:
     # pid -> pidfd of each known live process.
     pidfds: dict[int, int] = field(default_factory=dict)
     # Whether processes that outlive the main one may run until SIGKILL is requested.
-    spared: bool = False
+    in_grace: bool = False
 
 
-class Found(NamedTuple):
+class LiveProcess(NamedTuple):
     """A live process of a container (the main one if possible) and the container's session."""
 
     pid: int
     session: int | None
 
 
-def find(container_id: str, pid: int | None, ticks: int) -> Found | None:
+def find(container_id: str, pid: int | None, ticks: int) -> LiveProcess | None:
     """Find a live process of a container, given its main pid and start time if known."""
     session: int | None = None
     if pid is not None and ticks:
-        there = start_ticks(pid)
-        if there == ticks:
-            return Found(pid, pid)
+        actual_ticks = start_ticks(pid)
+        if actual_ticks == ticks:
+            return LiveProcess(pid, pid)
         # A pid is not reused while its session has members.
-        session = None if there else pid
+        session = None if actual_ticks else pid
     members = _members(container_id, session)
-    return Found(members[0], session) if members else None
+    return LiveProcess(members[0], session) if members else None
 
 
-def of_work_dir(work_dir: str) -> dict[str, Found]:
+def find_all(work_dir: str) -> dict[str, LiveProcess]:
     """Find a work directory's containers by scanning process environments, as a last resort."""
-    found: dict[str, Found] = {}
-    mine = b"MESOS_DIRECTORY=" + os.fsencode(work_dir) + b"/agents/"
+    found: dict[str, LiveProcess] = {}
+    prefix = b"MESOS_DIRECTORY=" + os.fsencode(work_dir) + b"/agents/"
     for pid in _pids():
         with contextlib.suppress(OSError):
             environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
-            if any(each.startswith(mine) for each in environment):
-                found.setdefault(marked_container(pid), Found(pid, os.getsid(pid)))
+            if any(each.startswith(prefix) for each in environment):
+                found.setdefault(marked_container(pid), LiveProcess(pid, os.getsid(pid)))
     return {name: each for name, each in found.items() if name}
 
 
-class Adrift:
+class PidfdWatcher:
     """Watches containers through pidfds on the event loop, calling `ended` when one is empty."""
 
     def __init__(self, ended: Callable[[str], None]) -> None:
@@ -77,16 +77,16 @@ class Adrift:
     def ids(self) -> list[str]:
         return list(self._groups)
 
-    def add(self, container_id: str, found: Found) -> None:
+    def add(self, container_id: str, found: LiveProcess) -> None:
         group = self._groups[container_id] = _Group(container_id, *found)
-        self._look(group)
+        self._rescan(group)
 
     def signal(self, container_id: str, number: int) -> None:
         """Signal all of a container's processes. Unknown containers are ignored."""
         group = self._groups.get(container_id)
         if group is None:
             return
-        group.spared = number != signal.SIGKILL
+        group.in_grace = number != signal.SIGKILL
         self._find(group)
         for pidfd in group.pidfds.values():
             with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -112,22 +112,22 @@ class Adrift:
                     os.close(pidfd)  # the pid was reused
                     continue
                 group.pidfds[pid] = pidfd
-                loop.add_reader(pidfd, self._gone, group, pid)
+                loop.add_reader(pidfd, self._on_exit, group, pid)
 
-    def _gone(self, group: _Group, pid: int) -> None:
+    def _on_exit(self, group: _Group, pid: int) -> None:
         pidfd = group.pidfds.pop(pid)
         asyncio.get_running_loop().remove_reader(pidfd)
         os.close(pidfd)
         if pid == group.pid or not group.pidfds:
-            self._look(group)
+            self._rescan(group)
 
-    def _look(self, group: _Group) -> None:
+    def _rescan(self, group: _Group) -> None:
         """Rescan a container's processes, and report its exit if none is left."""
         self._find(group)
         if not group.pidfds:
             if self._groups.pop(group.container_id, None) is not None:
                 self._ended(group.container_id)
-        elif group.pid not in group.pidfds and not group.spared:
+        elif group.pid not in group.pidfds and not group.in_grace:
             self.signal(group.container_id, signal.SIGKILL)
 
 
@@ -142,10 +142,10 @@ def _members(container_id: str, session: int | None) -> list[int]:
 
 def _belongs(pid: int, container_id: str, session: int | None) -> bool:
     try:
-        ours = session is not None and os.getsid(pid) == session
+        in_session = session is not None and os.getsid(pid) == session
     except ProcessLookupError:
         return False
-    return (ours or _is_marked(pid, container_id)) and bool(start_ticks(pid))
+    return (in_session or _is_marked(pid, container_id)) and bool(start_ticks(pid))
 
 
 def _pids() -> list[int]:

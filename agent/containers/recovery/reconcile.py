@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
 from agent.containers.recovery import pidfd_watcher
-from agent.containers.warden.client import Attached, left_word
+from agent.containers.warden.client import Attached, read_results
 from agent.core.recovery import SavedContainer
 from agent.core.state.volume_mounts import without_volumes
 from agent.isolation.base import Recovered
@@ -21,11 +21,11 @@ log = logs.get("agent.containers")
 
 LOST_AT_START: Final = "the warden exited during the launch; it is not known whether the task ran"
 NEVER_STARTED: Final = "the agent restarted before the container was started"
-UNSEEN: Final = "the warden exited before the container did"
+EXIT_UNOBSERVED: Final = "the warden exited before the container did"
 
 
 @dataclass(frozen=True)
-class Knowledge:
+class WardenState:
     """The warden's view of containers. `alive` maps ids to pids, or is None without a warden."""
 
     alive: dict[str, int] | None
@@ -33,35 +33,35 @@ class Knowledge:
     results: dict[str, list[Any]] = field(default_factory=dict)
 
 
-def asked(attached: Attached) -> tuple[Knowledge, list[list[Any]]]:
+def from_warden(attached: Attached) -> tuple[WardenState, list[list[Any]]]:
     """Split an attached warden's messages into its initial state and later events."""
     messages = attached.messages
     ready = next(n for n, message in enumerate(messages) if message[0] == "ready")
     before = messages[:ready]
-    return Knowledge(
+    return WardenState(
         alive={message[1]: message[2] for message in before if message[0] == "have"},
         results={message[1]: message for message in before if message[0] != "have"},
     ), messages[ready + 1 :]
 
 
-def read(work_dir: str) -> Knowledge:
+def from_results_file(work_dir: str) -> WardenState:
     """Load the results that an exited warden saved. A corrupt file is logged and ignored."""
     try:
-        return Knowledge(None, {message[1]: message for message in left_word(work_dir)})
+        return WardenState(None, {message[1]: message for message in read_results(work_dir)})
     except (OSError, ValueError) as error:
         log.error("failed to read the previous warden's results", error=error)
-        return Knowledge(None)
+        return WardenState(None)
 
 
 @dataclass(frozen=True)
 class Alive:
     pid: int
     # Set if the container has no warden.
-    adrift: pidfd_watcher.Found | None = None
+    detached: pidfd_watcher.LiveProcess | None = None
 
 
 @dataclass(frozen=True)
-class Told:
+class Reported:
     """The warden reported that the container exited or failed to start."""
 
     message: list[Any]
@@ -73,38 +73,38 @@ class Failed:
 
 
 @dataclass(frozen=True)
-class EndedUnseen:
+class ExitedUnobserved:
     pass
 
 
-Outcome: TypeAlias = Alive | Told | Failed | EndedUnseen
+Outcome: TypeAlias = Alive | Reported | Failed | ExitedUnobserved
 
 
-def settle(
+def determine_outcomes(
     saved: Iterable[SavedContainer],
-    known: Knowledge,
-    has_begun: Callable[[tuple[str, ...]], bool],
+    known: WardenState,
+    start_attempted: Callable[[tuple[str, ...]], bool],
 ) -> dict[str, Outcome]:
     """Determine the outcome of each checkpointed container, scanning /proc if needed.
 
-    `has_begun` returns whether a start was attempted in a given sandbox.
+    `start_attempted` returns whether a start was attempted in a given sandbox.
     """
-    return {each.container_id: _outcome(each, known, has_begun) for each in saved}
+    return {each.container_id: _outcome(each, known, start_attempted) for each in saved}
 
 
 def _outcome(
-    each: SavedContainer, known: Knowledge, has_begun: Callable[[tuple[str, ...]], bool]
+    each: SavedContainer, known: WardenState, start_attempted: Callable[[tuple[str, ...]], bool]
 ) -> Outcome:
     if known.alive is not None and each.container_id in known.alive:
         return Alive(known.alive[each.container_id])
     if each.container_id in known.results:
-        return Told(known.results[each.container_id])
-    if each.pid is None and not has_begun(each.sandbox):
+        return Reported(known.results[each.container_id])
+    if each.pid is None and not start_attempted(each.sandbox):
         return Failed(NEVER_STARTED)
     found = pidfd_watcher.find(each.container_id, each.pid, each.start_ticks)
     if found is not None:
         return Alive(found.pid, found)
-    return Failed(LOST_AT_START) if each.pid is None else EndedUnseen()
+    return Failed(LOST_AT_START) if each.pid is None else ExitedUnobserved()
 
 
 def recovered(saved: Iterable[SavedContainer], outcomes: Mapping[str, Outcome]) -> list[Recovered]:

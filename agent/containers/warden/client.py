@@ -22,15 +22,15 @@ from mesos_py.telemetry import logs
 log = logs.get("agent.warden")
 
 # Number of queued "forget" messages that triggers a write by itself.
-_FORGET_AT_ONCE: Final = 100
+_FORGET_BATCH: Final = 100
 # A healthy warden responds much sooner than this.
-_ANSWER_S: Final = 10.0
+_RESPONSE_TIMEOUT_S: Final = 10.0
 
 
 class Listener(Protocol):
     """Handler for warden messages. Its methods are called on the event loop."""
 
-    def warden_said(self, messages: list[list[Any]]) -> None: ...
+    def on_warden_messages(self, messages: list[list[Any]]) -> None: ...
 
     def warden_lost(self) -> None:
         """Handle an unexpected exit of the warden, after its last message was delivered."""
@@ -49,7 +49,7 @@ class Attached:
     @property
     def version(self) -> int:
         """The warden's protocol version."""
-        return next(int(said[1]) for said in self.messages if said[0] == "ready")
+        return next(int(message[1]) for message in self.messages if message[0] == "ready")
 
 
 def attach(work_dir: str) -> Attached | None:
@@ -58,9 +58,9 @@ def attach(work_dir: str) -> Attached | None:
     An unresponsive warden is killed, and its tasks keep running.
     """
     link = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    link.settimeout(_ANSWER_S)
+    link.settimeout(_RESPONSE_TIMEOUT_S)
     try:
-        with sandbox.opened(work_dir) as root:
+        with sandbox.open_root(work_dir) as root:
             link.connect(f"/proc/self/fd/{root}/{protocol.SOCKET_NAME}")
     except OSError:
         link.close()
@@ -91,7 +91,7 @@ def attach(work_dir: str) -> Attached | None:
     except (OSError, ValueError) as error:
         log.error("warden is not responding", pid=pid, error=error)
         link.close()
-        _end(pidfd)
+        _kill_and_wait(pidfd)
         return None
     os.close(pidfd)
     link.setblocking(False)
@@ -99,9 +99,9 @@ def attach(work_dir: str) -> Attached | None:
     return attached
 
 
-def left_word(work_dir: str) -> list[list[Any]]:
+def read_results(work_dir: str) -> list[list[Any]]:
     """Return the messages in `warden.ends`. Raises OSError, ValueError or UnsupportedFormat."""
-    with sandbox.opened(work_dir) as root:
+    with sandbox.open_root(work_dir) as root:
         try:
             flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
             fd = os.open(protocol.ENDS_NAME, flags, dir_fd=root)
@@ -111,19 +111,19 @@ def left_word(work_dir: str) -> list[list[Any]]:
             return protocol.Unpacker().feed(file.read())
 
 
-def forget_word(work_dir: str) -> None:
-    with sandbox.opened(work_dir) as root:
+def remove_results(work_dir: str) -> None:
+    with sandbox.open_root(work_dir) as root:
         try:
             os.unlink(protocol.ENDS_NAME, dir_fd=root)
         except FileNotFoundError:
             pass
 
 
-def _end(pidfd: int) -> None:
+def _kill_and_wait(pidfd: int) -> None:
     """Kill a process, wait for it to exit and close its pidfd."""
     try:
         signal.pidfd_send_signal(pidfd, signal.SIGKILL)
-        select.select([pidfd], [], [], _ANSWER_S)
+        select.select([pidfd], [], [], _RESPONSE_TIMEOUT_S)
     except ProcessLookupError:
         pass
     finally:
@@ -145,18 +145,18 @@ class WardenClient(asyncio.Protocol):
         self.pid = 0
         # Whether the disconnect is intentional.
         self._closing = False
-        self._leaving = False
-        self._gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._detaching = False
+        self._disconnected: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def start(
         self, work_dir: str, on_agent_loss: OnAgentLoss, recovery_timeout_s: float
     ) -> None:
         """Start a warden process. Requests can be sent immediately."""
-        ours, theirs = socket.socketpair()
-        with theirs:
-            self._process = _started(theirs, work_dir, on_agent_loss, recovery_timeout_s)
+        agent_end, warden_end = socket.socketpair()
+        with warden_end:
+            self._process = _spawn_warden(warden_end, work_dir, on_agent_loss, recovery_timeout_s)
         self.pid = self._process.pid
-        await asyncio.get_running_loop().create_connection(lambda: self, sock=ours)
+        await asyncio.get_running_loop().create_connection(lambda: self, sock=agent_end)
         log.info("warden started", pid=self.pid)
 
     async def take_over(self, attached: Attached) -> None:
@@ -178,7 +178,7 @@ class WardenClient(asyncio.Protocol):
     def flush(self) -> None:
         if self._transport is None:
             return
-        if self._queue or len(self._forgotten) >= _FORGET_AT_ONCE:
+        if self._queue or len(self._forgotten) >= _FORGET_BATCH:
             self._transport.write(protocol.pack([*self._queue, *self._forgotten]))
             self._queue.clear()
             self._forgotten.clear()
@@ -192,18 +192,18 @@ class WardenClient(asyncio.Protocol):
         self.flush()
         if self._transport.can_write_eof():
             self._transport.write_eof()
-        await self._gone
+        await self._disconnected
 
-    async def leave(self) -> None:
+    async def detach(self) -> None:
         """Disconnect and leave the warden waiting for the next agent run."""
-        self._closing = self._leaving = True
+        self._closing = self._detaching = True
         if self._transport is None:
             return
         self._queue.extend(self._forgotten)
         self._forgotten.clear()
         self.flush()
         self._transport.close()
-        await self._gone
+        await self._disconnected
         if self._process is not None:
             self._process.returncode = 0  # stop Popen from waiting for it
 
@@ -222,22 +222,22 @@ class WardenClient(asyncio.Protocol):
             if self._transport is not None:
                 self._transport.abort()
             return
-        self._listener.warden_said(messages)
+        self._listener.on_warden_messages(messages)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
-        if not self._leaving:
-            status = self._ended()
-        if not self._gone.done():
-            self._gone.set_result(None)
+        if not self._detaching:
+            status = self._reap()
+        if not self._disconnected.done():
+            self._disconnected.set_result(None)
         if not self._closing:
             log.error("warden exited", pid=self.pid, status=status)
             self._listener.warden_lost()
 
-    def _ended(self) -> int | None:
+    def _reap(self) -> int | None:
         """Ensure that the warden has exited, and return its status if known. Blocks briefly."""
         if self._process is None:
-            _end(self._pidfd)
+            _kill_and_wait(self._pidfd)
             return None
         if not self._closing:
             # Two wardens must never run at the same time.
@@ -245,11 +245,11 @@ class WardenClient(asyncio.Protocol):
         return self._process.wait()
 
 
-def _started(
-    theirs: socket.socket, work_dir: str, on_agent_loss: OnAgentLoss, recovery_timeout_s: float
+def _spawn_warden(
+    warden_end: socket.socket, work_dir: str, on_agent_loss: OnAgentLoss, recovery_timeout_s: float
 ) -> subprocess.Popen[bytes]:
     root = str(Path(__file__).parents[3])
-    arguments = [str(theirs.fileno()), work_dir, on_agent_loss.value, str(recovery_timeout_s)]
+    arguments = [str(warden_end.fileno()), work_dir, on_agent_loss.value, str(recovery_timeout_s)]
     return subprocess.Popen(
         # -S skips site-packages, which speeds up the start.
         [
@@ -265,6 +265,6 @@ def _started(
         env={"PATH": os.environ.get("PATH", ""), "PYTHONPATH": root},
         cwd="/",
         stdin=subprocess.DEVNULL,
-        pass_fds=[theirs.fileno()],
+        pass_fds=[warden_end.fileno()],
         start_new_session=True,
     )

@@ -19,7 +19,7 @@ from typing import Final, cast
 from agent.containers.os_level.spawn import Spawner, StartRequest
 
 # Size of the reported output tail, and the output limit at which a probe is killed.
-_KEPT_BYTES: Final = 1024
+_TAIL_BYTES: Final = 1024
 LIMIT_BYTES: Final = 1024 * 1024
 
 
@@ -27,7 +27,7 @@ class Probe:
     """A running probe or nested container."""
 
     __slots__ = (
-        *("container_id", "deadline_s", "id", "output", "pipe", "why_killed", "within", "written"),
+        *("container_id", "deadline_s", "id", "output", "pipe", "kill_reason", "nested", "written"),
     )
 
     def __init__(
@@ -37,17 +37,17 @@ class Probe:
         pipe: int,
         deadline_s: float | None,
         *,
-        within: bool = False,
+        nested: bool = False,
     ) -> None:
-        """Create the record. `within` marks a nested container."""
-        self.within = within
+        """Create the record. `nested` marks a nested container."""
+        self.nested = nested
         self.id = id
         self.container_id = container_id
         self.pipe = pipe
         self.deadline_s = deadline_s
         self.output = bytearray()
         self.written = 0
-        self.why_killed = ""
+        self.kill_reason = ""
 
 
 class Probes:
@@ -104,7 +104,7 @@ class Probes:
         self._selector.register(reading, selectors.EVENT_READ, lambda _: self.read(probe))
         return pid
 
-    def start_within(
+    def start_nested(
         self, request: StartRequest, container_id: str, stdio: list[str] | None
     ) -> int:
         """Start a nested container, without a timeout, and return its pid.
@@ -113,11 +113,11 @@ class Probes:
         """
         opened: list[int] = []
         terminal = request.get("terminal")
-        ways = (os.O_RDWR,) * 3 if terminal else (os.O_RDONLY, os.O_WRONLY, os.O_WRONLY)
+        modes = (os.O_RDWR,) * 3 if terminal else (os.O_RDONLY, os.O_WRONLY, os.O_WRONLY)
         try:
-            for path, how in zip(stdio or (), ways, strict=False):
+            for path, mode in zip(stdio or (), modes, strict=False):
                 # Do not block if the other end has been closed.
-                fd = os.open(path, how | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC)
+                fd = os.open(path, mode | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC)
                 opened.append(fd)
                 os.set_blocking(fd, True)
             given = (opened[0], opened[1], opened[2]) if opened else None
@@ -125,12 +125,12 @@ class Probes:
         finally:
             for fd in opened:
                 os.close(fd)
-        self._probes[request["id"]] = Probe(request["id"], container_id, -1, None, within=True)
+        self._probes[request["id"]] = Probe(request["id"], container_id, -1, None, nested=True)
         return pid
 
-    def within(self, container_id: str) -> bool:
+    def has_nested(self, container_id: str) -> bool:
         """Return whether the container has running nested containers."""
-        return any(p.within and p.container_id == container_id for p in self._probes.values())
+        return any(p.nested and p.container_id == container_id for p in self._probes.values())
 
     def container_of(self, probe_id: str) -> str:
         return self._probes[probe_id].container_id
@@ -145,12 +145,12 @@ class Probes:
             return
         probe.output += piece
         probe.written += len(piece)
-        del probe.output[:-_KEPT_BYTES]
+        del probe.output[:-_TAIL_BYTES]
         if not piece:
             self._close(probe)
         elif probe.written > LIMIT_BYTES:
             self._close(probe)
-            probe.why_killed = f"it wrote more than {LIMIT_BYTES >> 20} MiB"
+            probe.kill_reason = f"it wrote more than {LIMIT_BYTES >> 20} MiB"
             probe.deadline_s = 0.0
 
     def overdue(self) -> list[str]:
@@ -162,7 +162,7 @@ class Probes:
         for probe in self._probes.values():
             if probe.deadline_s is not None and probe.deadline_s <= now_s:
                 probe.deadline_s = None
-                probe.why_killed = probe.why_killed or "it timed out"
+                probe.kill_reason = probe.kill_reason or "it timed out"
                 found.append(probe.id)
         return found
 
@@ -180,7 +180,7 @@ class Probes:
             if probe.written == before:
                 # The pipe is drained, though another process may still hold it open.
                 self._close(probe)
-        return probe.output.decode("utf-8", "replace"), probe.why_killed
+        return probe.output.decode("utf-8", "replace"), probe.kill_reason
 
     def _close(self, probe: Probe) -> None:
         if probe.pipe >= 0:

@@ -41,9 +41,9 @@ MAX_FRAME: Final = 256 * 1024 * 1024
 # Protocol version. After an upgrade, the agent may talk to an older warden.
 VERSION: Final = 3
 # The first version with nested containers.
-WITHIN: Final = 2
+NESTED_SINCE: Final = 2
 # The first version that gives tasks a terminal or pipes.
-RELAY: Final = 3
+RELAY_SINCE: Final = 3
 # Files in the work directory: the socket for a restarted agent, and the results that the warden
 # saves if it exits while no agent is connected.
 SOCKET_NAME: Final = "warden.sock"

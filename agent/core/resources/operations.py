@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.core.resources.volumes import carry_out, doubt
+from agent.core.resources.volumes import apply_to_storage, block_volumes
 from agent.core.state.agent_state import AgentState
 from mesos_py.base.clock import Now
 from mesos_py.errors import MesosPyError, TooLarge
@@ -24,7 +24,7 @@ from mesos_py.v1 import types_pb2 as pb
 # Keeps REGISTER within the message size limit. The master enforces a lower limit.
 MAX_RESERVED_BYTES: Final = 2 * 1024 * 1024
 # Operations that can enlarge the list of reservations.
-_LONGER: Final = (
+_GROWING: Final = (
     pb.Offer.Operation.RESERVE,
     pb.Offer.Operation.CREATE,
     pb.Offer.Operation.SHRINK_VOLUME,
@@ -42,20 +42,20 @@ def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:
     return True
 
 
-def apply(s: AgentState, order: agent_pb2.Event.ApplyOperation, now: Now) -> None:
+def apply(s: AgentState, event: agent_pb2.Event.ApplyOperation, now: Now) -> None:
     """Apply and checkpoint an operation atomically, or report it as OPERATION_DROPPED.
 
     The master has already applied it, so after a drop its view differs from the agent's.
     """
     operation = pb.Operation()
-    operation.CopyFrom(order.operation)
+    operation.CopyFrom(event.operation)
     uuid = operation.uuid.value
     if not s.operations.is_new(uuid):
         s.drop("operation has come twice", operation=uuid.hex())
         return
-    if order.HasField("framework_info"):
+    if event.HasField("framework_info"):
         # Record it even if this operation fails, because later ones may omit it.
-        s.framework(order.framework_info)
+        s.framework(event.framework_info)
     status = operation.latest_status
     status.operation_id.CopyFrom(operation.info.id)
     status.agent_id.value = s.agent_id
@@ -63,13 +63,13 @@ def apply(s: AgentState, order: agent_pb2.Event.ApplyOperation, now: Now) -> Non
     try:
         change = conversion_of(operation.info, s.total)
         total = change.apply(s.total)
-        _require_room(s, operation, total)
-        carry_out(s, change)
+        _require_capacity(s, operation, total)
+        apply_to_storage(s, change)
     except MesosPyError as error:
         s.drop("operation not possible", operation=uuid.hex(), why=error.message)
         status.state, status.message = pb.OPERATION_DROPPED, error.message
-        s.operations.add_not_done(operation)
-        doubt(s, operation.info, error.message)
+        s.operations.add_dropped(operation)
+        block_volumes(s, operation.info, error.message)
         return
     s.total = total
     s.journal.reserved(total)
@@ -78,11 +78,11 @@ def apply(s: AgentState, order: agent_pb2.Event.ApplyOperation, now: Now) -> Non
         s.operations.add(operation, now)
 
 
-def _require_room(s: AgentState, operation: pb.Operation, total: Resources) -> None:
+def _require_capacity(s: AgentState, operation: pb.Operation, total: Resources) -> None:
     """Raise TooLarge if the operation would make the REGISTER message too big."""
     if operation.info.HasField("id"):
-        s.operations.require_room(operation)
-    if operation.info.type not in _LONGER:
+        s.operations.require_capacity(operation)
+    if operation.info.type not in _GROWING:
         return
     size = sum(len(name) for name in total.names() if is_reserved(name))
     if size > MAX_RESERVED_BYTES:

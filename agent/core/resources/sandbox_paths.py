@@ -33,7 +33,7 @@ class Link:
     container_path: str
     path: str
     # Whether `path` is relative to the parent's sandbox instead of the container's own.
-    of_parent: bool
+    in_parent: bool
 
 
 @dataclass(frozen=True)
@@ -77,7 +77,7 @@ def _named_volume(where: str, volume: pb.Volume) -> NamedVolume:
     if volume.mode != pb.Volume.RW:
         raise InvalidValue(f"{where}.mode", name_of(pb.Volume.Mode, volume.mode), docker_only)
     named = NamedVolume(where, source.name, volume.container_path)
-    names_of_link(f"{where}.container_path", named.link_path)
+    split_link_path(f"{where}.container_path", named.link_path)
     return named
 
 
@@ -101,19 +101,19 @@ def _link(where: str, volume: pb.Volume, in_group: bool) -> Link:
         has = "both" if volume.HasField("source") else "neither"
         raise InvalidValue(where, has, "must have either a host_path or a source")
     if volume.HasField("source"):
-        path_field, path, of_parent = _sandbox_path(f"{where}.source", volume.source, in_group)
+        path_field, path, in_parent = _sandbox_path(f"{where}.source", volume.source, in_group)
     else:
         # Legacy Mesos form, which predates Volume.source.
-        path_field, path, of_parent = f"{where}.host_path", volume.host_path, False
+        path_field, path, in_parent = f"{where}.host_path", volume.host_path, False
         if path.startswith("/"):
             text = f"must be a path beneath the sandbox: {_NO_MOUNTS}"
             raise InvalidValue(path_field, path, text)
     if volume.mode != pb.Volume.RW:
         text = f"must be RW: {_NO_MOUNTS}, and a symlink cannot be read-only"
         raise InvalidValue(f"{where}.mode", name_of(pb.Volume.Mode, volume.mode), text)
-    names_beneath(path_field, path)
-    names_of_link(f"{where}.container_path", volume.container_path)
-    return Link(where, path_field, volume.container_path, path, of_parent)
+    split_relative_path(path_field, path)
+    split_link_path(f"{where}.container_path", volume.container_path)
+    return Link(where, path_field, volume.container_path, path, in_parent)
 
 
 def _sandbox_path(field: str, source: pb.Volume.Source, in_group: bool) -> tuple[str, str, bool]:
@@ -124,14 +124,14 @@ def _sandbox_path(field: str, source: pb.Volume.Source, in_group: bool) -> tuple
     if found.type not in (_SANDBOX_PATH.SELF, _SANDBOX_PATH.PARENT):
         given = name_of(_SANDBOX_PATH.Type, found.type)
         raise InvalidValue(f"{field}.sandbox_path.type", given, "must be SELF or PARENT")
-    of_parent = found.type == _SANDBOX_PATH.PARENT
-    if of_parent and not in_group:
+    in_parent = found.type == _SANDBOX_PATH.PARENT
+    if in_parent and not in_group:
         text = "must be SELF: only tasks of a group have a parent, which is their executor"
         raise InvalidValue(f"{field}.sandbox_path.type", "PARENT", text)
-    return f"{field}.sandbox_path.path", found.path, of_parent
+    return f"{field}.sandbox_path.path", found.path, in_parent
 
 
-def names_beneath(field: str, path: str) -> tuple[str, ...]:
+def split_relative_path(field: str, path: str) -> tuple[str, ...]:
     """Split a relative path into components.
 
     Raises InvalidValue for `field` unless the path is strictly inside its base directory.
@@ -150,9 +150,9 @@ def names_beneath(field: str, path: str) -> tuple[str, ...]:
     return names
 
 
-def names_of_link(field: str, container_path: str) -> tuple[str, ...]:
+def split_link_path(field: str, container_path: str) -> tuple[str, ...]:
     """Split and validate a symlink's path, also rejecting names that the agent uses."""
-    names = names_beneath(field, container_path)
+    names = split_relative_path(field, container_path)
     if _RESERVED.fullmatch(names[0]):
         raise InvalidValue(field, container_path, "is reserved for the agent")
     return names

@@ -1,22 +1,22 @@
 """Persistent volume operations and launch-time volume checks.
 
-The checkpoint lists the volumes, and `Directories` holds their data. A directory is created before
-its volume is checkpointed, and moved to the trash before the removal is checkpointed.
+The checkpoint lists the volumes, and `VolumeStorage` holds their data. A directory is created
+before its volume is checkpointed, and moved to the trash before the removal is checkpointed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from agent.core.resources.sandbox_paths import names_of_link
+from agent.core.resources.sandbox_paths import split_link_path
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import EraseVolumes
 from agent.core.state.volume_mounts import (
     PATH_FIELD,
     VolumeKey,
-    VolumeUse,
+    VolumeMount,
     keys_of,
-    uses_in,
+    mounts_in,
     volumes_in,
 )
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError
@@ -25,27 +25,27 @@ from mesos_py.resources.conversions import Conversion, with_volumes_as
 from mesos_py.v1 import types_pb2 as pb
 
 
-def carry_out(s: AgentState, change: Conversion) -> None:
+def apply_to_storage(s: AgentState, change: Conversion) -> None:
     """Create or trash the volume directories that an operation affects.
 
     Raises Conflict if a volume is in use, or MesosPyError if storage fails. In both cases nothing
     has changed.
     """
-    gone, made = keys_of(change.consumed), keys_of(change.converted)
-    if not gone and not made:
+    before, after = keys_of(change.consumed), keys_of(change.converted)
+    if not before and not after:
         return
-    for key in sorted(gone & _used(s)):
+    for key in sorted(before & _used(s)):
         raise Conflict(f"the volume {key} is in use on this agent", field="volumes")
-    if created := sorted(made - gone):
+    if created := sorted(after - before):
         s.directories.create(created)
     s.generation += 1
-    if destroyed := sorted(gone - made):
+    if destroyed := sorted(before - after):
         s.directories.destroy(destroyed, s.generation)
         s.effects.append(EraseVolumes(s.generation))
     s.journal.volumes(s.generation)
 
 
-def doubt(s: AgentState, operation: pb.Offer.Operation, why: str) -> None:
+def block_volumes(s: AgentState, operation: pb.Offer.Operation, reason: str) -> None:
     """Block launches on the volumes of a failed operation until the agent re-registers.
 
     Launches in flight may assume that the operation succeeded, and would get the wrong volume.
@@ -58,7 +58,7 @@ def doubt(s: AgentState, operation: pb.Offer.Operation, why: str) -> None:
         except MesosPyError:
             continue  # not a valid volume, so no task can use it
         for key in keys:
-            s.doubtful.setdefault(key, why)
+            s.blocked_volumes.setdefault(key, reason)
 
 
 def _used(s: AgentState) -> set[VolumeKey]:
@@ -71,49 +71,51 @@ def _used(s: AgentState) -> set[VolumeKey]:
     return used
 
 
-def asked(task: pb.TaskInfo) -> bool:
+def may_use_volumes(task: pb.TaskInfo) -> bool:
     """Return whether the resources of the task or its executor may include a volume."""
     return any(each.HasField("disk") for each in task.resources) or any(
         each.HasField("disk") for each in task.executor.resources
     )
 
 
-def unknown(s: AgentState, holders: Collection[pb.TaskInfo | pb.ExecutorInfo]) -> str | None:
+def unavailable_reason(
+    s: AgentState, holders: Collection[pb.TaskInfo | pb.ExecutorInfo]
+) -> str | None:
     """Return why a requested volume is missing or blocked, or None if all are available.
 
     Raises InvalidResources for a malformed volume.
     """
     for holder in holders:
-        wanted = with_volumes_as(s.total, volumes_in(holder.resources))
-        for each in sorted(keys_of(wanted) & s.doubtful.keys()):
-            return f"an operation on the volume {each} failed: {s.doubtful[each]}"
-        for key, milli in wanted.scalars.items():
+        requested = with_volumes_as(s.total, volumes_in(holder.resources))
+        for each in sorted(keys_of(requested) & s.blocked_volumes.keys()):
+            return f"an operation on the volume {each} failed: {s.blocked_volumes[each]}"
+        for key, milli in requested.scalars.items():
             if s.total.scalars.get(key) != milli:
                 (which,) = keys_of(Resources({key: milli}))
                 return f"this agent has no volume {which} of {milli / 1000:g} MB"
     return None
 
 
-def require_visible(task: pb.TaskInfo) -> None:
+def require_attachable(task: pb.TaskInfo) -> None:
     """Raise InvalidValue if a volume of the task or its executor cannot be attached as asked."""
     in_docker = pb.ContainerInfo.DOCKER
     executor = task.executor
     if not task.HasField("executor"):
         if task.container.type != in_docker:
-            _require_links(uses_in(task.resources))
+            _require_links(mounts_in(task.resources))
         return
-    own = uses_in(task.resources)
+    own = mounts_in(task.resources)
     if executor.container.type != in_docker:
-        _require_links([*uses_in(executor.resources), *own])
+        _require_links([*mounts_in(executor.resources), *own])
     elif own:
         reason = "cannot be added to a running Docker container: attach it to the executor instead"
         raise InvalidValue("resources.disk.persistence.id", own[0].key.volume_id, reason)
 
 
-def _require_links(uses: Iterable[VolumeUse]) -> None:
+def _require_links(uses: Iterable[VolumeMount]) -> None:
     """Raise InvalidValue unless each volume can be exposed as a symlink in the sandbox."""
     for each in uses:
-        names_of_link(PATH_FIELD, each.container_path)
+        split_link_path(PATH_FIELD, each.container_path)
         if each.read_only:
             reason = "is supported in Docker containers only: a symlink cannot be read-only"
             raise InvalidValue("resources.disk.volume.mode", "RO", reason)

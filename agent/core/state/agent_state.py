@@ -13,8 +13,8 @@ from agent.core.state.effects import (
     ForgetContainer,
     KillContainer,
     LaunchContainer,
+    MasterShutdown,
     SendMaster,
-    SentAway,
     Signal,
     Stop,
     StopProbe,
@@ -22,9 +22,9 @@ from agent.core.state.effects import (
     TaskKey,
     UnlinkVolumes,
 )
-from agent.core.state.history import Past, Tally, note_end, note_status
+from agent.core.state.history import CompletedExecutors, Counters, record_completion, record_status
 from agent.core.state.journal import Journal, Kind
-from agent.core.state.operation_updates import Operations
+from agent.core.state.operation_updates import OperationUpdates
 from agent.core.state.records import (
     Cause,
     Executor,
@@ -37,7 +37,7 @@ from agent.core.state.records import (
     Task,
 )
 from agent.core.state.status_streams import UpdateStreams
-from agent.core.state.volume_mounts import NOWHERE, Directories, VolumeKey, uses_in
+from agent.core.state.volume_mounts import NO_STORAGE, VolumeKey, VolumeStorage, mounts_in
 from mesos_py.base.clock import Now
 from mesos_py.base.timers import Timers
 from mesos_py.model.task_states import is_terminal, may_follow
@@ -92,7 +92,7 @@ class AgentState:
         settings: Settings,
         info: pb.AgentInfo,
         ids: Ids,
-        directories: Directories = NOWHERE,
+        directories: VolumeStorage = NO_STORAGE,
     ) -> None:
         self.settings = settings
         self.info = info
@@ -101,7 +101,7 @@ class AgentState:
         # Highest leader epoch seen. Events from lower epochs are rejected.
         self.epoch = 0
         # During shutdown, the effect to emit after the last exit, and whether it was emitted.
-        self.stop: Stop | SentAway | None = None
+        self.stop: Stop | MasterShutdown | None = None
         self.stopped = False
         # None unless the agent is draining.
         self.drain: pb.DrainConfig | None = None
@@ -113,12 +113,12 @@ class AgentState:
         self.updates = UpdateStreams(self.send, self.journal)
         # Total resources with current reservations, and pending operation statuses.
         self.total = Resources.from_proto("resources", info.resources)
-        self.operations = Operations(self.send, self.journal)
+        self.operations = OperationUpdates(self.send, self.journal)
         # Volume storage, and a counter of the operations that changed volumes.
         self.directories = directories
         self.generation = 0
         # Volumes with a failed operation since the last registration -> failure reason.
-        self.doubtful: dict[VolumeKey, str] = {}
+        self.blocked_volumes: dict[VolumeKey, str] = {}
         self.frameworks: dict[str, Framework] = {}
         # Active executors, by key and by container id.
         self.executors: dict[ExecutorKey, Executor] = {}
@@ -127,8 +127,8 @@ class AgentState:
         self.tasks: dict[TaskKey, Task] = {}
         self.history = History(settings.max_completed_tasks)
         # Used only by the operator API and metrics.
-        self.past = Past(settings.max_completed_tasks)
-        self.tally = Tally()
+        self.completed_executors = CompletedExecutors(settings.max_completed_tasks)
+        self.counters = Counters()
         # The current or most recent master.
         self.master = pb.MasterInfo()
 
@@ -146,7 +146,7 @@ class AgentState:
         """The dynamically reserved resources and persistent volumes."""
         return reserved_part(self.total)
 
-    def note_self(self) -> None:
+    def checkpoint_agent(self) -> None:
         """Queue a checkpoint of the agent's info, boot id, epoch and drain state."""
         self.journal.agent(self.info, self.settings.boot_id, self.epoch, self.drain)
 
@@ -166,10 +166,12 @@ class AgentState:
         self.journal.container(executor)
         self.effects.append(LaunchContainer(spec))
 
-    def end(self, executor: Executor, grace_s: float, now: Now, *, ask: bool = True) -> None:
+    def terminate(
+        self, executor: Executor, grace_s: float, now: Now, *, send_term: bool = True
+    ) -> None:
         """Terminate the container within `grace_s`. Later calls can only shorten the deadline.
 
-        SIGTERM is sent first unless `ask` is false, as for an executor that was sent SHUTDOWN.
+        SIGTERM is sent first unless `send_term` is false, as after a SHUTDOWN event.
         """
         deadline_s = now.monotonic_s + max(0.0, grace_s)
         first = executor.deadline_s is None
@@ -180,13 +182,13 @@ class AgentState:
         for task in executor.tasks.values():
             self.stop_checks(task)
         if deadline_s <= now.monotonic_s:
-            self.force(executor)
+            self.force_kill(executor)
             return
-        if first and ask:
+        if first and send_term:
             self.effects.append(KillContainer(executor.container_id, Signal.TERM))
         self.timers.set(("force", executor.container_id), deadline_s)
 
-    def force(self, executor: Executor) -> None:
+    def force_kill(self, executor: Executor) -> None:
         """Kill all processes of the container now."""
         self.timers.cancel(("force", executor.container_id))
         if not executor.forced:
@@ -202,8 +204,8 @@ class AgentState:
         self.effects.append(ForgetContainer(executor.container_id))
         for kind in ("force", "completion", "registration", "drain"):
             self.timers.cancel((kind, executor.container_id))
-        self.tally.executors_ended += 1
-        self.past.add(executor)
+        self.counters.executors_ended += 1
+        self.completed_executors.add(executor)
 
     # ---- Tasks --------------------------------------------------------------------
 
@@ -232,7 +234,7 @@ class AgentState:
         """Create a status update for the task and queue it for delivery."""
         status = pb.TaskStatus()
         # Copying a template is five times faster than setting each field.
-        status.CopyFrom(self._form(task))
+        status.CopyFrom(self._status_template(task))
         status.state, status.source = state, source
         status.timestamp, status.uuid = now.wall_s, self.ids.uuid()
         if task.executor.pid is not None:
@@ -246,16 +248,18 @@ class AgentState:
         if limitation is not None:
             status.limitation.CopyFrom(limitation)
         task.fill(status)
-        self.take(task, status, now)
+        self.apply_status(task, status, now)
 
-    def _form(self, task: Task) -> pb.TaskStatus:
+    def _status_template(self, task: Task) -> pb.TaskStatus:
         """Return the cached fields that all of the task's agent-generated statuses share."""
-        if task.form is None:
-            form = task.form = pb.TaskStatus(task_id=task.info.task_id, agent_id=self.info.id)
-            form.executor_id.value = task.executor.key[1]
-            where, networks = form.container_status, self.has_networks
+        if task.status_template is None:
+            template = task.status_template = pb.TaskStatus(
+                task_id=task.info.task_id, agent_id=self.info.id
+            )
+            template.executor_id.value = task.executor.key[1]
+            where, networks = template.container_status, self.has_networks
             task.executor.fill(where, task.info, self.info.ip, networks=networks)
-        return task.form
+        return task.status_template
 
     def report_cause(self, task: Task, cause: Cause, now: Now, exit: Exit | None = None) -> None:
         """Send the terminal update that `cause` describes."""
@@ -270,18 +274,18 @@ class AgentState:
             limitation=cause.limitation,
         )
 
-    def take(self, task: Task, status: pb.TaskStatus, now: Now) -> None:
+    def apply_status(self, task: Task, status: pb.TaskStatus, now: Now) -> None:
         """Apply a complete status to the task, checkpoint it and queue it for delivery."""
         if status.state in (pb.TASK_KILLING, pb.TASK_KILLED):
             if self.drain is not None:
-                self._blame_the_drain(task, status, self.drain)
+                self._attribute_to_drain(task, status, self.drain)
             elif task.kill_cause is not None:
                 task.kill_cause.fill(status)
         if may_follow(task.state, status.state):
             task.state = status.state
         task.status = status
-        self.tally.updates += 1
-        note_status(task, status)
+        self.counters.updates += 1
+        record_status(task, status)
         self.journal.task(task)
         if is_terminal(status.state):
             task.executor.tasks.pop(task.key[1], None)
@@ -291,9 +295,9 @@ class AgentState:
                     self.timers.cancel((kind, task.executor.container_id, task.key[1]))
             if task.executor.custom:
                 self.unlink_volumes(task)
-            self.note_end(task)
+            self.record_completion(task)
         if task.executor.abandoned:
-            self.settle(task.key, status)
+            self.report_abandoned(task.key, status)
             return
         self.updates.add(task.key, status, task.state, now)
 
@@ -303,15 +307,15 @@ class AgentState:
         Links that another task still uses are kept. Default executor tasks have their own sandboxes
         and need no unlinking.
         """
-        uses = [] if task.executor.default else uses_in(task.info.resources)
+        uses = [] if task.executor.default else mounts_in(task.info.resources)
         for other in task.executor.tasks.values() if uses else ():
             if other is not task and not is_terminal(other.state):
-                others = uses_in(other.info.resources)
+                others = mounts_in(other.info.resources)
                 uses = [each for each in uses if each not in others]
         if uses:
             self.effects.append(UnlinkVolumes(task.executor.sandbox, uses))
 
-    def _blame_the_drain(self, task: Task, status: pb.TaskStatus, drain: pb.DrainConfig) -> None:
+    def _attribute_to_drain(self, task: Task, status: pb.TaskStatus, drain: pb.DrainConfig) -> None:
         """Attribute a kill to the drain, which would have killed the task in any case.
 
         Unlike in Mesos, TASK_GONE_BY_OPERATOR replaces only TASK_KILLED, not TASK_KILLING.
@@ -321,7 +325,7 @@ class AgentState:
         if drain.mark_gone and aware and status.state == pb.TASK_KILLED:
             status.state = pb.TASK_GONE_BY_OPERATOR
 
-    def settle(self, key: TaskKey, status: pb.TaskStatus) -> None:
+    def report_abandoned(self, key: TaskKey, status: pb.TaskStatus) -> None:
         """Send a removed framework's terminal update, so that the master frees the resources.
 
         The update has no uuid, because it will not be acknowledged.
@@ -340,9 +344,9 @@ class AgentState:
     def forget_task(self, key: TaskKey) -> None:
         task = self.tasks.pop(key, None)
         if task is not None:
-            self.journal.no_task(task)
+            self.journal.remove_task(task)
 
-    def answer(
+    def report_absent_task(
         self,
         key: TaskKey,
         partition_aware: bool,
@@ -367,12 +371,12 @@ class AgentState:
         )
         self.updates.add(key, status, state, now)
 
-    def note_end(self, task: Task) -> None:
+    def record_completion(self, task: Task) -> None:
         executor = task.executor
-        self.history.add(task.key, executor.place(task.key[1]))
+        self.history.add(task.key, executor.location(task.key[1]))
         self.effects.append(TaskEnded(task.key))
-        self.tally.ended[task.state] += 1
-        note_end(task)
+        self.counters.ended[task.state] += 1
+        record_completion(task)
 
     def framework(self, info: pb.FrameworkInfo) -> Framework:
         """Add or update the framework that `info` describes, and return its record."""

@@ -54,16 +54,16 @@ class Health:
         """Start the grace period, during which initial failures are ignored."""
         self._grace_until_s = now_s + self._plan.grace_s
 
-    def lenient_for(self, seconds: float) -> None:
+    def extend_grace(self, seconds: float) -> None:
         """Extend the grace period by the time for which the agent was stalled."""
         self._grace_until_s += seconds
 
-    def judge(self, outcome: Outcome, now_s: float) -> Verdict:
+    def evaluate(self, outcome: Outcome, now_s: float) -> Verdict:
         """Update the health status from a conclusive result and return the actions to take."""
         if outcome.good:
-            news = self.healthy is not True
+            changed = self.healthy is not True
             self.healthy, self.failures = True, 0
-            return Verdict(report=news, healthy=True, kill=False)
+            return Verdict(report=changed, healthy=True, kill=False)
         if self.healthy is None and now_s < self._grace_until_s:
             return Verdict(report=False, healthy=False, kill=False)
         self.healthy = False

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from agent.core.state.volume_mounts import VolumeUse, without_volumes
+from agent.core.state.volume_mounts import VolumeMount, without_volumes
 from mesos_py.model.check_specs import Probe
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2, executor_pb2
@@ -42,7 +42,7 @@ class ContainerSpec:
     # Whether to run as the agent's user, as the default executor does.
     as_agent: bool = False
     # Persistent volumes to attach at launch.
-    volumes: Sequence[VolumeUse] = ()
+    volumes: Sequence[VolumeMount] = ()
 
     def resources(self) -> Resources:
         """Return the container's total resources, without reservations or persistent volumes."""
@@ -83,7 +83,7 @@ class LinkVolumes:
     event: executor_pb2.Event
     tasks: tuple[TaskKey, ...]
     sandbox: tuple[str, ...]
-    volumes: Sequence[VolumeUse]
+    volumes: Sequence[VolumeMount]
 
 
 @dataclass(slots=True)
@@ -91,7 +91,7 @@ class UnlinkVolumes:
     """Effect that removes a finished task's volume links from a sandbox."""
 
     sandbox: tuple[str, ...]
-    volumes: Sequence[VolumeUse]
+    volumes: Sequence[VolumeMount]
 
 
 @dataclass(slots=True)
@@ -182,7 +182,7 @@ class Drop:
 
 
 @dataclass(slots=True)
-class SentAway:
+class MasterShutdown:
     """Effect that exits the agent after a shutdown ordered by the master has finished."""
 
     reason: str
@@ -194,7 +194,7 @@ class Stop:
 
     reason: str
     # True for a requested shutdown, False for an error.
-    wanted: bool
+    requested: bool
 
 
 Effect: TypeAlias = (
@@ -212,6 +212,6 @@ Effect: TypeAlias = (
     | StopProbe
     | TaskEnded
     | Drop
-    | SentAway
+    | MasterShutdown
     | Stop
 )

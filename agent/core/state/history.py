@@ -20,7 +20,7 @@ MAX_TASKS: Final = 200
 
 
 @dataclass(slots=True)
-class Tally:
+class Counters:
     """Event counters since the agent started."""
 
     # Number of tasks per terminal state.
@@ -34,40 +34,40 @@ class Tally:
     launches_failed: int = 0
 
 
-def note_status(task: Task, status: pb.TaskStatus) -> None:
+def record_status(task: Task, status: pb.TaskStatus) -> None:
     """Append a status to the task's history, replacing the last one if the state is the same."""
     if status.data:
         # The payload may be large and is private to the framework.
-        told = pb.TaskStatus()
-        told.CopyFrom(status)
-        told.ClearField("data")
-        status = told
-    story = task.statuses
-    if story and story[-1].state == status.state:
-        story[-1] = status
+        stripped = pb.TaskStatus()
+        stripped.CopyFrom(status)
+        stripped.ClearField("data")
+        status = stripped
+    statuses = task.statuses
+    if statuses and statuses[-1].state == status.state:
+        statuses[-1] = status
         return
-    story.append(status)
-    if len(story) > MAX_STATUSES:
-        del story[0]
+    statuses.append(status)
+    if len(statuses) > MAX_STATUSES:
+        del statuses[0]
 
 
-def note_end(task: Task) -> None:
+def record_completion(task: Task) -> None:
     """Add a task, without its data payloads, to its executor's completed tasks."""
     info = task.info
     if info.data or (info.HasField("executor") and info.executor.data):
-        kept = pb.TaskInfo()
-        kept.CopyFrom(info)
-        kept.ClearField("data")
-        if kept.HasField("executor"):
-            kept.executor.ClearField("data")
-        task.info = kept
+        stripped = pb.TaskInfo()
+        stripped.CopyFrom(info)
+        stripped.ClearField("data")
+        if stripped.HasField("executor"):
+            stripped.executor.ClearField("data")
+        task.info = stripped
     completed = task.executor.completed
     completed.append(task)
     if len(completed) > MAX_TASKS:
         del completed[0]
 
 
-class Past:
+class CompletedExecutors:
     """The most recently exited executors and their tasks."""
 
     def __init__(self, limit: int) -> None:

@@ -33,7 +33,7 @@ class Kind(enum.Enum):
 
 # Kinds that must survive a reboot and so are fsynced. This is a tuple because three comparisons are
 # faster than hashing an Enum, and every write checks it.
-LASTING = (Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES)
+DURABLE_KINDS = (Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES)
 
 
 # The ids that identify a record. They never contain a slash.
@@ -89,7 +89,7 @@ class Journal:
     def task(self, task: Task) -> None:
         self.put(Kind.TASK, task_record_key(task), lambda: _task(task))
 
-    def no_task(self, task: Task) -> None:
+    def remove_task(self, task: Task) -> None:
         self.remove(Kind.TASK, task_record_key(task))
 
     def update(
@@ -122,10 +122,10 @@ class Journal:
         record = checkpoint_pb2.Operation(operation=operation)
         self.put(Kind.OPERATION, (operation.uuid.value.hex(),), record.SerializeToString)
 
-    def no_operation(self, uuid: bytes) -> None:
+    def remove_operation(self, uuid: bytes) -> None:
         self.remove(Kind.OPERATION, (uuid.hex(),))
 
-    def no_updates(self, key: TaskKey, numbers: Iterable[int]) -> None:
+    def remove_updates(self, key: TaskKey, numbers: Iterable[int]) -> None:
         """Queue the deletion of a task's update records."""
         for number in numbers:
             self.remove(Kind.UPDATE, update_record_key(key, number))
@@ -152,7 +152,7 @@ def _container(executor: Executor) -> bytes:
         pid=executor.pid,
         start_ticks=executor.start_ticks,
         subscribed=executor.subscribed,
-        ending=executor.ending,
+        ending=executor.terminating,
         deadline_monotonic=executor.deadline_s,
         forced=executor.forced,
         killed=executor.killed,

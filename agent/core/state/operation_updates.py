@@ -20,7 +20,7 @@ MAX_REMEMBERED: Final = 1000
 MAX_WAITING_BYTES: Final = 4 * 1024 * 1024
 
 
-class Operations:
+class OperationUpdates:
     """Operation status updates that await acknowledgement. `send` queues a call to the master."""
 
     def __init__(self, send: Callable[[agent_pb2.Call], None], journal: Journal) -> None:
@@ -32,7 +32,7 @@ class Operations:
         self._seen: OrderedDict[bytes, None] = OrderedDict()
         self._timers: Timers[tuple[str, str]] = Timers()
         self._paused = True
-        self._not_done: OrderedDict[bytes, pb.Operation] = OrderedDict()
+        self._dropped: OrderedDict[bytes, pb.Operation] = OrderedDict()
 
     def __iter__(self) -> Iterator[pb.Operation]:
         return iter(self._waiting.values())
@@ -55,14 +55,14 @@ class Operations:
         self.restore(operation)
         self._journal.operation(operation)
         if not self._paused:
-            self._tell(operation.uuid.value, FIRST_RETRY_S, now)
+            self._send_status(operation.uuid.value, FIRST_RETRY_S, now)
 
     def restore(self, operation: pb.Operation) -> None:
         """Track an unacknowledged operation without checkpointing or sending it."""
         self._waiting[operation.uuid.value] = operation
         self._waiting_bytes += operation.ByteSize()
 
-    def require_room(self, operation: pb.Operation) -> None:
+    def require_capacity(self, operation: pb.Operation) -> None:
         """Raise TooLarge if tracking the operation would exceed MAX_WAITING_BYTES."""
         size = self._waiting_bytes + operation.ByteSize()
         if size > MAX_WAITING_BYTES:
@@ -71,11 +71,11 @@ class Operations:
             )
             raise TooLarge(f"{text}, the limit is {MAX_WAITING_BYTES}", field="operations")
 
-    def not_done(self) -> Iterable[pb.Operation]:
+    def dropped(self) -> Iterable[pb.Operation]:
         """Return summaries of dropped operations whose status the master may have missed."""
-        return self._not_done.values()
+        return self._dropped.values()
 
-    def add_not_done(self, operation: pb.Operation) -> None:
+    def add_dropped(self, operation: pb.Operation) -> None:
         """Report a dropped operation now and, if it has an id, again in the next REGISTER."""
         self._send(_update(operation))
         if not operation.info.HasField("id"):
@@ -84,9 +84,9 @@ class Operations:
         status.CopyFrom(operation.latest_status)
         status.message = shortened(status.message)
         uuid = operation.uuid
-        self._not_done[uuid.value] = pb.Operation(uuid=uuid, latest_status=status)
-        if len(self._not_done) > MAX_REMEMBERED:
-            self._not_done.popitem(last=False)
+        self._dropped[uuid.value] = pb.Operation(uuid=uuid, latest_status=status)
+        if len(self._dropped) > MAX_REMEMBERED:
+            self._dropped.popitem(last=False)
 
     def acknowledge(self, uuid: bytes) -> bool:
         """Stop tracking an acknowledged operation. Return False if it is unknown."""
@@ -96,7 +96,7 @@ class Operations:
         self._waiting_bytes -= operation.ByteSize()
         self._interval_s.pop(uuid, None)
         self._timers.cancel(("retry", uuid.hex()))
-        self._journal.no_operation(uuid)
+        self._journal.remove_operation(uuid)
         return True
 
     def drop_framework(self, framework_id: str) -> None:
@@ -112,34 +112,34 @@ class Operations:
     def resume(self, now: Now) -> None:
         """Resend all pending statuses after registration."""
         self._paused = False
-        self._not_done.clear()
+        self._dropped.clear()
         for uuid in self._waiting:
-            self._tell(uuid, FIRST_RETRY_S, now)
+            self._send_status(uuid, FIRST_RETRY_S, now)
 
-    def repeat_framework(self, framework_id: str, now: Now) -> None:
+    def resend_framework(self, framework_id: str, now: Now) -> None:
         """Resend a framework's pending statuses after its scheduler resubscribes."""
         for uuid, operation in self._waiting.items():
             if not self._paused and operation.framework_id.value == framework_id:
-                self._tell(uuid, FIRST_RETRY_S, now)
+                self._send_status(uuid, FIRST_RETRY_S, now)
 
     def next_s(self) -> float | None:
-        """Return the monotonic time at which to call `repeat`, or None."""
+        """Return the monotonic time at which to call `resend_due`, or None."""
         return None if self._paused else self._timers.next_s()
 
-    def repeat(self, now: Now) -> None:
+    def resend_due(self, now: Now) -> None:
         """Resend the statuses that are due, with exponential backoff."""
         if self._paused:
             return
         for _, text in self._timers.due(now.monotonic_s):
             uuid = bytes.fromhex(text)
-            self._tell(uuid, min(MAX_RETRY_S, self._interval_s[uuid] * 2), now)
+            self._send_status(uuid, min(MAX_RETRY_S, self._interval_s[uuid] * 2), now)
 
-    def _tell(self, uuid: bytes, again_s: float, now: Now) -> None:
-        self._interval_s[uuid] = again_s
-        self._timers.set(("retry", uuid.hex()), now.monotonic_s + again_s)
+    def _send_status(self, uuid: bytes, retry_s: float, now: Now) -> None:
+        self._interval_s[uuid] = retry_s
+        self._timers.set(("retry", uuid.hex()), now.monotonic_s + retry_s)
         self._send(_update(self._waiting[uuid]))
 
 
 def _update(operation: pb.Operation) -> agent_pb2.Call:
-    told = agent_pb2.Call.UpdateOperation(operation=operation)
-    return agent_pb2.Call(type=agent_pb2.Call.UPDATE_OPERATION, update_operation=told)
+    update = agent_pb2.Call.UpdateOperation(operation=operation)
+    return agent_pb2.Call(type=agent_pb2.Call.UPDATE_OPERATION, update_operation=update)

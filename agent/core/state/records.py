@@ -56,13 +56,13 @@ class Exit(NamedTuple):
         else:
             status.exit_status.exit_code = self.status >> 8
 
-    def text(self, who: str) -> str:
+    def text(self, subject: str) -> str:
         """Describe the exit in Mesos wording, such as "Command exited with status 3"."""
         if self.status is None:
-            return f"{who} ended, exit status unknown: {self.unknown}"
+            return f"{subject} ended, exit status unknown: {self.unknown}"
         if self.signal is not None:
-            return f"{who} terminated with signal {_signal_name(self.signal)}"
-        return f"{who} exited with status {self.code}"
+            return f"{subject} terminated with signal {_signal_name(self.signal)}"
+        return f"{subject} exited with status {self.code}"
 
 
 def _signal_name(number: int) -> str:
@@ -125,7 +125,7 @@ class Task:
     state: State = pb.TASK_STAGING
     status: pb.TaskStatus | None = None
     # Cached template for agent-generated statuses.
-    form: pb.TaskStatus | None = None
+    status_template: pb.TaskStatus | None = None
     # Custom executors: whether the task was sent to the executor.
     delivered: bool = False
     # Policy of the last KILL, which is resent if the executor reconnects.
@@ -143,7 +143,7 @@ class Task:
     # The checks run by the agent, the newest unreported result as (kind, text), and the failure
     # message if the task is being killed as unhealthy.
     checks: tuple[Check, ...] = ()
-    untold: tuple[str, str] | None = None
+    unreported: tuple[str, str] | None = None
     unhealthy: str = ""
     # Status history for the operator API.
     statuses: list[pb.TaskStatus] = field(default_factory=list)
@@ -184,7 +184,7 @@ class Executor:
     connected: bool = False
     subscribed: bool = False
     # Whether it has subscribed to this run of the agent.
-    welcomed: bool = False
+    subscribed_this_run: bool = False
     # Whether this default executor can link volumes. One started by an older agent cannot.
     knows_volumes: bool = False
     # During termination: the deadline, whether SIGKILL was sent, and the reason.
@@ -196,7 +196,7 @@ class Executor:
     # Whether its framework was removed, so that updates will not be acknowledged.
     abandoned: bool = False
     # Message of the last non-fatal limitation, such as an OOM kill of a child process.
-    hurt: str = ""
+    last_limitation: str = ""
     # Completed tasks, for the operator API.
     completed: list[Task] = field(default_factory=list)
 
@@ -214,7 +214,7 @@ class Executor:
         addresses = self.addresses
         if not addresses and agent_ip and not status.network_infos:
             holder = self.info if self.info is not None else task
-            addresses = (agent_ip,) if _on_the_agents_network(holder.container, networks) else ()
+            addresses = (agent_ip,) if _on_host_network(holder.container, networks) else ()
         if addresses:
             del status.network_infos[:]
             network = status.network_infos.add()
@@ -241,31 +241,31 @@ class Executor:
             for label in task.info.labels.labels
         )
 
-    def log_places(self) -> Iterator[tuple[str, tuple[str, ...]]]:
+    def log_directories(self) -> Iterator[tuple[str, tuple[str, ...]]]:
         """Yield a name and path for each of the container's directories with stdout and stderr."""
         yield self.container_id, self.sandbox
         if self.default:
             for task_id in self.tasks:
                 yield f"{self.container_id}/{task_id}", (*self.sandbox, TASKS, task_id)
 
-    def place(self, task_id: str) -> Place:
+    def location(self, task_id: str) -> SandboxLocation:
         """Return the location of a task's sandbox."""
         inner = (TASKS, task_id) if self.default else ()
-        return Place(self.sandbox, self.pid is not None, task_id not in self.tasks, inner)
+        return SandboxLocation(self.sandbox, self.pid is not None, task_id not in self.tasks, inner)
 
     @property
-    def ending(self) -> bool:
+    def terminating(self) -> bool:
         return self.deadline_s is not None
 
 
-def _on_the_agents_network(container: pb.ContainerInfo, networks: bool) -> bool:
+def _on_host_network(container: pb.ContainerInfo, networks: bool) -> bool:
     docker = pb.ContainerInfo.DockerInfo
     if container.type == pb.ContainerInfo.DOCKER:
         return container.docker.network in (docker.UNSPECIFIED, docker.HOST)
     return not (container.network_infos and networks)
 
 
-class Place(NamedTuple):
+class SandboxLocation(NamedTuple):
     """The location of a task's sandbox, as path components under the work directory."""
 
     sandbox: tuple[str, ...]
@@ -281,19 +281,19 @@ class History:
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._places: OrderedDict[TaskKey, Place] = OrderedDict()
+        self._locations: OrderedDict[TaskKey, SandboxLocation] = OrderedDict()
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._locations)
 
-    def add(self, key: TaskKey, place: Place) -> None:
-        self._places.pop(key, None)
-        self._places[key] = place
-        if len(self._places) > self._limit:
-            self._places.popitem(last=False)
+    def add(self, key: TaskKey, location: SandboxLocation) -> None:
+        self._locations.pop(key, None)
+        self._locations[key] = location
+        if len(self._locations) > self._limit:
+            self._locations.popitem(last=False)
 
-    def get(self, key: TaskKey) -> Place | None:
-        return self._places.get(key)
+    def get(self, key: TaskKey) -> SandboxLocation | None:
+        return self._locations.get(key)
 
 
 def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Task:

@@ -25,7 +25,7 @@ FIRST_RETRY_S = 10.0
 MAX_RETRY_S = 600.0
 # Retry sooner once the task has ended: the master frees its resources on the `latest_state` that
 # accompanies the head.
-NEWS_RETRY_S = 1.0
+TERMINAL_RETRY_S = 1.0
 # Batch size and interval for resending to a resubscribed scheduler, so that one framework cannot
 # stall the agent or the master.
 SLICE = 500
@@ -56,7 +56,7 @@ class Stream:
     numbers: deque[int] = field(default_factory=deque)
     next_number: int = 0
     # (sequence number, uuid) of recently acknowledged updates, oldest first.
-    passed: deque[tuple[int, bytes]] = field(default_factory=deque)
+    acked: deque[tuple[int, bytes]] = field(default_factory=deque)
 
     def append(self, status: pb.TaskStatus) -> int:
         number = self.next_number
@@ -125,22 +125,22 @@ class UpdateStreams:
         if len(stream.queue) == 1:
             self._send_head(key, stream, FIRST_RETRY_S, now.monotonic_s)
         elif is_terminal(latest):
-            news_s = now.monotonic_s + NEWS_RETRY_S
-            if news_s < stream.due_s:
-                stream.due_s = news_s
-                self._timers.set(("retry", *key), news_s)
+            retry_s = now.monotonic_s + TERMINAL_RETRY_S
+            if retry_s < stream.due_s:
+                stream.due_s = retry_s
+                self._timers.set(("retry", *key), retry_s)
 
     def restore(
         self,
         key: TaskKey,
-        passed: list[tuple[int, bytes]],
+        acked: list[tuple[int, bytes]],
         waiting: list[tuple[int, pb.TaskStatus]],
         latest: pb.TaskState.ValueType,
     ) -> None:
         """Rebuild a stream from its acknowledged uuids and pending updates, both oldest first."""
-        stream = self._streams[key] = Stream(latest=latest, passed=deque(passed))
-        stream.uuids.update(uuid for _, uuid in passed)
-        stream.next_number = passed[-1][0] + 1 if passed else 0
+        stream = self._streams[key] = Stream(latest=latest, acked=deque(acked))
+        stream.uuids.update(uuid for _, uuid in acked)
+        stream.next_number = acked[-1][0] + 1 if acked else 0
         for number, status in waiting:
             stream.next_number = number
             stream.append(status)
@@ -154,11 +154,11 @@ class UpdateStreams:
         acknowledged = stream.queue.popleft()
         number = stream.numbers.popleft()
         self._journal.acknowledged(key, number, acknowledged, stream.latest)
-        stream.passed.append((number, uuid))
-        if len(stream.passed) > MAX_REMEMBERED:
-            oldest, forgotten = stream.passed.popleft()
+        stream.acked.append((number, uuid))
+        if len(stream.acked) > MAX_REMEMBERED:
+            oldest, forgotten = stream.acked.popleft()
             stream.uuids.discard(forgotten)
-            self._journal.no_updates(key, [oldest])
+            self._journal.remove_updates(key, [oldest])
         if is_terminal(acknowledged.state):
             self._close(key)
             return Ack.ENDED
@@ -179,7 +179,7 @@ class UpdateStreams:
             if stream.queue:
                 self._send_head(key, stream, FIRST_RETRY_S, now.monotonic_s)
 
-    def repeat_framework(self, framework_id: str, now: Now) -> None:
+    def resend_framework(self, framework_id: str, now: Now) -> None:
         """Resend a resubscribed framework's pending updates in batches, resetting their backoff."""
         if self._paused:
             return  # `resume` will send them
@@ -201,19 +201,19 @@ class UpdateStreams:
 
     def drop_framework(self, framework_id: str) -> list[pb.TaskStatus]:
         """Close a removed framework's streams and return their pending terminal updates."""
-        ends: list[pb.TaskStatus] = []
+        terminal: list[pb.TaskStatus] = []
         for key in [key for key in self._streams if key[0] == framework_id]:
             stream = self._streams[key]
             if stream.queue and is_terminal(stream.queue[-1].state):
-                ends.append(stream.queue[-1])
+                terminal.append(stream.queue[-1])
             self._close(key)
-        return ends
+        return terminal
 
     def next_s(self) -> float | None:
-        """Return the monotonic time at which to call `repeat`, or None."""
+        """Return the monotonic time at which to call `resend_due`, or None."""
         return None if self._paused else self._timers.next_s()
 
-    def repeat(self, now: Now) -> None:
+    def resend_due(self, now: Now) -> None:
         """Resend the updates that are due, with exponential backoff."""
         if self._paused:
             return
@@ -238,4 +238,6 @@ class UpdateStreams:
     def _close(self, key: TaskKey) -> None:
         stream = self._streams.pop(key)
         self._timers.cancel(("retry", *key))
-        self._journal.no_updates(key, [*(number for number, _ in stream.passed), *stream.numbers])
+        self._journal.remove_updates(
+            key, [*(number for number, _ in stream.acked), *stream.numbers]
+        )

@@ -23,7 +23,7 @@ class VolumeKey(NamedTuple):
         return f"{self.volume_id!r} of the role {self.role!r}"
 
 
-class VolumeUse(NamedTuple):
+class VolumeMount(NamedTuple):
     """A persistent volume with its path and access mode in a container."""
 
     key: VolumeKey
@@ -31,19 +31,19 @@ class VolumeUse(NamedTuple):
     read_only: bool = False
 
 
-def uses_of(resources: Resources) -> list[VolumeUse]:
+def mounts_of(resources: Resources) -> list[VolumeMount]:
     """Return the mounts of the persistent volumes in `resources`."""
     found = []
     for name in resources.scalars:
         volume = reservation_keys.volume_of(name) if reservation_keys.is_volume(name) else None
         if volume is not None:
             key = VolumeKey(reservation_keys.role_of(name), volume.volume_id)
-            found.append(VolumeUse(key, volume.container_path, volume.read_only))
+            found.append(VolumeMount(key, volume.container_path, volume.read_only))
     return found
 
 
 def keys_of(resources: Resources) -> set[VolumeKey]:
-    return {each.key for each in uses_of(resources)}
+    return {each.key for each in mounts_of(resources)}
 
 
 def volumes_in(messages: Iterable[pb.Resource]) -> Resources:
@@ -52,9 +52,9 @@ def volumes_in(messages: Iterable[pb.Resource]) -> Resources:
     return Resources.from_proto("resources", found) if found else EMPTY
 
 
-def uses_in(messages: Iterable[pb.Resource]) -> list[VolumeUse]:
+def mounts_in(messages: Iterable[pb.Resource]) -> list[VolumeMount]:
     """Return the mounts of the persistent volumes in a list of Resource messages."""
-    return uses_of(volumes_in(messages))
+    return mounts_of(volumes_in(messages))
 
 
 def without_volumes(resources: Resources) -> Resources:
@@ -64,7 +64,7 @@ def without_volumes(resources: Resources) -> Resources:
     return resources.only(lambda name: not reservation_keys.is_volume(name)).plain
 
 
-class Directories(Protocol):
+class VolumeStorage(Protocol):
     """Storage for persistent volume data. Both operations are atomic and durable."""
 
     def create(self, volumes: Sequence[VolumeKey]) -> None:
@@ -80,7 +80,7 @@ class Directories(Protocol):
         ...
 
 
-class _Nowhere:
+class _NoStorage:
     """Volume storage that rejects every operation."""
 
     def create(self, volumes: Sequence[VolumeKey]) -> None:
@@ -90,4 +90,4 @@ class _Nowhere:
         raise Unavailable("this agent does not support persistent volumes")
 
 
-NOWHERE: Final = _Nowhere()
+NO_STORAGE: Final = _NoStorage()

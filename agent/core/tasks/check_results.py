@@ -28,7 +28,7 @@ _REASONS: Final[dict[str, Reason]] = {
 
 def on_timer(s: AgentState, executor: Executor, timer: str, name: str, now: Now) -> None:
     """Start a probe that is due, or fail one that has timed out."""
-    found = check_schedule.task_of(executor, name)
+    found = check_schedule.find_check(executor, name)
     if found is None:
         return
     task, check = found
@@ -37,7 +37,7 @@ def on_timer(s: AgentState, executor: Executor, timer: str, name: str, now: Now)
     else:
         s.effects.append(StopProbe(executor.container_id, name))
         text = f"timed out after {check.plan.timeout_s:g} s"
-        _take(s, task, check, Outcome(False, None, text), now)
+        _handle_outcome(s, task, check, Outcome(False, None, text), now)
 
 
 def probe_ended(
@@ -45,55 +45,55 @@ def probe_ended(
 ) -> None:
     """Handle a probe's result, ignoring it if the probe was already stopped."""
     executor = s.containers.get(container_id)
-    found = check_schedule.task_of(executor, name) if executor is not None else None
+    found = check_schedule.find_check(executor, name) if executor is not None else None
     if found is not None:
         task, check = found
         if check.in_flight and check.number == number:
-            _take(s, task, check, outcome, now)
+            _handle_outcome(s, task, check, outcome, now)
             return
     s.drop("outcome of a probe that was given up", container=container_id, kind=name)
 
 
-def look_anew(s: AgentState, late_s: float, now: Now) -> None:
+def restart_probes(s: AgentState, late_s: float, now: Now) -> None:
     """Restart running probes and extend grace periods after the agent stalled for `late_s`."""
     for executor in s.containers.values():
         for task in executor.tasks.values():
             for check in task.checks:
                 if check.health is not None:
-                    check.health.lenient_for(late_s)
+                    check.health.extend_grace(late_s)
                 if check.in_flight:
                     s.effects.append(StopProbe(executor.container_id, check.name))
-                    check_schedule.landed(s, task, check)
-                    check_schedule.pause(s, task, check, 0.0, now)
+                    check_schedule.finish_probe(s, task, check)
+                    check_schedule.schedule_probe(s, task, check, 0.0, now)
 
 
 def acknowledged(s: AgentState, key: TaskKey, now: Now) -> None:
     """Retry a deferred check result, now that an update has been acknowledged."""
     task = s.tasks.get(key)
-    if task is None or not task.untold or key[1] not in task.executor.tasks:
+    if task is None or not task.unreported or key[1] not in task.executor.tasks:
         return
-    kind, text = task.untold
-    _tell(s, task, kind, text, now)
+    kind, text = task.unreported
+    _report(s, task, kind, text, now)
 
 
-def _take(s: AgentState, task: Task, check: Check, outcome: Outcome, now: Now) -> None:
+def _handle_outcome(s: AgentState, task: Task, check: Check, outcome: Outcome, now: Now) -> None:
     container_id = task.executor.container_id
-    check_schedule.landed(s, task, check)
-    check_schedule.pause(s, task, check, check.plan.interval_s, now)
+    check_schedule.finish_probe(s, task, check)
+    check_schedule.schedule_probe(s, task, check, check.plan.interval_s, now)
     if outcome.good is None:
         s.drop("probe was lost", container=container_id, kind=check.name, why=outcome.text)
     elif check.health is None:
         if outcome.value != check.value:
             check.value = outcome.value
-            _tell(s, task, CHECK, f"Check: {outcome.text}", now)
+            _report(s, task, CHECK, f"Check: {outcome.text}", now)
     else:
-        _judge(s, task, check, check.health, outcome, now)
+        _update_health(s, task, check, check.health, outcome, now)
 
 
-def _judge(
+def _update_health(
     s: AgentState, task: Task, check: Check, health: Health, outcome: Outcome, now: Now
 ) -> None:
-    verdict = health.judge(outcome, now.monotonic_s)
+    verdict = health.evaluate(outcome, now.monotonic_s)
     if verdict.healthy:
         text = f"Health check: {outcome.text}"
     else:
@@ -102,7 +102,7 @@ def _judge(
             f"{outcome.text}"
         )
     if verdict.report:
-        _tell(s, task, HEALTH, text, now)
+        _report(s, task, HEALTH, text, now)
     if verdict.kill:
         task.unhealthy = text
         s.journal.task(task)
@@ -112,10 +112,10 @@ def _judge(
             command_tasks.kill(s, task, None, now)
 
 
-def _tell(s: AgentState, task: Task, kind: str, text: str, now: Now) -> None:
+def _report(s: AgentState, task: Task, kind: str, text: str, now: Now) -> None:
     """Send an update with the current check results, or defer it if too many are pending."""
     if s.updates.waiting(task.key) >= MAX_WAITING:
-        task.untold = (kind, text)
+        task.unreported = (kind, text)
         return
-    task.untold = None
+    task.unreported = None
     s.report(task, pb.TASK_RUNNING, now, reason=_REASONS[kind], message=text)

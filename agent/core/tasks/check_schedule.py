@@ -26,15 +26,15 @@ LIMIT: Final = {f"{HEALTH} limit": HEALTH, f"{CHECK} limit": CHECK}
 
 def require_checks(info: pb.TaskInfo) -> None:
     """Raise InvalidValue if the task's check or health check is invalid."""
-    _of(info, "")
+    _build_checks(info, "")
 
 
-def of(task: Task) -> tuple[Check, ...]:
+def create_checks(task: Task) -> tuple[Check, ...]:
     """Create the state for a task's checks. Raises InvalidValue."""
-    return _of(task.info, _suffix(task))
+    return _build_checks(task.info, _suffix(task))
 
 
-def _of(info: pb.TaskInfo, suffix: str) -> tuple[Check, ...]:
+def _build_checks(info: pb.TaskInfo, suffix: str) -> tuple[Check, ...]:
     found: list[Check] = []
     if info.HasField("health_check"):
         plan = health_plan("health_check", info.health_check)
@@ -52,7 +52,7 @@ def _suffix(task: Task) -> str:
     return f"-{hashlib.sha256(task.key[1].encode()).hexdigest()[:16]}"
 
 
-def task_of(executor: Executor, name: str) -> tuple[Task, Check] | None:
+def find_check(executor: Executor, name: str) -> tuple[Task, Check] | None:
     """Find the named check and its task. Return None if the task has ended."""
     for task in executor.tasks.values():
         for check in task.checks:
@@ -63,17 +63,17 @@ def task_of(executor: Executor, name: str) -> tuple[Task, Check] | None:
 
 def start(s: AgentState, task: Task, now: Now) -> None:
     """Schedule the first probes of a task that has started or been recovered."""
-    if task.executor.ending or task.kill is not None or task.cause is not None:
+    if task.executor.terminating or task.kill is not None or task.cause is not None:
         return
     if task.ends_with_group:
         return
     for check in task.checks:
         if check.health is not None:
             check.health.begin(now.monotonic_s)
-        pause(s, task, check, check.plan.delay_s, now)
+        schedule_probe(s, task, check, check.plan.delay_s, now)
 
 
-def pause(s: AgentState, task: Task, check: Check, pause_s: float, now: Now) -> None:
+def schedule_probe(s: AgentState, task: Task, check: Check, pause_s: float, now: Now) -> None:
     """Schedule the next probe in `pause_s` seconds."""
     s.timers.set(_due(task, check), now.monotonic_s + pause_s)
 
@@ -88,7 +88,7 @@ def probe(s: AgentState, task: Task, check: Check, now: Now) -> None:
         s.timers.set(_limit(task, check), now.monotonic_s + plan.timeout_s)
 
 
-def landed(s: AgentState, task: Task, check: Check) -> None:
+def finish_probe(s: AgentState, task: Task, check: Check) -> None:
     """Mark the current probe as finished and cancel its timeout."""
     check.in_flight = False
     s.timers.cancel(_limit(task, check))

@@ -21,9 +21,9 @@ def started(s: AgentState, executor: Executor, now: Now) -> None:
         s.report(task, pb.TASK_RUNNING, now)
         if executor.killed:
             _report_killing(s, task, now)
-        most_s = completion_deadline.limit_s(task.info)
-        if most_s is not None:
-            s.timers.set(("completion", executor.container_id), now.monotonic_s + most_s)
+        limit_s = completion_deadline.limit_s(task.info)
+        if limit_s is not None:
+            s.timers.set(("completion", executor.container_id), now.monotonic_s + limit_s)
 
 
 def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> None:
@@ -34,12 +34,12 @@ def kill(s: AgentState, task: Task, policy: pb.KillPolicy | None, now: Now) -> N
         grace_s = policy.grace_period.nanoseconds / 1e9
     else:
         grace_s = _task_grace_s(task, grace_s)
-    _end(s, executor, grace_s, now)
+    _terminate(s, executor, grace_s, now)
 
 
 def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
     """Kill the task for an agent or framework shutdown, with the shutdown grace period."""
-    _end(s, executor, shutdown_grace_s(s, executor), now)
+    _terminate(s, executor, shutdown_grace_s(s, executor), now)
 
 
 def shutdown_grace_s(s: AgentState, executor: Executor) -> float:
@@ -49,13 +49,13 @@ def shutdown_grace_s(s: AgentState, executor: Executor) -> float:
     return grace_s
 
 
-def _end(s: AgentState, executor: Executor, grace_s: float, now: Now) -> None:
+def _terminate(s: AgentState, executor: Executor, grace_s: float, now: Now) -> None:
     first = not executor.killed
     executor.killed = True
     if first and executor.pid is not None and executor.cause is None:
         for task in list(executor.tasks.values()):
             _report_killing(s, task, now)
-    s.end(executor, grace_s, now)
+    s.terminate(executor, grace_s, now)
 
 
 def _task_grace_s(task: Task, default_s: float) -> float:
@@ -69,13 +69,13 @@ def _report_killing(s: AgentState, task: Task, now: Now) -> None:
         s.report(task, pb.TASK_KILLING, now)
 
 
-def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
+def on_deadline(s: AgentState, executor: Executor, now: Now) -> None:
     """Kill a task immediately at its max_completion_time, unless it is already being killed."""
     if executor.killed:
         return
     for task in executor.tasks.values():
         executor.cause = completion_deadline.cause(task.info)
-    s.end(executor, 0.0, now)
+    s.terminate(executor, 0.0, now)
 
 
 def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
@@ -103,6 +103,6 @@ def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
         message = exit.text("Command")
         if task.unhealthy:
             message = f"{task.unhealthy}; {message}"
-        if executor.hurt and state == pb.TASK_FAILED:
-            message += f". Before that: {executor.hurt}"
+        if executor.last_limitation and state == pb.TASK_FAILED:
+            message += f". Before that: {executor.last_limitation}"
         s.report(task, state, now, message=message, exit=exit)

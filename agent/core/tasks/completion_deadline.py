@@ -30,7 +30,7 @@ def cause(info: pb.TaskInfo) -> Cause:
 
 def watch(s: AgentState, task: Task, since_s: float, now: Now) -> None:
     """Start the deadline timer of a custom executor's task, counting from `since_s`. Idempotent."""
-    most_s = limit_s(task.info)
+    max_s = limit_s(task.info)
     key = ("overtime", task.executor.container_id, task.key[1])
-    if most_s is not None and s.timers.at_s(key) is None and task.cause is None:
-        s.timers.set(key, max(now.monotonic_s, since_s + most_s))
+    if max_s is not None and s.timers.at_s(key) is None and task.cause is None:
+        s.timers.set(key, max(now.monotonic_s, since_s + max_s))

@@ -11,14 +11,14 @@ from mesos_py.base.clock import Now
 from mesos_py.v1 import types_pb2 as pb
 
 
-def addressed(s: AgentState, container_id: str, addresses: tuple[str, ...]) -> None:
+def set_addresses(s: AgentState, container_id: str, addresses: tuple[str, ...]) -> None:
     executor = s.containers.get(container_id)
     if executor is None:
         s.drop("unknown container has addresses", container=container_id)
         return
     executor.addresses = addresses
     for task in executor.tasks.values():
-        task.form = None
+        task.status_template = None
 
 
 def started(s: AgentState, container_id: str, pid: int, start_ticks: int, now: Now) -> None:
@@ -45,9 +45,9 @@ def failed(s: AgentState, container_id: str, message: str, now: Now) -> None:
         executors.failed(s, executor, message, now)
     else:
         command_tasks.failed(s, executor, message, now)
-    s.tally.launches_failed += 1
+    s.counters.launches_failed += 1
     s.forget(executor)
-    say_if_stopped(s)
+    emit_stop_if_idle(s)
 
 
 def ended(s: AgentState, container_id: str, exit: Exit, now: Now) -> None:
@@ -61,10 +61,10 @@ def ended(s: AgentState, container_id: str, exit: Exit, now: Now) -> None:
     else:
         command_tasks.ended(s, executor, exit, now)
     s.forget(executor)
-    say_if_stopped(s)
+    emit_stop_if_idle(s)
 
 
-def unwanted(s: AgentState, container_id: str, signal: Signal, now: Now) -> None:
+def kill_requested(s: AgentState, container_id: str, signal: Signal, now: Now) -> None:
     """Kill a container for an operator: immediately for KILL, with a grace period for TERM.
 
     Its tasks are not marked as killed, so their final state follows from the exit status.
@@ -79,7 +79,7 @@ def unwanted(s: AgentState, container_id: str, signal: Signal, now: Now) -> None
     elif signal is Signal.TERM:
         grace_s = command_tasks.shutdown_grace_s(s, executor)
     s.timers.cancel(("registration", container_id))
-    s.end(executor, grace_s, now)
+    s.terminate(executor, grace_s, now)
 
 
 def over_limit(
@@ -96,10 +96,10 @@ def over_limit(
         s.drop("limit of a container that ends anyway", container=container_id)
         return
     executor.cause = Cause(pb.TASK_FAILED, reason, message, limitation=limitation)
-    s.end(executor, 0.0, now)
+    s.terminate(executor, 0.0, now)
 
 
-def hurt(
+def report_limitation(
     s: AgentState,
     container_id: str,
     reason: Reason,
@@ -112,7 +112,7 @@ def hurt(
     if executor is None:
         s.drop("limit of an unknown container", container=container_id)
         return
-    executor.hurt = message
+    executor.last_limitation = message
     for task in list(executor.tasks.values()):
         if task.state == pb.TASK_RUNNING:
             s.report(
@@ -126,7 +126,7 @@ def hurt(
             )
 
 
-def say_if_stopped(s: AgentState) -> None:
+def emit_stop_if_idle(s: AgentState) -> None:
     """Emit the pending stop effect if the last container has exited."""
     if s.stop is not None and not s.stopped and not s.containers:
         s.stopped = True

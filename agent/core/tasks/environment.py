@@ -42,9 +42,9 @@ def duration_text(seconds: float) -> str:
     ("90secs"), or else a fraction ("1.0000001secs").
     """
     nanoseconds = round(seconds * 1e9)
-    for place, (unit, size) in enumerate(_DURATION_UNITS):
+    for index, (unit, size) in enumerate(_DURATION_UNITS):
         if nanoseconds >= size:
-            for near, near_size in _DURATION_UNITS[place : place + 2]:
+            for near, near_size in _DURATION_UNITS[index : index + 2]:
                 if nanoseconds % near_size == 0:
                     return f"{nanoseconds // near_size}{near}"
             return f"{nanoseconds / size:.15g}{unit}"
@@ -55,7 +55,7 @@ def for_command(state: AgentState, executor: Executor, task: pb.TaskInfo) -> dic
     """Return the variables that the agent sets for a command task."""
     return {
         **common(state, executor),
-        **of_ports(task.resources),
+        **port_variables(task.resources),
         "MESOS_TASK_ID": task.task_id.value,
         "MESOS_ALLOCATION_ROLE": role_of(task, executor.framework),
     }
@@ -68,10 +68,10 @@ def for_executor(
     timeout_s = state.settings.recovery_timeout_s
     checkpoint = executor.framework.info.checkpoint and timeout_s > 0
     return {
-        **(_waiting(timeout_s) if checkpoint else {}),
+        **(_reconnect_variables(timeout_s) if checkpoint else {}),
         **common(state, executor),
-        **of_ports(info.resources),
-        **_agent(state.settings),
+        **port_variables(info.resources),
+        **_endpoint_variables(state.settings),
         "MESOS_ALLOCATION_ROLE": role_of(first, executor.framework),
         "MESOS_CHECKPOINT": "1" if checkpoint else "0",
         # Unused here, but Mesos sets it for every executor.
@@ -80,7 +80,7 @@ def for_executor(
     }
 
 
-def _waiting(timeout_s: float) -> dict[str, str]:
+def _reconnect_variables(timeout_s: float) -> dict[str, str]:
     """Return the variables that control how an executor reconnects to a restarted agent."""
     return {
         "MESOS_RECOVERY_TIMEOUT": duration_text(timeout_s),
@@ -88,7 +88,7 @@ def _waiting(timeout_s: float) -> dict[str, str]:
     }
 
 
-def _agent(settings: Settings) -> dict[str, str]:
+def _endpoint_variables(settings: Settings) -> dict[str, str]:
     """Return the agent's endpoints: gRPC for the mesos-py SDK and HTTP for Mesos executors."""
     found = {ENDPOINT: settings.executor_endpoint}
     if settings.http_endpoint:
@@ -99,24 +99,24 @@ def _agent(settings: Settings) -> dict[str, str]:
     return found
 
 
-def of_ports(resources: Iterable[pb.Resource]) -> dict[str, str]:
+def port_variables(resources: Iterable[pb.Resource]) -> dict[str, str]:
     """Return MESOS_PORTS, PORTS, PORT and PORT0, PORT1, ... for the allocated ports.
 
     These are host ports, even if the task has its own network.
     """
-    given = Resources.from_proto("resources", resources).plain.ranges.get("ports")
-    if not given:
+    ports = Resources.from_proto("resources", resources).plain.ranges.get("ports")
+    if not ports:
         return {}
-    if ranges.count(given) <= LISTED_PORTS:
-        text = ",".join(map(str, ranges.numbers(given)))
+    if ranges.count(ports) <= LISTED_PORTS:
+        text = ",".join(map(str, ranges.numbers(ports)))
     else:
-        text = ",".join(f"{begin}-{end}" if end > begin else str(begin) for begin, end in given)
-    first = [str(port) for port in islice(ranges.numbers(given), NUMBERED_PORTS)]
+        text = ",".join(f"{begin}-{end}" if end > begin else str(begin) for begin, end in ports)
+    first = [str(port) for port in islice(ranges.numbers(ports), NUMBERED_PORTS)]
     numbered = {f"PORT{number}": port for number, port in enumerate(first)}
     return {"MESOS_PORTS": text, "PORTS": text, "PORT": first[0], **numbered}
 
 
-def of_command(command: pb.CommandInfo) -> dict[str, str]:
+def command_variables(command: pb.CommandInfo) -> dict[str, str]:
     """Return the variables that the framework set on the command.
 
     Raises InvalidValue for an invalid name or value, or for a secret reference.

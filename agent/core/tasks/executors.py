@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import ExecutorKey, LinkVolumes, SendExecutor, UpdateContainer
 from agent.core.state.records import Cause, Executor, Exit, Task
-from agent.core.state.volume_mounts import uses_in, without_volumes
+from agent.core.state.volume_mounts import mounts_in, without_volumes
 from agent.core.tasks import check_schedule, completion_deadline
 from agent.core.tasks.environment import shutdown_grace_s
 from mesos_py.base.clock import Now
@@ -20,26 +20,30 @@ Event = executor_pb2.Event
 
 # States that executors may report. STAGING, UNREACHABLE and UNKNOWN are not among them.
 REPORTABLE = TERMINAL | {pb.TASK_STARTING, pb.TASK_RUNNING, pb.TASK_KILLING}
-_AT_ONCE = pb.KillPolicy(grace_period=pb.DurationInfo(nanoseconds=0))
+_NO_GRACE = pb.KillPolicy(grace_period=pb.DurationInfo(nanoseconds=0))
 
 
-class Standing(enum.Enum):
+class SubscriptionStatus(enum.Enum):
     """Subscription status of a calling executor. The values are Mesos error messages."""
 
     SUBSCRIBED = ""
     # It has not subscribed since this agent was started.
-    SILENT = "Executor is not subscribed"
+    NOT_SUBSCRIBED = "Executor is not subscribed"
     UNKNOWN = "Executor cannot be found"
     NO_FRAMEWORK = "Framework cannot be found"
 
 
-def standing(s: AgentState, key: ExecutorKey) -> Standing:
+def subscription_status(s: AgentState, key: ExecutorKey) -> SubscriptionStatus:
     """Return an executor's subscription status. Command tasks count as UNKNOWN."""
     executor = s.executors.get(key)
     if executor is not None and executor.custom:
-        return Standing.SUBSCRIBED if executor.welcomed else Standing.SILENT
+        return (
+            SubscriptionStatus.SUBSCRIBED
+            if executor.subscribed_this_run
+            else SubscriptionStatus.NOT_SUBSCRIBED
+        )
     known = executor is not None or key[0] in s.frameworks
-    return Standing.UNKNOWN if known else Standing.NO_FRAMEWORK
+    return SubscriptionStatus.UNKNOWN if known else SubscriptionStatus.NO_FRAMEWORK
 
 
 def subscribe(
@@ -49,7 +53,7 @@ def subscribe(
     executor = s.executors.get(key)
     if executor is None or executor.info is None:
         return f"no executor {key[1]!r} of framework {key[0]!r} is expected here"
-    executor.connected = executor.welcomed = True
+    executor.connected = executor.subscribed_this_run = True
     if not executor.subscribed:
         executor.subscribed = True
         s.journal.container(executor)
@@ -61,14 +65,14 @@ def subscribe(
         container_id=pb.ContainerID(value=executor.container_id),
     )
     _send(s, executor, Event(type=Event.SUBSCRIBED, subscribed=subscribed))
-    ending = executor.ending
+    ending = executor.terminating
     for repeated in call.unacknowledged_updates:
         refusal = update(s, key, repeated.status, now)
         if refusal is not None:
             s.drop("unacceptable update came again", framework=key[0], refusal=refusal)
     if ending:
         _send(s, executor, Event(type=Event.SHUTDOWN))
-    if executor.ending:
+    if executor.terminating:
         return None
     held = {task.task_id.value for task in call.unacknowledged_tasks}
     missing = [
@@ -82,14 +86,14 @@ def subscribe(
         if task.kill is not None:
             _send_kill(s, task, task.kill)
         elif task.cause is not None:
-            _send_kill(s, task, _AT_ONCE)
-    _end_if_done(s, executor, now)
+            _send_kill(s, task, _NO_GRACE)
+    _shut_down_if_idle(s, executor, now)
     return None
 
 
 def started(s: AgentState, executor: Executor, now: Now) -> None:
     """Start the registration timeout now that the process exists, so fetching does not count."""
-    if not executor.subscribed and not executor.ending:
+    if not executor.subscribed and not executor.terminating:
         at_s = now.monotonic_s + s.settings.executor_registration_timeout_s
         s.timers.set(("registration", executor.container_id), at_s)
 
@@ -99,28 +103,28 @@ def deliver(s: AgentState, executor: Executor, tasks: list[Task], now: Now) -> N
     if not tasks:
         return
     s.effects.append(_limits(executor))
-    for together in _by_group(tasks):
-        for task in together:
+    for batch in _by_group(tasks):
+        for task in batch:
             task.delivered = True
             s.journal.task(task)
-        _hand_over(s, executor, together)
-        for task in together:
+        _send_launch(s, executor, batch)
+        for task in batch:
             completion_deadline.watch(s, task, now.monotonic_s, now)
 
 
-def _hand_over(s: AgentState, executor: Executor, together: list[Task]) -> None:
-    event = _launch(together)
+def _send_launch(s: AgentState, executor: Executor, batch: list[Task]) -> None:
+    event = _launch(batch)
     # The default executor creates the links itself, because it knows each task's user.
-    holders = [] if executor.default else together
-    uses = [use for task in holders for use in uses_in(task.info.resources)]
+    holders = [] if executor.default else batch
+    uses = [use for task in holders for use in mounts_in(task.info.resources)]
     if uses:
-        keys = tuple(task.key for task in together)
+        keys = tuple(task.key for task in batch)
         s.effects.append(LinkVolumes(executor.key, event, keys, executor.sandbox, uses))
     else:
         _send(s, executor, event)
 
 
-def not_handed_over(s: AgentState, key: ExecutorKey, task_id: str, why: str, now: Now) -> None:
+def delivery_failed(s: AgentState, key: ExecutorKey, task_id: str, why: str, now: Now) -> None:
     """Fail a task that was not sent to its executor because its volumes could not be linked."""
     executor = s.executors.get(key)
     task = executor.tasks.get(task_id) if executor is not None else None
@@ -146,10 +150,10 @@ def _by_group(tasks: list[Task]) -> Iterable[list[Task]]:
     return found.values()
 
 
-def _launch(together: list[Task]) -> executor_pb2.Event:
-    if not together[0].group:
-        return Event(type=Event.LAUNCH, launch=Event.Launch(task=together[0].info))
-    group = pb.TaskGroupInfo(tasks=[task.info for task in together])
+def _launch(batch: list[Task]) -> executor_pb2.Event:
+    if not batch[0].group:
+        return Event(type=Event.LAUNCH, launch=Event.Launch(task=batch[0].info))
+    group = pb.TaskGroupInfo(tasks=[task.info for task in batch])
     return Event(type=Event.LAUNCH_GROUP, launch_group=Event.LaunchGroup(task_group=group))
 
 
@@ -158,10 +162,10 @@ def update(s: AgentState, key: ExecutorKey, status: pb.TaskStatus, now: Now) -> 
     executor = s.executors.get(key)
     if executor is None or executor.info is None:
         return f"executor {key[1]!r} has ended"
-    wrong = _wrong(status)
-    if wrong is not None:
-        s.tally.updates_refused += 1
-        return f"update of task {status.task_id.value!r}: {wrong}"
+    problem = _validate_status(status)
+    if problem is not None:
+        s.counters.updates_refused += 1
+        return f"update of task {status.task_id.value!r}: {problem}"
     task_key = (key[0], status.task_id.value)
     task = executor.tasks.get(task_key[1])
     # Build this first, because handling the status may clear its uuid.
@@ -169,17 +173,17 @@ def update(s: AgentState, key: ExecutorKey, status: pb.TaskStatus, now: Now) -> 
     if s.updates.has(task_key, status.uuid):
         s.drop("update came twice", framework=key[0], task=task_key[1])
     elif task is None:
-        s.tally.updates_refused += 1
+        s.counters.updates_refused += 1
         reason = "update after the end" if task_key in s.tasks else "update of an unknown task"
         s.drop(reason, framework=key[0], task=task_key[1], executor=key[1])
     else:
-        _take(s, task, status, now)
+        _apply_status(s, task, status, now)
     _send(s, executor, Event(type=Event.ACKNOWLEDGED, acknowledged=acknowledged))
-    _end_if_done(s, executor, now)
+    _shut_down_if_idle(s, executor, now)
     return None
 
 
-def _end_if_done(s: AgentState, executor: Executor, now: Now) -> None:
+def _shut_down_if_idle(s: AgentState, executor: Executor, now: Now) -> None:
     """Shut down the default executor after its last task.
 
     The agent decides this, so that the exit cannot race with the delivery of a new group.
@@ -188,7 +192,7 @@ def _end_if_done(s: AgentState, executor: Executor, now: Now) -> None:
         shut_down(s, executor, now)
 
 
-def _wrong(status: pb.TaskStatus) -> str | None:
+def _validate_status(status: pb.TaskStatus) -> str | None:
     if len(status.uuid) != 16:
         return f"its uuid has {len(status.uuid)} bytes, not 16"
     if status.HasField("source") and status.source != pb.TaskStatus.SOURCE_EXECUTOR:
@@ -200,7 +204,7 @@ def _wrong(status: pb.TaskStatus) -> str | None:
     return None
 
 
-def _take(s: AgentState, task: Task, status: pb.TaskStatus, now: Now) -> None:
+def _apply_status(s: AgentState, task: Task, status: pb.TaskStatus, now: Now) -> None:
     executor = task.executor
     status.source = pb.TaskStatus.SOURCE_EXECUTOR
     status.agent_id.CopyFrom(s.info.id)
@@ -219,7 +223,7 @@ def _take(s: AgentState, task: Task, status: pb.TaskStatus, now: Now) -> None:
     if is_terminal(status.state):
         executor.resources = executor.resources - task.resources
         s.effects.append(_limits(executor))
-    s.take(task, status, now)
+    s.apply_status(task, status, now)
     if runs_now:
         check_schedule.start(s, task, now)
     elif status.state == pb.TASK_KILLING:
@@ -266,19 +270,19 @@ def _group_of(task: Task) -> list[Task]:
 
 
 def _send_kill(s: AgentState, task: Task, policy: pb.KillPolicy) -> None:
-    order = Event.Kill(task_id=task.info.task_id)
+    event = Event.Kill(task_id=task.info.task_id)
     if policy.HasField("grace_period"):
-        order.kill_policy.CopyFrom(policy)
-    _send(s, task.executor, Event(type=Event.KILL, kill=order))
+        event.kill_policy.CopyFrom(policy)
+    _send(s, task.executor, Event(type=Event.KILL, kill=event))
 
 
-def overdue(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
+def on_task_deadline(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
     """Kill a task immediately at its max_completion_time, unless it is already being killed.
 
     In both cases, set a deadline for the executor to end the task.
     """
     task = executor.tasks.get(task_id)
-    if task is None or executor.ending:
+    if task is None or executor.terminating:
         return
     grace_s = s.settings.kill_grace_s
     if task.kill is not None:
@@ -288,41 +292,41 @@ def overdue(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
         task.cause = completion_deadline.cause(task.info)
         s.stop_checks(task)
         if executor.connected:
-            _send_kill(s, task, _AT_ONCE)
+            _send_kill(s, task, _NO_GRACE)
     key = ("overtime end", executor.container_id, task_id)
     s.timers.set(key, now.monotonic_s + grace_s)
 
 
-def outlived(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
+def on_kill_timeout(s: AgentState, executor: Executor, task_id: str, now: Now) -> None:
     """Kill an executor that failed to end an overdue task, as the only sure way to stop it."""
-    if task_id not in executor.tasks or executor.ending:
+    if task_id not in executor.tasks or executor.terminating:
         return
     executor.cause = Cause(
         pb.TASK_FAILED,
         pb.TaskStatus.REASON_EXECUTOR_TERMINATED,
         f"Executor did not end task {task_id!r} after its max_completion_time",
     )
-    s.end(executor, 0.0, now)
+    s.terminate(executor, 0.0, now)
 
 
 def shut_down(s: AgentState, executor: Executor, now: Now) -> None:
     """Ask the executor to shut down, and kill it after the grace period."""
-    if executor.info is None or executor.ending:
+    if executor.info is None or executor.terminating:
         return
     s.timers.cancel(("registration", executor.container_id))
     if executor.connected:
         _send(s, executor, Event(type=Event.SHUTDOWN))
-    s.end(executor, shutdown_grace_s(s, executor.info), now, ask=not executor.connected)
+    s.terminate(executor, shutdown_grace_s(s, executor.info), now, send_term=not executor.connected)
 
 
 def message(s: AgentState, key: ExecutorKey, data: bytes) -> None:
     """Forward a framework message to the executor, or drop it if that is not connected."""
     executor = s.executors.get(key)
     if executor is None or not executor.connected:
-        s.tally.messages_dropped += 1
+        s.counters.messages_dropped += 1
         s.drop("message for an executor that is not there", framework=key[0], executor=key[1])
         return
-    s.tally.messages += 1
+    s.counters.messages += 1
     _send(s, executor, Event(type=Event.MESSAGE, message=Event.Message(data=data)))
 
 
@@ -332,12 +336,12 @@ def disconnected(s: AgentState, key: ExecutorKey, now: Now) -> None:
     if executor is None or not executor.connected:
         return
     executor.connected = False
-    if not executor.ending:
+    if not executor.terminating:
         after_s = s.settings.executor_registration_timeout_s
         s.timers.set(("registration", executor.container_id), now.monotonic_s + after_s)
 
 
-def wait_anew(s: AgentState, now: Now) -> None:
+def restart_timeouts(s: AgentState, now: Now) -> None:
     """Restart the registration timeouts, because the agent was unable to receive calls."""
     at_s = now.monotonic_s + s.settings.executor_registration_timeout_s
     for container_id in s.containers:
@@ -346,7 +350,7 @@ def wait_anew(s: AgentState, now: Now) -> None:
             s.timers.set(key, at_s)
 
 
-def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
+def on_registration_timeout(s: AgentState, executor: Executor, now: Now) -> None:
     """Kill an executor that did not register or re-register in time."""
     timeout_s = s.settings.executor_registration_timeout_s
     if executor.subscribed:
@@ -361,7 +365,7 @@ def out_of_time(s: AgentState, executor: Executor, now: Now) -> None:
             pb.TaskStatus.REASON_EXECUTOR_REGISTRATION_TIMEOUT,
             f"Executor did not register within {timeout_s:g} s",
         )
-    s.end(executor, 0.0, now)
+    s.terminate(executor, 0.0, now)
 
 
 def failed(s: AgentState, executor: Executor, why: str, now: Now) -> None:

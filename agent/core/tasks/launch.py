@@ -8,9 +8,9 @@ from agent.core.resources import volumes
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import ContainerSpec, ExecutorKey, TaskKey
 from agent.core.state.records import Executor, Exit, Framework, Reason, State, Task
-from agent.core.state.volume_mounts import uses_in
+from agent.core.state.volume_mounts import mounts_in
 from agent.core.tasks import check_schedule, environment, executors
-from agent.core.tasks.validation import missing_for
+from agent.core.tasks.validation import unsupported_feature
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -32,12 +32,12 @@ class _Refused(Exception):
         self.state = state
 
 
-def run_tasks(s: AgentState, order: agent_pb2.Event.RunTasks, now: Now) -> None:
+def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
     """Launch the tasks in order. An invalid task affects the others only if they form a group."""
-    framework = s.framework(order.framework_info)
-    if order.group:
-        _run_group(s, framework, order, now)
-    for info in () if order.group else order.tasks:
+    framework = s.framework(event.framework_info)
+    if event.group:
+        _run_group(s, framework, event, now)
+    for info in () if event.group else event.tasks:
         key = (framework.framework_id, info.task_id.value)
         # The event may be a duplicate, and a task must not run twice.
         if key in s.tasks or key in s.updates:
@@ -46,7 +46,7 @@ def run_tasks(s: AgentState, order: agent_pb2.Event.RunTasks, now: Now) -> None:
         try:
             _run(s, framework, key, info, now)
         except _Refused as refused:
-            s.answer(
+            s.report_absent_task(
                 key,
                 framework.partition_aware,
                 now,
@@ -54,14 +54,14 @@ def run_tasks(s: AgentState, order: agent_pb2.Event.RunTasks, now: Now) -> None:
                 refused.message,
                 state=refused.state,
             )
-    for executor_id in order.new_executors:
+    for executor_id in event.new_executors:
         if (framework.framework_id, executor_id.value) not in s.executors:
             # Otherwise the master would never release the executor's resources.
             executors.exited(s, (framework.framework_id, executor_id.value), Exit(None))
 
 
 def _run(s: AgentState, framework: Framework, key: TaskKey, info: pb.TaskInfo, now: Now) -> None:
-    _require_welcome(s)
+    _require_accepting(s)
     try:
         check_id("framework_id", key[0])
         check_id("task_id", key[1])
@@ -75,7 +75,7 @@ def _run(s: AgentState, framework: Framework, key: TaskKey, info: pb.TaskInfo, n
         raise _Refused(pb.TaskStatus.REASON_TASK_INVALID, error.message, pb.TASK_ERROR) from None
 
 
-def _require_welcome(s: AgentState) -> None:
+def _require_accepting(s: AgentState) -> None:
     if s.stop is not None:
         raise _Refused(pb.TaskStatus.REASON_AGENT_REMOVED, "the agent is shutting down")
     if s.drain is not None:
@@ -84,12 +84,12 @@ def _require_welcome(s: AgentState) -> None:
 
 def _require_volumes(s: AgentState, info: pb.TaskInfo) -> None:
     """Reject a task whose volumes are unavailable, as after an operation that failed here."""
-    if not volumes.asked(info):
+    if not volumes.may_use_volumes(info):
         return
-    unknown = volumes.unknown(s, [info, info.executor])
+    unknown = volumes.unavailable_reason(s, [info, info.executor])
     if unknown is not None:
         raise _Refused(pb.TaskStatus.REASON_RESOURCES_UNKNOWN, unknown)
-    volumes.require_visible(info)
+    volumes.require_attachable(info)
 
 
 def _refuse_unsupported(s: AgentState, info: pb.TaskInfo) -> None:
@@ -98,9 +98,9 @@ def _refuse_unsupported(s: AgentState, info: pb.TaskInfo) -> None:
         raise _Refused(
             pb.TaskStatus.REASON_GC_ERROR, "resource limits need isolators that enforce them"
         )
-    lacking = missing_for(info, s.settings.provided)
-    if lacking is not None:
-        raise _Refused(pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED, lacking, pb.TASK_FAILED)
+    problem = unsupported_feature(info, s.settings.provided)
+    if problem is not None:
+        raise _Refused(pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED, problem, pb.TASK_FAILED)
 
 
 # ---- Commands -----------------------------------------------------------------------
@@ -115,16 +115,16 @@ def _run_command(
         )
     _require_volumes(s, info)
     _refuse_unsupported(s, info)
-    given = environment.of_command(info.command)
+    variables = environment.command_variables(info.command)
     check_schedule.require_checks(info)
     executor = _executor(s, framework, key[1], None)
     spec = _spec(s, executor, info.command, [info])
-    spec.volumes = uses_in(info.resources)
+    spec.volumes = mounts_in(info.resources)
     spec.environment = environment.for_command(s, executor, info)
-    spec.command_environment = given
+    spec.command_environment = variables
     spec.container = info.container if info.HasField("container") else None
     task = _task(s, key, info, executor, now)
-    task.checks = check_schedule.of(task)
+    task.checks = check_schedule.create_checks(task)
     s.report(task, pb.TASK_STARTING, now)
     s.launch(executor, spec)
 
@@ -162,7 +162,7 @@ def _running(s: AgentState, key: ExecutorKey, info: pb.ExecutorInfo) -> Executor
             pb.TaskStatus.REASON_TASK_INVALID,
             f"the executor id {key[1]!r} is used by a running command task",
         )
-    if executor.ending:
+    if executor.terminating:
         raise _Refused(
             pb.TaskStatus.REASON_EXECUTOR_TERMINATED, f"executor {key[1]!r} is terminating"
         )
@@ -172,27 +172,27 @@ def _running(s: AgentState, key: ExecutorKey, info: pb.ExecutorInfo) -> Executor
 
 
 def _start_executor(
-    s: AgentState, framework: Framework, executor_id: str, firsts: Sequence[pb.TaskInfo]
+    s: AgentState, framework: Framework, executor_id: str, initial_tasks: Sequence[pb.TaskInfo]
 ) -> Executor:
-    """Launch an executor in a container sized for it and its initial tasks, `firsts`."""
-    first = firsts[0]
+    """Launch an executor in a container sized for it and its initial tasks, `initial_tasks`."""
+    first = initial_tasks[0]
     info = pb.ExecutorInfo()
     info.CopyFrom(first.executor)
     info.framework_id.value = framework.framework_id
     executor = _executor(s, framework, executor_id, info)
     if not executor.default and not info.HasField("command"):
         raise InvalidValue("executor.command", executor_id, "is required")
-    given = environment.of_command(info.command)
+    variables = environment.command_variables(info.command)
     executor.resources = Resources.from_proto("executor.resources", info.resources)
-    holders: list[pb.TaskInfo | pb.ExecutorInfo] = [info, *firsts]
+    holders: list[pb.TaskInfo | pb.ExecutorInfo] = [info, *initial_tasks]
     if executor.default:
         executor.knows_volumes = True
         spec = _default_spec(s, executor, holders)
     else:
         spec = _spec(s, executor, info.command, holders)
-    spec.volumes = uses_in(info.resources)
+    spec.volumes = mounts_in(info.resources)
     spec.environment |= environment.for_executor(s, executor, info, first)
-    spec.command_environment = given
+    spec.command_environment = variables
     spec.container = info.container if info.HasField("container") else None
     s.launch(executor, spec)
     return executor
@@ -202,10 +202,10 @@ def _start_executor(
 
 
 def _run_group(
-    s: AgentState, framework: Framework, order: agent_pb2.Event.RunTasks, now: Now
+    s: AgentState, framework: Framework, event: agent_pb2.Event.RunTasks, now: Now
 ) -> None:
     """Launch a task group atomically. If one task is rejected, all get the same update."""
-    keys = [(framework.framework_id, info.task_id.value) for info in order.tasks]
+    keys = [(framework.framework_id, info.task_id.value) for info in event.tasks]
     missing = [key for key in keys if key not in s.tasks and key not in s.updates]
     for key in keys:
         if key not in missing:
@@ -216,7 +216,7 @@ def _run_group(
         if len(missing) < len(keys):
             text = "another task of its group is already on this agent"
             raise _Refused(pb.TaskStatus.REASON_TASK_INVALID, text)
-        _start_group(s, framework, order, now)
+        _start_group(s, framework, event, now)
     except MesosPyError as error:
         invalid = pb.TaskStatus.REASON_TASK_GROUP_INVALID
         _refuse_group(s, framework, missing, _Refused(invalid, error.message, pb.TASK_ERROR), now)
@@ -229,33 +229,33 @@ def _refuse_group(
 ) -> None:
     aware = framework.partition_aware
     for key in keys:
-        s.answer(key, aware, now, refused.reason, refused.message, state=refused.state)
+        s.report_absent_task(key, aware, now, refused.reason, refused.message, state=refused.state)
 
 
 def _start_group(
-    s: AgentState, framework: Framework, order: agent_pb2.Event.RunTasks, now: Now
+    s: AgentState, framework: Framework, event: agent_pb2.Event.RunTasks, now: Now
 ) -> None:
     """Validate the whole group before changing any state, then launch it."""
-    _require_welcome(s)
+    _require_accepting(s)
     check_id("framework_id", framework.framework_id)
-    infos = list(order.tasks)
-    described = infos[0].executor
-    executor_id = check_id("executor.executor_id", described.executor_id.value)
-    described.framework_id.value = framework.framework_id
+    infos = list(event.tasks)
+    executor_info = infos[0].executor
+    executor_id = check_id("executor.executor_id", executor_info.executor_id.value)
+    executor_info.framework_id.value = framework.framework_id
     found: list[Resources] = []
     for info in infos:
         check_id("task_id", info.task_id.value)
         info.executor.framework_id.value = framework.framework_id
-        if info.executor != described:
+        if info.executor != executor_info:
             raise InvalidValue("executor", info.task_id.value, "differs from that of its group")
         _require_volumes(s, info)
         _refuse_unsupported(s, info)
-        if described.type == pb.ExecutorInfo.DEFAULT:
+        if executor_info.type == pb.ExecutorInfo.DEFAULT:
             check_schedule.require_checks(info)
         found.append(Resources.from_proto("resources", info.resources))
-    executor = _running(s, (framework.framework_id, executor_id), described)
+    executor = _running(s, (framework.framework_id, executor_id), executor_info)
     if executor is None:
-        if executor_id not in {each.value for each in order.new_executors}:
+        if executor_id not in {each.value for each in event.new_executors}:
             # The executor exited while the launch was in flight, and its resources were freed.
             text = f"executor {executor_id!r} has ended"
             raise _Refused(pb.TaskStatus.REASON_EXECUTOR_TERMINATED, text)
@@ -269,7 +269,7 @@ def _start_group(
         task = _task(s, key, info, executor, now)
         task.resources, task.group = resources, group
         if executor.default:
-            task.checks = check_schedule.of(task)
+            task.checks = check_schedule.create_checks(task)
         executor.resources = executor.resources + resources
         tasks.append(task)
     if executor.connected:
@@ -278,7 +278,7 @@ def _start_group(
 
 def _refuse_volumes(executor: Executor, infos: Sequence[pb.TaskInfo]) -> None:
     for info in infos:
-        if info.container.volumes or uses_in(info.resources):
+        if info.container.volumes or mounts_in(info.resources):
             text = (
                 f"executor {executor.key[1]!r} was started before an upgrade and does not support"
             )
@@ -319,7 +319,7 @@ def _spec(
     # A Docker image may supply the program itself.
     image = holders[0].container.type == pb.ContainerInfo.DOCKER
     executable, argv = argv_of(command, image=image)
-    return _described(s, executor, command, holders, executable, argv)
+    return _container_spec(s, executor, command, holders, executable, argv)
 
 
 def _default_spec(
@@ -329,13 +329,13 @@ def _default_spec(
     argv = list(s.settings.default_executor)
     if not argv:
         raise InvalidValue("executor.type", "DEFAULT", "this agent has no default executor")
-    spec = _described(s, executor, pb.CommandInfo(), holders, argv[0], argv)
+    spec = _container_spec(s, executor, pb.CommandInfo(), holders, argv[0], argv)
     spec.environment = {"PYTHONPATH": s.settings.python_path}
     spec.as_agent = True
     return spec
 
 
-def _described(
+def _container_spec(
     s: AgentState,
     executor: Executor,
     command: pb.CommandInfo,

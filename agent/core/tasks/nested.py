@@ -13,7 +13,7 @@ from agent.core.state.records import CONTAINERS, Executor
 from agent.core.tasks import environment
 from agent.core.tasks.environment import CONTAINER_ID, DEFAULT_PATH
 from agent.core.tasks.launch import argv_of
-from agent.core.tasks.validation import IS_SO
+from agent.core.tasks.validation import ALWAYS_SHARED
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
@@ -26,7 +26,7 @@ MAX_SIZE: Final = 65_535
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,242}", re.ASCII)
 
 # The path of ids from the top-level container to a nested one.
-Names = tuple[str, ...]
+ContainerPath = tuple[str, ...]
 # Terminal rows and columns; zeros if unspecified.
 Size = tuple[int, int]
 
@@ -37,7 +37,7 @@ _SHARED: Final = (
 )
 
 
-class Allowed(enum.Enum):
+class NestedPolicy(enum.Enum):
     """The `--nested-containers` policy for launches through the operator API."""
 
     OFF = "off"
@@ -47,7 +47,7 @@ class Allowed(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Outer:
+class ParentContext:
     """The settings that a container passes on to its nested containers."""
 
     user: str
@@ -57,7 +57,7 @@ class Outer:
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class NestedSpec:
     """A validated request to launch a nested container."""
 
     executable: str
@@ -73,79 +73,79 @@ class Wanted:
 def check_name(field: str, name: str) -> str:
     """Return `name` if it is a valid container id; otherwise raise InvalidValue."""
     if not _NAME.fullmatch(name):
-        must = "must consist of 1 to 242 letters, digits, '-' or '_'"
-        raise InvalidValue(field, name, must)
+        reason = "must consist of 1 to 242 letters, digits, '-' or '_'"
+        raise InvalidValue(field, name, reason)
     return name
 
 
-def names_of(field: str, container_id: pb.ContainerID) -> Names:
+def container_path(field: str, container_id: pb.ContainerID) -> ContainerPath:
     """Flatten a ContainerID to a path, root first. Raise InvalidValue if invalid or too deep."""
-    place = f"{field}.value"
-    found = [check_name(place, container_id.value)]
+    field_path = f"{field}.value"
+    found = [check_name(field_path, container_id.value)]
     while container_id.HasField("parent"):
         container_id = container_id.parent
-        place = place.removesuffix("value") + "parent.value"
-        found.append(check_name(place, container_id.value))
+        field_path = field_path.removesuffix("value") + "parent.value"
+        found.append(check_name(field_path, container_id.value))
         if len(found) > MAX_DEPTH:
             text = f"is nested more than {MAX_DEPTH - 1} levels deep"
             raise InvalidValue(field, found[0], text)
     return tuple(reversed(found))
 
 
-def id_of(names: Names) -> pb.ContainerID:
+def id_of(names: ContainerPath) -> pb.ContainerID:
     found = pb.ContainerID(value=names[0])
     for name in names[1:]:
         found = pb.ContainerID(value=name, parent=found)
     return found
 
 
-def mark_of(names: Names) -> str:
+def warden_id_of(names: ContainerPath) -> str:
     """Return a nested container's warden id. The ".." distinguishes it from probe ids."""
     return f"{names[0]}..{'.'.join(names[1:])}"
 
 
-def is_mark(mark: str) -> bool:
+def is_nested_id(mark: str) -> bool:
     return ".." in mark
 
 
-def text_of(names: Names) -> str:
+def format_path(names: ContainerPath) -> str:
     """Format a container path for messages."""
     return ".".join(names)
 
 
-def wanted(
+def parse_spec(
     command: pb.CommandInfo | None,
     container: pb.ContainerInfo,
     resources: Iterable[pb.Resource] = (),
     limits: Mapping[str, pb.Value.Scalar] | None = None,
     *,
     session: bool = False,
-) -> Wanted:
+) -> NestedSpec:
     """Validate a launch call and return its spec. Raise InvalidValue for unsupported fields."""
     if command is None:
         raise InvalidValue("command", "", "is required")
     executable, argv = argv_of(command)
-    given = environment.of_command(command)
+    variables = environment.command_variables(command)
     if command.uris:
         text = "is not supported for nested containers: download the file in the command"
         raise InvalidValue("command.uris", command.uris[0].value, text)
-    _refuse_own_things(container)
+    _reject_shared_settings(container)
     terminal = None
     if container.HasField("tty_info"):
         if not session:
             text = "only a session has a terminal"
             raise InvalidValue("container.tty_info", "", text)
-        terminal = size_of("container.tty_info", container.tty_info)
+        terminal = terminal_size("container.tty_info", container.tty_info)
     for resource in resources:
         text = "cannot be set: a nested container shares its parent's resources"
         raise InvalidValue("resources", resource.name, text)
     for name in limits or ():
         text = "cannot be set: a nested container shares its parent's limits"
         raise InvalidValue("limits", name, text)
-    return Wanted(executable, argv, given, command.user, terminal)
+    return NestedSpec(executable, argv, variables, command.user, terminal)
 
 
-def size_of(field: str, terminal: pb.TTYInfo) -> Size:
+def terminal_size(field: str, terminal: pb.TTYInfo) -> Size:
     """Return the terminal's (rows, columns). Raise InvalidValue if either is too large."""
     size = terminal.window_size
     for name, value in (("rows", size.rows), ("columns", size.columns)):
@@ -155,7 +155,7 @@ def size_of(field: str, terminal: pb.TTYInfo) -> Size:
     return size.rows, size.columns
 
 
-def _refuse_own_things(container: pb.ContainerInfo) -> None:
+def _reject_shared_settings(container: pb.ContainerInfo) -> None:
     if container.type == pb.ContainerInfo.DOCKER:
         text = "only MESOS containers can be nested"
         raise InvalidValue("container.type", "DOCKER", text)
@@ -163,23 +163,23 @@ def _refuse_own_things(container: pb.ContainerInfo) -> None:
         found: Any = container
         for name in path.split("."):
             value = getattr(found, name)
-            there = bool(value) if not hasattr(value, "ListFields") else found.HasField(name)
-            if not there:
+            is_set = bool(value) if not hasattr(value, "ListFields") else found.HasField(name)
+            if not is_set:
                 break
             found = value
         else:
             text = "cannot be set: a nested container shares this with its parent"
             raise InvalidValue(f"container.{path}", "", text)
-    for asked, value in container.linux_info.ListFields():
-        if asked.name not in IS_SO:
+    for descriptor, value in container.linux_info.ListFields():
+        if descriptor.name not in ALWAYS_SHARED:
             text = "cannot be set: a nested container shares this with its parent"
-            raise InvalidValue(f"container.linux_info.{asked.name}", "", text)
+            raise InvalidValue(f"container.linux_info.{descriptor.name}", "", text)
         if not value:
             text = "must be true: a nested container shares this with its parent"
-            raise InvalidValue(f"container.linux_info.{asked.name}", "false", text)
+            raise InvalidValue(f"container.linux_info.{descriptor.name}", "false", text)
 
 
-def outer(s: AgentState, executor: Executor) -> Outer:
+def parent_context(s: AgentState, executor: Executor) -> ParentContext:
     """Return a top-level container's user, sandbox and environment (without isolator variables).
 
     Raises InvalidValue if the user was lost with a corrupt checkpoint record, rather than falling
@@ -194,33 +194,37 @@ def outer(s: AgentState, executor: Executor) -> Outer:
         found, command = environment.for_executor(s, executor, info, first), info.command
     else:
         found, command = environment.for_command(s, executor, first), first.command
-    told = executor.info is not None or first.HasField("command")
+    has_info = executor.info is not None or first.HasField("command")
     by_framework = s.frameworks.get(executor.key[0]) is executor.framework
-    if not told or not (command.user or by_framework):
+    if not has_info or not (command.user or by_framework):
         text = "its user is not known: its checkpoint record was damaged"
         raise InvalidValue("container_id.parent", executor.container_id, text)
-    return Outer(
+    return ParentContext(
         user=command.user or executor.framework.info.user,
-        environment={**found, **environment.of_command(command)},
+        environment={**found, **environment.command_variables(command)},
         sandbox=executor.sandbox,
     )
 
 
-def environment_within(names: Names, directory: str, given: Mapping[str, str]) -> dict[str, str]:
+def nested_environment(
+    names: ContainerPath, directory: str, variables: Mapping[str, str]
+) -> dict[str, str]:
     """Return the environment of a nested container in sandbox `directory`. Nothing is inherited."""
     return {
         "PATH": DEFAULT_PATH,
         "MESOS_SANDBOX": directory,
         "MESOS_DIRECTORY": directory,
-        **given,
-        CONTAINER_ID: mark_of(names),
+        **variables,
+        CONTAINER_ID: warden_id_of(names),
     }
 
 
-def environment_of_session(names: Names, outer: Outer, given: Mapping[str, str]) -> dict[str, str]:
+def session_environment(
+    names: ContainerPath, parent: ParentContext, variables: Mapping[str, str]
+) -> dict[str, str]:
     """Return the environment of a session, which inherits that of its parent."""
-    return {**outer.environment, **given, CONTAINER_ID: mark_of(names)}
+    return {**parent.environment, **variables, CONTAINER_ID: warden_id_of(names)}
 
 
-def sandbox_within(sandbox: tuple[str, ...], name: str) -> tuple[str, ...]:
+def nested_sandbox(sandbox: tuple[str, ...], name: str) -> tuple[str, ...]:
     return (*sandbox, CONTAINERS, name)

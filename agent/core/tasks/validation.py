@@ -11,19 +11,19 @@ from mesos_py.v1 import types_pb2 as pb
 
 _NO_IMAGE: Final = pb.ContainerInfo.MesosInfo()
 # `linux_info` fields that may be set to true, because that is always the behaviour.
-IS_SO: Final = ("share_cgroups", "share_pid_namespace")
+ALWAYS_SHARED: Final = ("share_cgroups", "share_pid_namespace")
 
 
-def missing_for(task: pb.TaskInfo, provided: Set[str]) -> str | None:
+def unsupported_feature(task: pb.TaskInfo, provided: Set[str]) -> str | None:
     """Return a message about the first unsupported feature that the task uses, or None.
 
     `provided` holds the optional features of the enabled isolators and containerizers.
     """
     holder = task.executor if task.HasField("executor") else task
     if holder.HasField("container"):
-        lacking = _missing_for_container(holder.container, provided)
-        if lacking is not None:
-            return lacking
+        problem = _missing_for_container(holder.container, provided)
+        if problem is not None:
+            return problem
     if task.executor.type == pb.ExecutorInfo.DEFAULT:
         return _missing_in_group(task)
     return None
@@ -45,19 +45,19 @@ def _asks_for_network(container: pb.ContainerInfo) -> bool:
 
 def _missing_in_group(task: pb.TaskInfo) -> str | None:
     """Return a message if a task group member needs more than its shared container offers."""
-    whose = f"(requested by task {task.task_id.value!r})"
-    for asked, value in task.container.ListFields():
-        if asked.name == "network_infos" and not _asks_for_network(task.container):
+    requester = f"(requested by task {task.task_id.value!r})"
+    for field, value in task.container.ListFields():
+        if field.name == "network_infos" and not _asks_for_network(task.container):
             continue
-        plain = asked.name in ("type", "volumes", "linux_info")
-        if not plain and not (asked.name == "mesos" and value == _NO_IMAGE):
-            return f"unsupported container setting for a task in a group {whose}: {asked.name}"
-    for asked, value in task.container.linux_info.ListFields():
-        if asked.name not in IS_SO or not value:
+        plain = field.name in ("type", "volumes", "linux_info")
+        if not plain and not (field.name == "mesos" and value == _NO_IMAGE):
+            return f"unsupported container setting for a task in a group {requester}: {field.name}"
+    for field, value in task.container.linux_info.ListFields():
+        if field.name not in ALWAYS_SHARED or not value:
             text = "tasks of a group share their executor's isolation"
-            return f"{text} {whose}: linux_info.{asked.name}"
-    lacking = _missing_volume(task.container, in_group=True)
-    return f"{lacking} {whose}" if lacking is not None else None
+            return f"{text} {requester}: linux_info.{field.name}"
+    problem = _missing_volume(task.container, in_group=True)
+    return f"{problem} {requester}" if problem is not None else None
 
 
 def _missing_volume(container: pb.ContainerInfo, *, in_group: bool = False) -> str | None:
@@ -70,14 +70,14 @@ def _missing_volume(container: pb.ContainerInfo, *, in_group: bool = False) -> s
 
 
 def _missing_for_container(container: pb.ContainerInfo, provided: Set[str]) -> str | None:
-    if (lacking := _missing_for_any(container)) is not None:
-        return lacking
+    if (problem := _missing_for_any(container)) is not None:
+        return problem
     if container.type == pb.ContainerInfo.DOCKER:
         if "docker" in provided:
             return None  # the Docker containerizer validates the rest
         return f"Docker containers are not enabled on this agent (image {container.docker.image!r})"
-    if (lacking := _missing_volume(container)) is not None:
-        return lacking
+    if (problem := _missing_volume(container)) is not None:
+        return problem
     if _asks_for_network(container) and "networks" not in provided:
         return "container networks are not enabled on this agent (--isolation network)"
     if container.HasField("rlimit_info") and "rlimits" not in provided:

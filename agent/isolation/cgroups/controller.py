@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from agent.isolation.base import Container
 from agent.isolation.cgroups.files import Group
-from agent.isolation.cgroups.layout import Place
+from agent.isolation.cgroups.layout import Hierarchy
 from agent.isolation.cgroups.options import Options
 from mesos_py.resources import Resources
 
@@ -16,14 +16,14 @@ class Controller:
 
     name: ClassVar[str]
 
-    def __init__(self, place: Place, options: Options) -> None:
+    def __init__(self, hierarchy: Hierarchy, options: Options) -> None:
         """Create the controller. The agent's cgroup must already exist."""
-        self.place = place
+        self.hierarchy = hierarchy
         self.options = options
-        self.v1 = place.version == 1
+        self.v1 = hierarchy.version == 1
 
     def group(self, container_id: str) -> Group:
-        return self.place.agent.child(container_id)
+        return self.hierarchy.agent.child(container_id)
 
     def prepare(self, container: Container) -> Group:
         """Create and configure the container's cgroup, and return it."""

@@ -7,9 +7,9 @@ from typing import Final
 
 from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.files import Group
-from agent.isolation.cgroups.layout import Place
+from agent.isolation.cgroups.layout import Hierarchy
 from agent.isolation.cgroups.options import Options
-from agent.isolation.cgroups.stat_parsing import keyed, number
+from agent.isolation.cgroups.stat_parsing import number, parse_keyed
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 
@@ -28,19 +28,19 @@ MIN_QUOTA_US: Final = 1_000
 class Cpu(Controller):
     name = "cpu"
 
-    def __init__(self, place: Place, options: Options) -> None:
+    def __init__(self, hierarchy: Hierarchy, options: Options) -> None:
         """Weight the agent's cgroup by its CPUs, and the shared parent cgroups by the host's."""
-        super().__init__(place, options)
+        super().__init__(hierarchy, options)
         machine = MILLI * (os.cpu_count() or 1)
-        for group in place.chain[:-1]:
-            self._weigh(group, machine)
-        self._weigh(place.agent, max(options.cpus_milli, MILLI))
+        for group in hierarchy.chain[:-1]:
+            self._set_weight(group, machine)
+        self._set_weight(hierarchy.agent, max(options.cpus_milli, MILLI))
 
     def update(self, container_id: str, resources: Resources) -> None:
         group = self.group(container_id)
         milli = resources.scalars.get("cpus", 0)
         quota_us = max(PERIOD_US * milli // MILLI, MIN_QUOTA_US)
-        self._weigh(group, milli)
+        self._set_weight(group, milli)
         if self.v1:
             if self.options.quota:
                 group.write("cpu.cfs_period_us", PERIOD_US)
@@ -48,7 +48,7 @@ class Cpu(Controller):
         elif self.options.quota:
             group.write("cpu.max", f"{quota_us} {PERIOD_US}")
 
-    def _weigh(self, group: Group, milli: int) -> None:
+    def _set_weight(self, group: Group, milli: int) -> None:
         if self.v1:
             group.write("cpu.shares", shares(milli))
         else:
@@ -56,7 +56,7 @@ class Cpu(Controller):
 
     def usage(self, container_id: str) -> dict[str, float]:
         group = self.group(container_id)
-        stat = keyed(group.read_or_none("cpu.stat"))
+        stat = parse_keyed(group.read_or_none("cpu.stat"))
         found: dict[str, float] = {}
         if "user_usec" in stat and "system_usec" in stat:  # v2 only; v1 uses cpuacct
             found["cpu_user_seconds"] = stat["user_usec"] / 1e6

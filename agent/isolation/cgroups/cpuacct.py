@@ -6,7 +6,7 @@ import os
 from typing import Final
 
 from agent.isolation.cgroups.controller import Controller
-from agent.isolation.cgroups.stat_parsing import keyed, number
+from agent.isolation.cgroups.stat_parsing import number, parse_keyed
 
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 
@@ -21,7 +21,7 @@ class CpuAccounting(Controller):
         if user is not None and system is not None:
             return {"cpu_user_seconds": user / 1e9, "cpu_system_seconds": system / 1e9}
         # Kernels before 4.8 only report clock ticks.
-        stat = keyed(group.read_or_none("cpuacct.stat"))
+        stat = parse_keyed(group.read_or_none("cpuacct.stat"))
         if "user" not in stat or "system" not in stat:
             return {}
         return {

@@ -13,7 +13,7 @@ from typing import Final
 from agent.isolation.base import Container
 from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.files import CgroupError, Group
-from agent.isolation.cgroups.layout import SHARED, Place
+from agent.isolation.cgroups.layout import SHARED, Hierarchy
 from agent.isolation.cgroups.options import Options
 from agent.isolation.cgroups.stat_parsing import cpu_list, cpu_text
 from mesos_py.errors import InsufficientResources, InvalidValue
@@ -28,7 +28,7 @@ _YES: Final = frozenset({"true", "1", "yes"})
 _NO: Final = frozenset({"false", "0", "no", ""})
 
 
-def wanted_cores(labels: Mapping[str, str], resources: Resources) -> int:
+def requested_cores(labels: Mapping[str, str], resources: Resources) -> int:
     """Return the number of exclusive cores that a task requests. Raises InvalidValue."""
     value = labels.get(LABEL, "").strip().lower()
     if value in _NO:
@@ -45,20 +45,22 @@ def wanted_cores(labels: Mapping[str, str], resources: Resources) -> int:
 class Cpuset(Controller):
     name = "cpuset"
 
-    def __init__(self, place: Place, options: Options) -> None:
-        super().__init__(place, options)
+    def __init__(self, hierarchy: Hierarchy, options: Options) -> None:
+        super().__init__(hierarchy, options)
         self._lock = threading.Lock()
         # Exclusive cores by container, and (on v2) the containers that have none.
-        self._own: dict[str, frozenset[int]] = {}
-        self._others: set[str] = set()
+        self._exclusive: dict[str, frozenset[int]] = {}
+        self._sharing: set[str] = set()
         if self.v1:
-            self._set_up(place)
-        self.all = cpu_list(place.agent.read("cpuset.cpus" if self.v1 else "cpuset.cpus.effective"))
+            self._set_up(hierarchy)
+        self.all = cpu_list(
+            hierarchy.agent.read("cpuset.cpus" if self.v1 else "cpuset.cpus.effective")
+        )
 
-    def _set_up(self, place: Place) -> None:
+    def _set_up(self, hierarchy: Hierarchy) -> None:
         """Initialize the v1 cpusets, which accept no processes until they have CPUs and memory."""
-        above = place.top
-        for group in (*place.chain, place.agent.child(SHARED)):
+        above = hierarchy.top
+        for group in (*hierarchy.chain, hierarchy.agent.child(SHARED)):
             group.make()
             for name in ("cpuset.cpus", "cpuset.mems"):
                 if not group.read(name).strip():
@@ -66,17 +68,17 @@ class Cpuset(Controller):
             above = group
 
     def group(self, container_id: str) -> Group:
-        if self.v1 and container_id not in self._own:
-            return self.place.agent.child(SHARED)
+        if self.v1 and container_id not in self._exclusive:
+            return self.hierarchy.agent.child(SHARED)
         return super().group(container_id)
 
     def prepare(self, container: Container) -> Group:
         container_id = container.container_id
-        count = wanted_cores(container.labels, container.resources)
+        count = requested_cores(container.labels, container.resources)
         with self._lock:
             if not count:
                 return self._join(container_id)
-            free = sorted(self.all.difference(*self._own.values()))
+            free = sorted(self.all.difference(*self._exclusive.values()))
             if count >= len(free):
                 raise InsufficientResources(
                     f"labels.{LABEL}: {count} whole cores requested, {len(free) - 1} available "
@@ -85,52 +87,52 @@ class Cpuset(Controller):
                     available=len(free) - 1,
                 )
             # Take the highest cores, because the kernel tends to use the first.
-            self._own[container_id] = frozenset(free[-count:])
-            self._others.discard(container_id)
-            self._share()
+            self._exclusive[container_id] = frozenset(free[-count:])
+            self._sharing.discard(container_id)
+            self._update_shared()
             group = self.group(container_id)
             group.make()
             if self.v1:
-                group.write("cpuset.mems", self.place.agent.read("cpuset.mems").strip())
-            group.write("cpuset.cpus", cpu_text(self._own[container_id]))
+                group.write("cpuset.mems", self.hierarchy.agent.read("cpuset.mems").strip())
+            group.write("cpuset.cpus", cpu_text(self._exclusive[container_id]))
             return group
 
     def recover(self, container_id: str, resources: Resources) -> None:
         """Recover a container's exclusive cores from its `cpuset.cpus`."""
         text = super().group(container_id).read_or_none("cpuset.cpus")
         with self._lock:
-            had = cpu_list(text)
+            cpus = cpu_list(text)
             milli = resources.scalars.get("cpus", 0)
-            if had and had != self.all and len(had) * MILLI == milli:
-                self._own[container_id] = had
+            if cpus and cpus != self.all and len(cpus) * MILLI == milli:
+                self._exclusive[container_id] = cpus
             elif not self.v1:
-                self._others.add(container_id)
+                self._sharing.add(container_id)
 
     def forget(self, container_id: str) -> None:
         with self._lock:
-            self._others.discard(container_id)
-            if self._own.pop(container_id, None) is not None:
-                self._share()
+            self._sharing.discard(container_id)
+            if self._exclusive.pop(container_id, None) is not None:
+                self._update_shared()
 
     def _join(self, container_id: str) -> Group:
         group = self.group(container_id)
         if not self.v1:
             group.make()
-            self._others.add(container_id)
-            if self._own:
-                group.write("cpuset.cpus", self._rest())
+            self._sharing.add(container_id)
+            if self._exclusive:
+                group.write("cpuset.cpus", self._shared_cpus())
         return group
 
-    def _rest(self) -> str:
-        return cpu_text(self.all.difference(*self._own.values()))
+    def _shared_cpus(self) -> str:
+        return cpu_text(self.all.difference(*self._exclusive.values()))
 
-    def _share(self) -> None:
+    def _update_shared(self) -> None:
         """Restrict the containers without exclusive cores to the remaining cores."""
-        rest = self._rest()
+        rest = self._shared_cpus()
         if self.v1:
-            self.place.agent.child(SHARED).write("cpuset.cpus", rest)
+            self.hierarchy.agent.child(SHARED).write("cpuset.cpus", rest)
             return
-        for container_id in self._others:
+        for container_id in self._sharing:
             # The container may be exiting.
             with contextlib.suppress(CgroupError):
                 super().group(container_id).write("cpuset.cpus", rest)

@@ -21,7 +21,7 @@ _EFD_CLOEXEC: Final = os.O_CLOEXEC
 _EFD_NONBLOCK: Final = os.O_NONBLOCK
 _GONE: Final = frozenset({errno.ENOENT, errno.ENODEV})
 MOUNTINFO: Final = Path("/proc/self/mountinfo")
-OWN: Final = Path("/proc/self/cgroup")
+SELF_CGROUP: Final = Path("/proc/self/cgroup")
 
 
 class CgroupError(MesosPyError):
@@ -172,7 +172,7 @@ class Group:
 # --- Notifications -------------------------------------------------------------------------------
 
 
-class Notice:
+class EventSource:
     """A descriptor that becomes ready in epoll when a cgroup event occurs."""
 
     def __init__(self, fd: int, mask: int, *, counter: bool) -> None:
@@ -197,7 +197,7 @@ class Notice:
         os.close(self.fd)
 
 
-def notice_by_eventfd(group: Group, name: str) -> Notice:
+def watch_v1(group: Group, name: str) -> EventSource:
     """Subscribe to a v1 control file's events through `cgroup.event_control`."""
     path = group.file(name)
     try:
@@ -213,17 +213,17 @@ def notice_by_eventfd(group: Group, name: str) -> Notice:
             raise
     except OSError as error:
         raise CgroupError("watch", path, error.errno or errno.EIO) from None
-    return Notice(fd, select.EPOLLIN, counter=True)
+    return EventSource(fd, select.EPOLLIN, counter=True)
 
 
-def notice_by_poll(group: Group, name: str) -> Notice:
+def watch_v2(group: Group, name: str) -> EventSource:
     """Subscribe to changes of a v2 events file, which it signals with POLLPRI."""
     path = group.file(name)
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
         raise CgroupError("watch", path, error.errno or errno.EIO) from None
-    notice = Notice(fd, select.EPOLLPRI, counter=False)
+    notice = EventSource(fd, select.EPOLLPRI, counter=False)
     notice.rearm()
     return notice
 

@@ -61,13 +61,13 @@ def parse_weight(labels: Mapping[str, str]) -> int | None:
     return int(text)
 
 
-def tightened(limits: Limits, more: Limits) -> Limits:
+def merge_limits(limits: Limits, more: Limits) -> Limits:
     """Merge two sets of limits, keeping the lower value where both have one."""
     found = {device: dict(items) for device, items in limits.items()}
     for device, items in more.items():
-        mine = found.setdefault(device, {})
+        merged = found.setdefault(device, {})
         for name, value in items.items():
-            mine[name] = min(value, mine.get(name, value))
+            merged[name] = min(value, merged.get(name, value))
     return found
 
 
@@ -80,11 +80,11 @@ class Io(Controller):
         labels = container.labels
         weight = parse_weight(labels)
         if weight is not None:
-            self._weigh(group, weight)
-        limits = self._on_disks(parse_limits(self.options.io_max, FLAG))
+            self._set_weight(group, weight)
+        limits = self._resolve_devices(parse_limits(self.options.io_max, FLAG))
         if MAX_LABEL in labels:
-            asked = self._on_disks(parse_limits(labels[MAX_LABEL], f"labels.{MAX_LABEL}"))
-            limits = tightened(limits, asked)
+            asked = self._resolve_devices(parse_limits(labels[MAX_LABEL], f"labels.{MAX_LABEL}"))
+            limits = merge_limits(limits, asked)
         for device, items in limits.items():
             if self.v1:
                 for name, value in items.items():
@@ -94,14 +94,14 @@ class Io(Controller):
                 group.write("io.max", f"{device} {text}")
         return group
 
-    def _on_disks(self, limits: Limits) -> Limits:
+    def _resolve_devices(self, limits: Limits) -> Limits:
         if "*" not in limits:
             return limits
         disk = device_beneath(self.options.work_dir)
         rest = {device: items for device, items in limits.items() if device != "*"}
-        return tightened(rest, {disk: limits["*"]})
+        return merge_limits(rest, {disk: limits["*"]})
 
-    def _weigh(self, group: Group, weight: int) -> None:
+    def _set_weight(self, group: Group, weight: int) -> None:
         names = _V1_WEIGHTS if self.v1 else _V2_WEIGHTS
         name = next((each for each in names if group.has(each)), None)
         if name is None:
@@ -123,5 +123,9 @@ class Io(Controller):
             stat = {f"bytes {key}": value for key, value in data.items()}
             stat |= {f"count {key}": value for key, value in count.items()}
             names = ("bytes Read", "bytes Write", "count Read", "count Write")
-        wanted = ("io_read_bytes", "io_write_bytes", "io_reads", "io_writes")
-        return {ours: stat[name] for ours, name in zip(wanted, names, strict=True) if name in stat}
+        keys = ("io_read_bytes", "io_write_bytes", "io_reads", "io_writes")
+        return {
+            usage_key: stat[name]
+            for usage_key, name in zip(keys, names, strict=True)
+            if name in stat
+        }

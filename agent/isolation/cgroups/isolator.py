@@ -26,11 +26,11 @@ from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.cpu import Cpu
 from agent.isolation.cgroups.cpuacct import CpuAccounting
 from agent.isolation.cgroups.cpuset import LABEL as CORES_LABEL
-from agent.isolation.cgroups.cpuset import Cpuset, wanted_cores
+from agent.isolation.cgroups.cpuset import Cpuset, requested_cores
 from agent.isolation.cgroups.files import (
     MOUNTINFO,
-    OWN,
     PROCS,
+    SELF_CGROUP,
     CgroupError,
     Group,
     is_dying,
@@ -41,7 +41,7 @@ from agent.isolation.cgroups.memory import Memory
 from agent.isolation.cgroups.oom import OomWatch
 from agent.isolation.cgroups.options import Options, check_name
 from agent.isolation.cgroups.pids import Pids
-from agent.isolation.cgroups.teardown import Ending, remove
+from agent.isolation.cgroups.teardown import CgroupKiller, remove
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs
@@ -54,33 +54,33 @@ CONTROLLERS: Final[dict[str, type[Controller]]] = {
 # Task label -> the controller without which the launch fails.
 _BY_LABEL: Final = {CORES_LABEL: "cpuset", WEIGHT_LABEL: "io", MAX_LABEL: "io"}
 # Delays between reads of the kill counter after an OOM notification.
-COUNT_AGAIN_S: Final = (0.005, 0.02, 0.1, 0.5, 2.0, 10.0)
+RECHECK_DELAYS_S: Final = (0.005, 0.02, 0.1, 0.5, 2.0, 10.0)
 # A container that is still running this long after its OOM victims exited has survived.
 SETTLE_S: Final = 0.5
 
 
-def entry(place: places.Place, group: Group) -> str:
+def join_file(hierarchy: places.Hierarchy, group: Group) -> str:
     """Return the file that a new process writes to in order to join the cgroup.
 
     On v1 this is `tasks`, which suffices for a single thread. `cgroup.procs` takes a global lock
     against fork and exit, which costs 5 to 15 ms.
     """
-    return group.file("tasks" if place.version == 1 else PROCS)
+    return group.file("tasks" if hierarchy.version == 1 else PROCS)
 
 
 @dataclass
-class _Held:
+class _OomState:
     """OOM tracking state of one container."""
 
     pid: int = 0
     exceeded: Callable[[Limitation], None] | None = None
     # Numbers of OOM kills reported and observed.
-    told: int = 0
+    reported: int = 0
     seen: int = 0
     # Whether a victim was still exiting at the last check.
     dying: bool = False
     # Checks since the last notification that found no new kill.
-    vain: int = 0
+    empty_checks: int = 0
     ended: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -97,28 +97,29 @@ class CgroupIsolator(Isolator):
             options,
             facts.agent_id,
             MOUNTINFO.read_text(),
-            OWN.read_text(),
+            SELF_CGROUP.read_text(),
             privileged=os.geteuid() == 0,
         )
         self.layout.make()
         self.controllers: list[Controller] = [
-            CONTROLLERS[name](place, options) for name, place in self.layout.places.items()
+            CONTROLLERS[name](hierarchy, options)
+            for name, hierarchy in self.layout.hierarchies.items()
         ]
         self._memory = next(each for each in self.controllers if isinstance(each, Memory))
-        if not self._memory.can_tell():
+        if not self._memory.counts_oom_kills():
             text = "this kernel does not count OOM kills (cgroup v1 needs Linux 4.13)"
             raise InvalidValue("isolation", "cgroups", text)
-        self.ending = Ending(self.layout.kill.version)
+        self.killer = CgroupKiller(self.layout.kill.version)
         self._is_dying = is_dying
-        self._watch = OomWatch(self._look)
-        self._held: dict[str, _Held] = {}
+        self._watch = OomWatch(self._check_oom)
+        self._states: dict[str, _OomState] = {}
         # Limitations that killed containers while the agent was down.
-        self._past: dict[str, Limitation] = {}
+        self._offline_limitations: dict[str, Limitation] = {}
         log.info(
             "control groups",
-            v1=",".join(n for n, p in self.layout.places.items() if p.version == 1) or "none",
-            v2=",".join(n for n, p in self.layout.places.items() if p.version == 2) or "none",
-            agent_group=self._memory.place.agent.path,
+            v1=",".join(n for n, p in self.layout.hierarchies.items() if p.version == 1) or "none",
+            v2=",".join(n for n, p in self.layout.hierarchies.items() if p.version == 2) or "none",
+            agent_group=self._memory.hierarchy.agent.path,
         )
 
     def close(self) -> None:
@@ -127,16 +128,16 @@ class CgroupIsolator(Isolator):
 
     def recover(self, containers: Sequence[Recovered]) -> None:
         for each in containers:
-            self._held[each.container_id] = _Held(pid=each.pid)
+            self._states[each.container_id] = _OomState(pid=each.pid)
             for controller in self.controllers:
                 controller.recover(each.container_id, each.resources)
-        for container_id in sorted(self.layout.containers() - self._held.keys()):
+        for container_id in sorted(self.layout.containers() - self._states.keys()):
             log.warning("killing orphaned container", container=container_id)
             try:
                 limitation = self.end(container_id)
                 self.cleanup(container_id)
                 if limitation is not None:
-                    self._past[container_id] = limitation
+                    self._offline_limitations[container_id] = limitation
             except MesosPyError as error:
                 # A stuck container must not block agent start-up.
                 log.error(
@@ -148,17 +149,17 @@ class CgroupIsolator(Isolator):
     def prepare(self, container: Container) -> Preparation:
         check_name("container_id", container.container_id)
         self._check_labels(container)
-        self._held[container.container_id] = _Held()
-        entries = [entry(each.place, each.prepare(container)) for each in self.controllers]
+        self._states[container.container_id] = _OomState()
+        entries = [join_file(each.hierarchy, each.prepare(container)) for each in self.controllers]
         kill = self.layout.kill.agent.child(container.container_id)
         kill.make()
-        entries.append(entry(self.layout.kill, kill))
+        entries.append(join_file(self.layout.kill, kill))
         return Preparation(enter=tuple(dict.fromkeys(entries)))
 
     def join(self, container_id: str, pid: int) -> Preparation:
-        entries = [entry(each.place, each.group(container_id)) for each in self.controllers]
+        entries = [join_file(each.hierarchy, each.group(container_id)) for each in self.controllers]
         kill = self.layout.kill
-        entries.append(entry(kill, kill.agent.child(container_id)))
+        entries.append(join_file(kill, kill.agent.child(container_id)))
         return Preparation(enter=tuple(dict.fromkeys(entries)))
 
     def _check_labels(self, container: Container) -> None:
@@ -166,12 +167,12 @@ class CgroupIsolator(Isolator):
         for label, name in _BY_LABEL.items():
             if label not in container.labels or name in names:
                 continue
-            if label != CORES_LABEL or wanted_cores(container.labels, container.resources):
+            if label != CORES_LABEL or requested_cores(container.labels, container.resources):
                 text = f"this agent's kernel has no {name} controller"
                 raise InvalidValue(f"labels.{label}", container.labels[label], text)
 
     def isolate(self, container_id: str, pid: int) -> None:
-        self._held[container_id].pid = pid
+        self._states[container_id].pid = pid
 
     def update(self, container_id: str, resources: Resources) -> None:
         for each in self.controllers:
@@ -184,22 +185,22 @@ class CgroupIsolator(Isolator):
         return found
 
     def watch(self, container_id: str, exceeded: Callable[[Limitation], None]) -> None:
-        self._held[container_id].exceeded = exceeded
+        self._states[container_id].exceeded = exceeded
         try:
-            notice = self._memory.notice(container_id)
+            notice = self._memory.oom_events(container_id)
         except CgroupError as error:
             if not error.gone:
                 raise
             return  # the container has already exited
         self._watch.add(container_id, notice)
         if self._memory.kills(container_id):
-            self._watch.look_soon(container_id)  # the kill preceded the watch
+            self._watch.check_soon(container_id)  # the kill preceded the watch
 
     def end(self, container_id: str) -> Limitation | None:
-        held = self._held.get(container_id) or _Held()
-        with held.lock:
-            held.ended = True
-        left = self.ending.end(self.layout.kill.agent.child(container_id))
+        state = self._states.get(container_id) or _OomState()
+        with state.lock:
+            state.ended = True
+        left = self.killer.end(self.layout.kill.agent.child(container_id))
         if left:
             log.info(
                 "killed processes that left their container's session",
@@ -207,54 +208,58 @@ class CgroupIsolator(Isolator):
                 container=container_id,
             )
         kills = self._memory.kills(container_id) or 0
-        if kills <= held.told:
-            return self._past.get(container_id)
-        return self._memory.limitation(container_id, kills - held.told, fatal=True)
+        if kills <= state.reported:
+            return self._offline_limitations.get(container_id)
+        return self._memory.limitation(container_id, kills - state.reported, fatal=True)
 
     def cleanup(self, container_id: str) -> None:
         self._watch.remove(container_id)
-        for place in self.layout.distinct:
-            remove(place.agent.child(container_id))
+        for hierarchy in self.layout.distinct:
+            remove(hierarchy.agent.child(container_id))
         for each in self.controllers:
             each.forget(container_id)
-        self._held.pop(container_id, None)
-        self._past.pop(container_id, None)
+        self._states.pop(container_id, None)
+        self._offline_limitations.pop(container_id, None)
 
     # ---- Pause --------------------------------------------------------------------------
 
     def pause(self, container_id: str) -> bool:
         """Freeze a container, and return whether all its processes have stopped."""
-        return self.ending.freeze(self._frozen(container_id))
+        return self.killer.freeze(self._frozen(container_id))
 
     def resume(self, container_id: str) -> None:
-        self.ending.thaw(self._frozen(container_id))
+        self.killer.thaw(self._frozen(container_id))
 
     def _frozen(self, container_id: str) -> Group:
         return self.layout.kill.agent.child(container_id)
 
     # ---- Out of memory ------------------------------------------------------------------
 
-    def _look(self, container_id: str, woken: bool) -> float | None:
+    def _check_oom(self, container_id: str, woken: bool) -> float | None:
         """Check for OOM kills. Return the seconds until the next check, or None to wait."""
-        held = self._held.get(container_id)
-        if held is None:
+        state = self._states.get(container_id)
+        if state is None:
             return None
-        with held.lock:
+        with state.lock:
             kills = self._memory.kills(container_id)
-            if kills is None or held.ended or held.exceeded is None:
+            if kills is None or state.ended or state.exceeded is None:
                 return None
-            if kills <= held.told:
-                held.vain = 1 if woken else held.vain + 1
-                return COUNT_AGAIN_S[held.vain - 1] if held.vain <= len(COUNT_AGAIN_S) else None
-            held.vain = 0
-            threads = self.ending.threads(self.layout.kill.agent.child(container_id))
-            news, held.seen = kills > held.seen, kills
-            before, held.dying = held.dying, any(self._is_dying(each) for each in threads)
-            if news or before or held.dying or held.pid not in threads:
+            if kills <= state.reported:
+                state.empty_checks = 1 if woken else state.empty_checks + 1
+                return (
+                    RECHECK_DELAYS_S[state.empty_checks - 1]
+                    if state.empty_checks <= len(RECHECK_DELAYS_S)
+                    else None
+                )
+            state.empty_checks = 0
+            threads = self.killer.threads(self.layout.kill.agent.child(container_id))
+            new_kills, state.seen = kills > state.seen, kills
+            before, state.dying = state.dying, any(self._is_dying(each) for each in threads)
+            if new_kills or before or state.dying or state.pid not in threads:
                 # If the main process is a victim, `end` reports the kill as fatal.
                 return SETTLE_S
-            more, held.told = kills - held.told, kills
+            more, state.reported = kills - state.reported, kills
             limitation = self._memory.limitation(container_id, more, fatal=False)
         log.warning("out of memory", container=container_id, message=limitation.message)
-        held.exceeded(limitation)
+        state.exceeded(limitation)
         return None

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.isolation.cgroups.files import PROCS, CgroupError, Group
-from agent.isolation.cgroups.mounts import Mount, best, mounts_of, own_groups
+from agent.isolation.cgroups.mounts import Mount, choose_mounts, mounts_of, own_groups
 from agent.isolation.cgroups.options import Options, check_name
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
@@ -46,7 +46,7 @@ _THREADED: Final = ("cpu", "cpuset", "pids", "perf_event")
 
 
 @dataclass(frozen=True)
-class Place:
+class Hierarchy:
     """The agent's cgroups in one hierarchy.
 
     `top` is the existing parent. `chain` lists the cgroups below it, ending with the agent's.
@@ -64,29 +64,31 @@ class Place:
 class Layout:
     """The hierarchy of each controller (by v2 name), and the one used to `kill` containers."""
 
-    def __init__(self, places: dict[str, Place], kill: Place) -> None:
-        self.places = places
+    def __init__(self, places: dict[str, Hierarchy], kill: Hierarchy) -> None:
+        self.hierarchies = places
         self.kill = kill
         self.distinct = list({each.agent: each for each in (*places.values(), kill)}.values())
 
     def make(self) -> None:
         """Create the agent's cgroup in every hierarchy."""
-        for place in self.distinct:
-            _make_chain(place.chain)
-            if place.version == 2:
-                _hand_down(place, [n for n, p in self.places.items() if p == place])
+        for hierarchy in self.distinct:
+            _make_chain(hierarchy.chain)
+            if hierarchy.version == 2:
+                _enable_controllers(
+                    hierarchy, [n for n, p in self.hierarchies.items() if p == hierarchy]
+                )
 
     def containers(self) -> set[str]:
         """Return the ids of all containers that have a cgroup under the agent's."""
-        found = {name for place in self.distinct for name in place.agent.children()}
+        found = {name for hierarchy in self.distinct for name in hierarchy.agent.children()}
         return found - {SHARED}
 
     def remove(self) -> None:
         """Remove the agent's cgroups if they are empty."""
-        for place in self.distinct:
-            if place.version == 1:
-                place.agent.child(SHARED).remove()
-            for group in reversed(place.chain):
+        for hierarchy in self.distinct:
+            if hierarchy.version == 1:
+                hierarchy.agent.child(SHARED).remove()
+            for group in reversed(hierarchy.chain):
                 # Other agents may share the parent.
                 if not group.remove():
                     break
@@ -104,32 +106,32 @@ def find(
     """Choose the layout from /proc/self/{mountinfo,cgroup}. Raises InvalidValue, CgroupError."""
     check_name("agent_id", agent_id)
     groups = own_groups(own)
-    mounted = best(mounts_of(mountinfo), groups)
-    places: dict[str, Place] = {}
+    mounted = choose_mounts(mounts_of(mountinfo), groups)
+    places: dict[str, Hierarchy] = {}
     for name, v1_name in V1_NAMES.items():
         if v1_name in mounted:
-            places[name] = _place(group(mounted[v1_name].point), options, agent_id, 1)
-    second = None
+            places[name] = _hierarchy(group(mounted[v1_name].point), options, agent_id, 1)
+    unified = None
     if "" in mounted:
         top = _top(mounted[""], groups.get(""), options, group, privileged)
-        second = _place(top, options, agent_id, 2)
+        unified = _hierarchy(top, options, agent_id, 2)
         available = (top.read_or_none("cgroup.controllers") or "").split()
         places.update(
-            (name, second) for name in V2_CONTROLLERS if name not in places and name in available
+            (name, unified) for name in V2_CONTROLLERS if name not in places and name in available
         )
     for name in REQUIRED:
         if name not in places:
-            where = f"v2 at {second.top.path} lacks it" if second else "no cgroup v2 is mounted"
+            where = f"v2 at {unified.top.path} lacks it" if unified else "no cgroup v2 is mounted"
             text = f"needs the {name} controller: no v1 hierarchy has it, and {where}"
             raise InvalidValue("isolation", "cgroups", text)
-    kill = places.get("freezer") or second or places["memory"]
+    kill = places.get("freezer") or unified or places["memory"]
     return Layout(places, kill)
 
 
-def _place(top: Group, options: Options, agent_id: str, version: int) -> Place:
+def _hierarchy(top: Group, options: Options, agent_id: str, version: int) -> Hierarchy:
     parts = [*options.parts, agent_id]
     chain = [top.child(*parts[: length + 1]) for length in range(len(parts))]
-    return Place(version, top, tuple(chain))
+    return Hierarchy(version, top, tuple(chain))
 
 
 def _top(
@@ -144,8 +146,8 @@ def _top(
     if names[-1] == LEAF:
         names.pop()
         return top.child(*names) if names else top
-    mine = top.child(*names)
-    return mine if mine.delegated() or not privileged else top
+    current = top.child(*names)
+    return current if current.delegated() or not privileged else top
 
 
 def _make_chain(chain: tuple[Group, ...]) -> None:
@@ -163,11 +165,11 @@ def _make_chain(chain: tuple[Group, ...]) -> None:
 # --- Enabling v2 controllers ---------------------------------------------------------------------
 
 
-def _hand_down(place: Place, controllers: list[str]) -> None:
-    restore = _vacate(place.top) if controllers else []
+def _enable_controllers(hierarchy: Hierarchy, controllers: list[str]) -> None:
+    restore = _vacate(hierarchy.top) if controllers else []
     for name in restore:
-        place.top.write(SUBTREE, f"+{name}")
-    for group in (place.top, *place.chain):
+        hierarchy.top.write(SUBTREE, f"+{name}")
+    for group in (hierarchy.top, *hierarchy.chain):
         on = group.read(SUBTREE).split()
         for name in controllers:
             if name not in on:
@@ -186,11 +188,11 @@ def _vacate(group: Group) -> list[str]:
     enabled = [name for name in group.read(SUBTREE).split() if name in _THREADED]
     for name in enabled:
         group.write(SUBTREE, f"-{name}")
-    _move_down(group)
+    _move_to_leaf(group)
     return enabled
 
 
-def _move_down(group: Group) -> None:
+def _move_to_leaf(group: Group) -> None:
     """Move all of a cgroup's processes into its leaf, including any that fork meanwhile."""
     leaf = group.child(LEAF)
     leaf.make()

@@ -9,12 +9,12 @@ from agent.isolation.base import Limitation
 from agent.isolation.cgroups.controller import Controller
 from agent.isolation.cgroups.files import (
     CgroupError,
+    EventSource,
     Group,
-    Notice,
-    notice_by_eventfd,
-    notice_by_poll,
+    watch_v1,
+    watch_v2,
 )
-from agent.isolation.cgroups.stat_parsing import MIB, keyed, number
+from agent.isolation.cgroups.stat_parsing import MIB, number, parse_keyed
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs
@@ -25,7 +25,7 @@ log = logs.get("agent.isolation.cgroups")
 # Minimum limit, as in Mesos.
 MIN_BYTES: Final = 32 * MIB
 # Headroom required to lower a v2 limit. Unlike v1, it OOM-kills instead of refusing.
-ROOM_BYTES: Final = 4 * MIB
+HEADROOM_BYTES: Final = 4 * MIB
 
 
 def limit_bytes(resources: Resources) -> int:
@@ -37,28 +37,30 @@ class Memory(Controller):
 
     def update(self, container_id: str, resources: Resources) -> None:
         group = self.group(container_id)
-        wanted = limit_bytes(resources)
+        target = limit_bytes(resources)
         # Memory below the soft limit is reclaimed last under host pressure.
         try:
-            group.write("memory.soft_limit_in_bytes" if self.v1 else "memory.low", wanted)
+            group.write("memory.soft_limit_in_bytes" if self.v1 else "memory.low", target)
         except CgroupError as error:
             if error.number not in (errno.EOPNOTSUPP, errno.ENOENT):
                 raise
-        now = self.limit(group)
+        current_limit = self.limit(group)
         if self.v1:
-            lowered = self._set_v1(group, wanted, grows=now is not None and wanted > now)
+            lowered = self._set_v1(
+                group, target, grows=current_limit is not None and target > current_limit
+            )
         else:
-            lowered = self._set_v2(group, wanted, now)
+            lowered = self._set_v2(group, target, current_limit)
         if not lowered:
             # As in Mesos, keep the old limit. The next update tries again.
             log.warning(
                 "cannot lower memory limit below current usage",
                 container=container_id,
-                limit=now,
-                wanted=wanted,
+                limit=current_limit,
+                wanted=target,
             )
 
-    def _set_v1(self, group: Group, wanted: int, *, grows: bool) -> bool:
+    def _set_v1(self, group: Group, target: int, *, grows: bool) -> bool:
         names = ["memory.limit_in_bytes"]
         if self.options.limit_swap:
             names.append("memory.memsw.limit_in_bytes")
@@ -66,21 +68,21 @@ class Memory(Controller):
             names.reverse()  # the memsw limit must never be below the memory limit
         try:
             for name in names:
-                group.write(name, wanted)
+                group.write(name, target)
         except CgroupError as error:
             if error.number == errno.EBUSY:
                 return False
             raise
         return True
 
-    def _set_v2(self, group: Group, wanted: int, now: int | None) -> bool:
+    def _set_v2(self, group: Group, target: int, current_limit: int | None) -> bool:
         if self.options.limit_swap:
             group.write("memory.swap.max", 0)
-        if now is None or wanted < now:
+        if current_limit is None or target < current_limit:
             used = number(group.read_or_none("memory.current")) or 0
-            if used + ROOM_BYTES > wanted and used:
+            if used + HEADROOM_BYTES > target and used:
                 return False
-        group.write("memory.max", wanted)
+        group.write("memory.max", target)
         return True
 
     def limit(self, group: Group) -> int | None:
@@ -92,7 +94,7 @@ class Memory(Controller):
 
     def usage(self, container_id: str) -> dict[str, float]:
         group = self.group(container_id)
-        stat = keyed(group.read_or_none("memory.stat"))
+        stat = parse_keyed(group.read_or_none("memory.stat"))
         current = group.read_or_none("memory.usage_in_bytes" if self.v1 else "memory.current")
         if current is None:
             return {}
@@ -108,10 +110,12 @@ class Memory(Controller):
 
     # ---- Out of memory -----------------------------------------------------------------
 
-    def can_tell(self) -> bool:
+    def counts_oom_kills(self) -> bool:
         """Return whether the kernel counts OOM kills, which needs Linux 4.13 on v1."""
         if self.v1:
-            return "oom_kill" in keyed(self.place.agent.read_or_none("memory.oom_control"))
+            return "oom_kill" in parse_keyed(
+                self.hierarchy.agent.read_or_none("memory.oom_control")
+            )
         return True
 
     def kills(self, container_id: str) -> int | None:
@@ -119,20 +123,20 @@ class Memory(Controller):
         group = self.group(container_id)
         if not self.v1:
             text = group.read_or_none("memory.events")
-            return None if text is None else keyed(text).get("oom_kill", 0)
+            return None if text is None else parse_keyed(text).get("oom_kill", 0)
         # The v1 counter is not hierarchical, and a task may have created child cgroups.
         own = group.read_or_none("memory.oom_control")
         if own is None:
             return None
         beneath = [each.read_or_none("memory.oom_control") for each in group.tree()[:-1]]
-        return sum(keyed(text).get("oom_kill", 0) for text in (own, *beneath))
+        return sum(parse_keyed(text).get("oom_kill", 0) for text in (own, *beneath))
 
-    def notice(self, container_id: str) -> Notice:
+    def oom_events(self, container_id: str) -> EventSource:
         """Subscribe to the container's OOM events. On v1, the event precedes the kill."""
         group = self.group(container_id)
         if self.v1:
-            return notice_by_eventfd(group, "memory.oom_control")
-        return notice_by_poll(group, "memory.events")
+            return watch_v1(group, "memory.oom_control")
+        return watch_v2(group, "memory.events")
 
     def limitation(self, container_id: str, kills: int, *, fatal: bool) -> Limitation:
         """Build the Limitation that describes `kills` OOM kills in the container."""
@@ -154,7 +158,7 @@ class Memory(Controller):
     def _reached(self, group: Group, limit: int | None, peak: int | None) -> bool:
         if self.v1:
             return bool(number(group.read_or_none("memory.failcnt")))
-        events = keyed(group.read_or_none("memory.events"))
+        events = parse_keyed(group.read_or_none("memory.events"))
         if "max" in events or "oom" in events:
             return bool(events.get("max") or events.get("oom"))
         return limit is None or peak is None or peak >= limit

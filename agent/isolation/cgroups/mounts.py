@@ -12,7 +12,7 @@ _OPTIONS: Final = frozenset(
     {"rw", "ro", "xattr", "noprefix", "clone_children", "nsdelegate", "favordynmods", "none"}
 )
 _ESCAPED: Final = re.compile(r"\\([0-7]{3})")
-USUAL: Final = "/sys/fs/cgroup"
+STANDARD_MOUNT: Final = "/sys/fs/cgroup"
 
 
 @dataclass(frozen=True)
@@ -52,8 +52,8 @@ def mounts_of(mountinfo: str) -> list[Mount]:
         found.append(
             Mount(
                 version=1 if v1 else 2,
-                point=_plain(parts[4]),
-                root=_plain(parts[3]),
+                point=_unescape(parts[4]),
+                root=_unescape(parts[3]),
                 writable="ro" not in parts[5].split(","),
                 controllers=frozenset(controllers if v1 else ()),
             )
@@ -74,7 +74,7 @@ def own_groups(text: str) -> dict[str, str]:
     return found
 
 
-def best(mounts: Iterable[Mount], own: Mapping[str, str]) -> dict[str, Mount]:
+def choose_mounts(mounts: Iterable[Mount], own: Mapping[str, str]) -> dict[str, Mount]:
     """Choose a mount for each v1 controller, and one for v2 under the key "".
 
     If a hierarchy is mounted more than once, prefer a writable mount, then one that contains our
@@ -90,10 +90,10 @@ def best(mounts: Iterable[Mount], own: Mapping[str, str]) -> dict[str, Mount]:
 
 
 def _rank(mount: Mount, own: str | None) -> tuple[bool, bool, bool]:
-    usual = mount.point == USUAL or mount.point.startswith(f"{USUAL}/")
+    usual = mount.point == STANDARD_MOUNT or mount.point.startswith(f"{STANDARD_MOUNT}/")
     return mount.writable, mount.group_of(own) is not None, usual
 
 
-def _plain(text: str) -> str:
+def _unescape(text: str) -> str:
     """Decode the octal escapes that mountinfo uses for whitespace."""
     return _ESCAPED.sub(lambda match: chr(int(match[1], 8)), text)

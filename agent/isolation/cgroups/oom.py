@@ -14,32 +14,32 @@ import threading
 import time
 from collections.abc import Callable
 
-from agent.isolation.cgroups.files import Notice
+from agent.isolation.cgroups.files import EventSource
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.isolation.cgroups")
 
 # Checks a container, given whether the kernel notified. Returns the seconds until the next check,
 # or None to wait for a notification.
-Look = Callable[[str, bool], float | None]
+OomCheck = Callable[[str, bool], float | None]
 
 
 class OomWatch:
     """Runs a check callback in its own thread for each container that has an OOM event."""
 
-    def __init__(self, look: Look) -> None:
-        self._look = look
+    def __init__(self, check: OomCheck) -> None:
+        self._check = check
         self._lock = threading.Lock()
-        self._notices: dict[str, Notice] = {}
+        self._notices: dict[str, EventSource] = {}
         self._by_fd: dict[int, str] = {}
         self._epoll: select.epoll | None = None
         self._waker = -1
         self._thread: threading.Thread | None = None
-        self._asked: set[str] = set()
+        self._requested: set[str] = set()
         # Heap of (monotonic time, container id) for repeat checks. Used only by the thread.
-        self._again: list[tuple[float, str]] = []
+        self._rechecks: list[tuple[float, str]] = []
 
-    def add(self, container_id: str, notice: Notice) -> None:
+    def add(self, container_id: str, notice: EventSource) -> None:
         """Start watching a container, taking ownership of `notice`."""
         with self._lock:
             if self._thread is None:
@@ -56,11 +56,11 @@ class OomWatch:
             if notice is not None:
                 self._drop(notice)
 
-    def look_soon(self, container_id: str) -> None:
+    def check_soon(self, container_id: str) -> None:
         """Trigger a check as if the kernel had sent a notification."""
         with self._lock:
             if self._thread is not None:
-                self._asked.add(container_id)
+                self._requested.add(container_id)
                 os.eventfd_write(self._waker, 1)
 
     def close(self) -> None:
@@ -89,7 +89,7 @@ class OomWatch:
         )
         self._thread.start()
 
-    def _drop(self, notice: Notice) -> None:
+    def _drop(self, notice: EventSource) -> None:
         del self._by_fd[notice.fd]
         assert self._epoll is not None
         with contextlib.suppress(OSError):
@@ -98,26 +98,26 @@ class OomWatch:
 
     def _run(self, epoll: select.epoll) -> None:
         while True:
-            told = [fd for fd, _ in epoll.poll(self._pause_s())]
-            if self._waker in told:
+            ready = [fd for fd, _ in epoll.poll(self._pause_s())]
+            if self._waker in ready:
                 os.eventfd_read(self._waker)
             with self._lock:
                 if self._thread is None:
                     return
-                asked, self._asked = self._asked, set()
+                asked, self._requested = self._requested, set()
             now_s = time.monotonic()
-            woken = asked | {each for fd in told if (each := self._rearmed(fd))}
+            woken = asked | {each for fd in ready if (each := self._rearm(fd))}
             due = set(woken)
-            while self._again and self._again[0][0] <= now_s:
-                due.add(heapq.heappop(self._again)[1])
+            while self._rechecks and self._rechecks[0][0] <= now_s:
+                due.add(heapq.heappop(self._rechecks)[1])
             for container_id in sorted(due):
-                self._look_at(container_id, container_id in woken)
+                self._run_check(container_id, container_id in woken)
 
     def _pause_s(self) -> float:
         """Return the epoll timeout in seconds, or -1 to wait indefinitely."""
-        return max(0.0, self._again[0][0] - time.monotonic()) if self._again else -1
+        return max(0.0, self._rechecks[0][0] - time.monotonic()) if self._rechecks else -1
 
-    def _rearmed(self, fd: int) -> str | None:
+    def _rearm(self, fd: int) -> str | None:
         """Consume the event on `fd` and return its container id, if it is still watched."""
         with self._lock:
             container_id = self._by_fd.get(fd)
@@ -130,11 +130,11 @@ class OomWatch:
                 self._drop(notice)
             return container_id
 
-    def _look_at(self, container_id: str, woken: bool) -> None:
+    def _run_check(self, container_id: str, woken: bool) -> None:
         try:
-            again_s = self._look(container_id, woken)
+            delay_s = self._check(container_id, woken)
         except Exception as error:
             log.exception("out-of-memory watch failed", container=container_id, error=error)
             return
-        if again_s is not None:
-            heapq.heappush(self._again, (time.monotonic() + again_s, container_id))
+        if delay_s is not None:
+            heapq.heappush(self._rechecks, (time.monotonic() + delay_s, container_id))

@@ -36,7 +36,7 @@ class Options:
     @classmethod
     def of(cls, flags: Mapping[str, object], work_dir: str, cpus_milli: int = 0) -> Options:
         """Build the options from flags keyed by field name, using defaults for missing ones."""
-        wanted = {
+        values = {
             field: flags[flag]
             for field, flag in (
                 ("root", "cgroups_root"),
@@ -47,10 +47,10 @@ class Options:
             )
             if flag in flags
         }
-        made = cls(**wanted, work_dir=work_dir, cpus_milli=cpus_milli)  # type: ignore[arg-type]
-        for part in made.parts:
-            check_name("cgroups-root", part, made.root)
-        return made
+        options = cls(**values, work_dir=work_dir, cpus_milli=cpus_milli)  # type: ignore[arg-type]
+        for part in options.parts:
+            check_name("cgroups-root", part, options.root)
+        return options
 
     @property
     def parts(self) -> list[str]:

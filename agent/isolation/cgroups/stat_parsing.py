@@ -13,16 +13,16 @@ _MAX_CPUS: Final = 65536
 
 def number(text: str | None) -> int | None:
     """Parse an integer. Return None if it is missing, malformed or means "unlimited"."""
-    found = _whole(text.strip()) if text is not None else None
+    found = _parse_int(text.strip()) if text is not None else None
     return found if found is not None and found < _NO_LIMIT else None
 
 
-def keyed(text: str | None) -> dict[str, int]:
+def parse_keyed(text: str | None) -> dict[str, int]:
     """Parse "name value" lines, as in `memory.stat`."""
     found = {}
     for line in (text or "").splitlines():
         name, _, value = line.strip().partition(" ")
-        amount = _whole(value.strip())
+        amount = _parse_int(value.strip())
         if name and amount is not None:
             found[name] = amount
     return found
@@ -34,7 +34,7 @@ def io_stat(text: str | None) -> dict[str, int]:
     for line in (text or "").splitlines():
         for item in line.split()[1:]:
             name, _, value = item.partition("=")
-            amount = _whole(value)
+            amount = _parse_int(value)
             if amount is not None:
                 found[name] = found.get(name, 0) + amount
     return found
@@ -45,7 +45,7 @@ def blkio(text: str | None) -> dict[str, int]:
     found: dict[str, int] = {}
     for line in (text or "").splitlines():
         parts = line.split()
-        if len(parts) == 3 and (amount := _whole(parts[2])) is not None:
+        if len(parts) == 3 and (amount := _parse_int(parts[2])) is not None:
             found[parts[1]] = found.get(parts[1], 0) + amount
     return found
 
@@ -55,7 +55,7 @@ def cpu_list(text: str | None) -> frozenset[int]:
     found: set[int] = set()
     for part in (text or "").strip().split(","):
         first, dash, last = part.strip().partition("-")
-        low, high = _whole(first), _whole(last if dash else first)
+        low, high = _parse_int(first), _parse_int(last if dash else first)
         if low is not None and high is not None and low <= high < _MAX_CPUS:
             found.update(range(low, high + 1))
     return frozenset(found)
@@ -72,6 +72,6 @@ def cpu_text(cpus: Iterable[int]) -> str:
     return ",".join(f"{low}-{high}" if high > low else str(low) for low, high in spans)
 
 
-def _whole(text: str) -> int | None:
+def _parse_int(text: str) -> int | None:
     # int() alone would accept "1_000", "+1" and non-ASCII digits.
     return int(text) if text.isascii() and text.isdigit() and len(text) <= 20 else None

@@ -17,21 +17,21 @@ from agent.isolation.cgroups.files import CgroupError, Group
 from mesos_py.errors import Unavailable
 
 # Timeout of one kill or removal attempt, which the caller retries, and its backoff range.
-WITHIN_S: Final = 2.0
+TIMEOUT_S: Final = 2.0
 FIRST_PAUSE_S: Final = 0.0005
 LAST_PAUSE_S: Final = 0.05
-FREEZE_WITHIN_S: Final = 0.5
+FREEZE_TIMEOUT_S: Final = 0.5
 
 Kill = Callable[[int, int], None]
 
 
-class Ending:
+class CgroupKiller:
     """Freezes and kills the processes of cgroups in one hierarchy."""
 
-    def __init__(self, version: int, kill: Kill = os.kill, within_s: float = WITHIN_S) -> None:
+    def __init__(self, version: int, kill: Kill = os.kill, timeout_s: float = TIMEOUT_S) -> None:
         self._v1 = version == 1
         self._kill = kill
-        self._within_s = within_s
+        self._within_s = timeout_s
 
     def pids(self, group: Group) -> list[int]:
         """Return the pids in a cgroup and its descendants."""
@@ -52,16 +52,16 @@ class Ending:
         Raises Unavailable on timeout.
         """
         first = pids = self.pids(group)
-        waiting = Waiting(self._within_s)
+        backoff = Backoff(self._within_s)
         while pids:
-            self._strike(group)
+            self._kill_once(group)
             pids = self.pids(group)
-            if pids and not waiting.more():
-                text = f"{len(pids)} processes of {group.path} did not exit: {_some(pids)}"
+            if pids and not backoff.sleep():
+                text = f"{len(pids)} processes of {group.path} did not exit: {_format_pids(pids)}"
                 raise Unavailable(text, group=group.path, pids=pids)
         return len(first)
 
-    def _strike(self, group: Group) -> None:
+    def _kill_once(self, group: Group) -> None:
         if not self._v1:
             try:
                 group.write("cgroup.kill", "1")
@@ -91,9 +91,9 @@ class Ending:
             if error.gone:
                 return False
             raise
-        waiting = Waiting(FREEZE_WITHIN_S)
+        backoff = Backoff(FREEZE_TIMEOUT_S)
         while not self._is_frozen(group):
-            if not waiting.more():
+            if not backoff.sleep():
                 return False
         return True
 
@@ -110,27 +110,27 @@ class Ending:
         return "frozen 0" not in (group.read_or_none("cgroup.events") or "")
 
 
-def remove(group: Group, within_s: float = WITHIN_S) -> None:
+def remove(group: Group, timeout_s: float = TIMEOUT_S) -> None:
     """Remove a cgroup and its descendants, if it exists.
 
-    Exiting processes can keep it busy briefly. Raises Unavailable after `within_s` seconds.
+    Exiting processes can keep it busy briefly. Raises Unavailable after `timeout_s` seconds.
     """
     if group.remove():
         return
-    waiting = Waiting(within_s)
+    backoff = Backoff(timeout_s)
     while not all(each.remove() for each in group.tree()):
-        if not waiting.more():
+        if not backoff.sleep():
             raise Unavailable(f"{group.path} is in use and cannot be removed", group=group.path)
 
 
-class Waiting:
+class Backoff:
     """Exponential backoff with a deadline."""
 
-    def __init__(self, within_s: float) -> None:
-        self._until_s = time.monotonic() + within_s
+    def __init__(self, timeout_s: float) -> None:
+        self._until_s = time.monotonic() + timeout_s
         self._pause_s = FIRST_PAUSE_S
 
-    def more(self) -> bool:
+    def sleep(self) -> bool:
         """Sleep for the next interval, or return False if the deadline has passed."""
         if time.monotonic() >= self._until_s:
             return False
@@ -139,6 +139,6 @@ class Waiting:
         return True
 
 
-def _some(pids: list[int]) -> str:
+def _format_pids(pids: list[int]) -> str:
     shown = ", ".join(map(str, pids[:5]))
     return shown if len(pids) <= 5 else f"{shown}, ..."

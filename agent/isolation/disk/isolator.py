@@ -22,9 +22,9 @@ from agent.isolation.base import (
     Recovered,
     Usage,
 )
-from agent.isolation.disk.periodic import Rounds
-from agent.isolation.disk.poll_interval import next_look_s
-from agent.isolation.disk.walk import Stopped, Used, used_beneath
+from agent.isolation.disk.periodic import PeriodicWorkers
+from agent.isolation.disk.poll_interval import next_check_s
+from agent.isolation.disk.walk import DiskUsage, Stopped, measure_tree
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs
@@ -35,11 +35,11 @@ log = logs.get("agent.isolation.disk")
 MB: Final = 1024 * 1024
 THREADS: Final = 2
 # Check early, to catch data that was fetched or written at start-up.
-FIRST_LOOK_S: Final = 1.0
+FIRST_CHECK_S: Final = 1.0
 
 
 @dataclass(slots=True, eq=False)
-class _Stored:
+class _DiskState:
     """Disk usage state of one container."""
 
     # Path components under the work directory.
@@ -47,8 +47,8 @@ class _Stored:
     limit: int | None
     exceeded: Callable[[Limitation], None] | None = None
     used: int | None = None
-    looked_s: float = 0.0
-    complained: bool = False
+    checked_s: float = 0.0
+    warned: bool = False
     gone: bool = False
 
 
@@ -62,8 +62,8 @@ class DiskIsolator(Isolator):
         super().__init__(facts)
         self._interval_s: float = facts.flags.get("container_disk_watch_interval_s", 15.0)
         self._enforce: bool = facts.flags.get("enforce_container_disk_quota", False)
-        self._stored: dict[str, _Stored] = {}
-        self._rounds = Rounds(self._look, "disk-usage", THREADS)
+        self._states: dict[str, _DiskState] = {}
+        self._poller = PeriodicWorkers(self._check, "disk-usage", THREADS)
 
     def recover(self, containers: Sequence[Recovered]) -> None:
         for each in containers:
@@ -73,51 +73,51 @@ class DiskIsolator(Isolator):
                 *("executors", each.executor_id),
                 *("runs", each.container_id),
             )
-            self._stored[each.container_id] = _Stored(path, limit_of(each.resources))
+            self._states[each.container_id] = _DiskState(path, limit_of(each.resources))
 
     def prepare(self, container: Container) -> Preparation:
         path = container.sandbox.removeprefix(self.facts.work_dir).strip("/")
-        self._stored[container.container_id] = _Stored(
+        self._states[container.container_id] = _DiskState(
             tuple(path.split("/")), limit_of(container.resources)
         )
         return NOTHING
 
     def update(self, container_id: str, resources: Resources) -> None:
-        stored = self._stored.get(container_id)
-        if stored is not None:
-            stored.limit = limit_of(resources)
-            if stored.exceeded is not None:
-                self._rounds.add(container_id, min(FIRST_LOOK_S, self._interval_s))
+        state = self._states.get(container_id)
+        if state is not None:
+            state.limit = limit_of(resources)
+            if state.exceeded is not None:
+                self._poller.add(container_id, min(FIRST_CHECK_S, self._interval_s))
 
     def usage(self, container_id: str) -> Usage:
-        stored = self._stored.get(container_id)
-        if stored is None:
+        state = self._states.get(container_id)
+        if state is None:
             return {}
-        numbers = {"disk_bytes": stored.used, "disk_limit_bytes": stored.limit}
+        numbers = {"disk_bytes": state.used, "disk_limit_bytes": state.limit}
         return {name: number for name, number in numbers.items() if number is not None}
 
     def watch(self, container_id: str, exceeded: Callable[[Limitation], None]) -> None:
-        stored = self._stored.get(container_id)
-        if stored is not None:
-            stored.exceeded = exceeded
-            self._rounds.add(container_id, min(FIRST_LOOK_S, self._interval_s))
+        state = self._states.get(container_id)
+        if state is not None:
+            state.exceeded = exceeded
+            self._poller.add(container_id, min(FIRST_CHECK_S, self._interval_s))
 
     def cleanup(self, container_id: str) -> None:
-        stored = self._stored.pop(container_id, None)
-        if stored is not None:
-            stored.gone = True
-        self._rounds.remove(container_id)
+        state = self._states.pop(container_id, None)
+        if state is not None:
+            state.gone = True
+        self._poller.remove(container_id)
 
     # --- Worker threads --------------------------------------------------------------------------
 
-    def _look(self, container_id: str) -> float | None:
+    def _check(self, container_id: str) -> float | None:
         """Measure a sandbox and enforce its quota. Return the seconds until the next check."""
-        stored = self._stored.get(container_id)
-        if stored is None:
+        state = self._states.get(container_id)
+        if state is None:
             return None
         began_s = time.monotonic()
         try:
-            found = self._measure(stored)
+            found = self._measure(state)
         except Stopped:
             return None
         except OSError as error:
@@ -125,31 +125,31 @@ class DiskIsolator(Isolator):
             return self._interval_s
         now_s = time.monotonic()
         growth = 0.0
-        if stored.used is not None and now_s > stored.looked_s:
-            growth = (found.bytes - stored.used) / (now_s - stored.looked_s)
-        stored.used, stored.looked_s = found.bytes, now_s
-        if found.skipped and not stored.complained:
-            stored.complained = True
+        if state.used is not None and now_s > state.checked_s:
+            growth = (found.bytes - state.used) / (now_s - state.checked_s)
+        state.used, state.checked_s = found.bytes, now_s
+        if found.skipped and not state.warned:
+            state.warned = True
             log.warning(
                 "sandbox has directories that cannot be measured",
                 container=container_id,
                 directories=found.skipped,
             )
-        limit = stored.limit
-        if self._enforce and limit is not None and found.bytes > limit and not stored.gone:
-            self._tell(stored, found.bytes, limit)
+        limit = state.limit
+        if self._enforce and limit is not None and found.bytes > limit and not state.gone:
+            self._report(state, found.bytes, limit)
             return None
-        return next_look_s(self._interval_s, now_s - began_s, found.bytes, limit, growth)
+        return next_check_s(self._interval_s, now_s - began_s, found.bytes, limit, growth)
 
-    def _measure(self, stored: _Stored) -> Used:
+    def _measure(self, state: _DiskState) -> DiskUsage:
         with (
-            sandbox.opened(self.facts.work_dir) as root,
-            sandbox.closing(sandbox.open_directory(root, stored.sandbox)) as top,
+            sandbox.open_root(self.facts.work_dir) as root,
+            sandbox.closing(sandbox.open_directory(root, state.sandbox)) as top,
         ):
-            return used_beneath(top, lambda: stored.gone)
+            return measure_tree(top, lambda: state.gone)
 
-    def _tell(self, stored: _Stored, used: int, limit: int) -> None:
-        exceeded, stored.exceeded = stored.exceeded, None
+    def _report(self, state: _DiskState, used: int, limit: int) -> None:
+        exceeded, state.exceeded = state.exceeded, None
         if exceeded is not None:
             exceeded(
                 Limitation(

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 # The fraction of the quota from which checks speed up, and the speed-up factor.
-NEAR: Final = 0.8
-HASTE: Final = 10
+NEAR_QUOTA: Final = 0.8
+SPEEDUP: Final = 10
 # Minimum ratio of idle time to scan time, which bounds the cost of large trees.
-SPARE: Final = 20
+IDLE_RATIO: Final = 20
 
 
-def next_look_s(
+def next_check_s(
     interval_s: float, took_s: float, used: int, limit: int | None, growth: float = 0
 ) -> float:
     """Return the seconds to wait before the next check.
@@ -20,6 +20,6 @@ def next_look_s(
     bytes per second.
     """
     wait_s = interval_s
-    if limit is not None and used + max(0.0, growth) * interval_s >= NEAR * limit:
-        wait_s = interval_s / HASTE
-    return max(wait_s, took_s * SPARE)
+    if limit is not None and used + max(0.0, growth) * interval_s >= NEAR_QUOTA * limit:
+        wait_s = interval_s / SPEEDUP
+    return max(wait_s, took_s * IDLE_RATIO)

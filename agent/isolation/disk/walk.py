@@ -16,11 +16,11 @@ _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC 
 # The unit of st_blocks, regardless of the filesystem's block size.
 _BLOCK: Final = 512
 # Number of ancestors kept open. Others are reopened through "..".
-KEPT_OPEN: Final = 32
+MAX_OPEN: Final = 32
 
 
 @dataclass(frozen=True)
-class Used:
+class DiskUsage:
     """Disk usage of a tree, excluding `skipped` directories that were moved or unreadable."""
 
     bytes: int
@@ -31,7 +31,7 @@ class Stopped(Exception):
     """The walk was cancelled."""
 
 
-def used_beneath(root: int, stopped: Callable[[], bool] = lambda: False) -> Used:
+def measure_tree(root: int, stopped: Callable[[], bool] = lambda: False) -> DiskUsage:
     """Return the disk usage of the open directory `root`, counting hard links once.
 
     Raises Stopped once `stopped` returns True, and OSError if `root` is unreadable.
@@ -63,7 +63,7 @@ class _Walk:
         self._linked: set[int] = set()
         self._path: list[_Level] = []
 
-    def run(self) -> Used:
+    def run(self) -> DiskUsage:
         top = _Level(os.dup(self._root), self._inode)
         self._path.append(top)
         try:
@@ -76,7 +76,7 @@ class _Walk:
         finally:
             for level in self._path:
                 _close(level)
-        return Used(self._blocks * _BLOCK, self._skipped)
+        return DiskUsage(self._blocks * _BLOCK, self._skipped)
 
     def _enter(self, parent: _Level) -> None:
         if self._stopped():
@@ -98,7 +98,7 @@ class _Walk:
             self._list(level)
         except OSError:
             self._skipped += 1
-        far = len(self._path) - 1 - KEPT_OPEN
+        far = len(self._path) - 1 - MAX_OPEN
         if far > 0:  # keep the root open as a fallback
             _close(self._path[far])
 

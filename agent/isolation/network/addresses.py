@@ -80,9 +80,9 @@ class Pool:
     def hold(self, address: IPv4Address, holder: str) -> None:
         """Record an existing allocation, which may be outside the current range."""
         self._holders[address] = holder
-        self.rest(address)
+        self.defer_reuse(address)
 
-    def rest(self, address: IPv4Address) -> None:
+    def defer_reuse(self, address: IPv4Address) -> None:
         """Advance past a recently used address, so that it is reused last."""
         if address in self.network:
             self._next = max(self._next, int(address) - self._first + 1)

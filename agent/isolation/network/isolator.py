@@ -36,8 +36,8 @@ from agent.isolation.base import (
     Usage,
 )
 from agent.isolation.network import addresses, links, names, namespaces, requests, rules
-from agent.isolation.network.nat import Nat, forget
-from agent.isolation.network.requests import Asked, Kind, PortMapping
+from agent.isolation.network.nat import Nat, flush_conntrack
+from agent.isolation.network.requests import Kind, NetworkRequest, PortMapping
 from agent.isolation.network.rules import Entry
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.resources import Resources, ranges
@@ -52,7 +52,7 @@ DEFAULT_RANGE = "10.213.0.0/16"
 class _Member:
     """State of a container that has its own network namespace."""
 
-    asked: Asked
+    request: NetworkRequest
     # None in the network "none".
     address: IPv4Address | None = None
     # Descriptor that keeps the namespace alive until the main process has entered it.
@@ -90,7 +90,7 @@ class NetworkIsolator(Isolator):
         # Before recovery, devices from a previous run may exist.
         self._recovered = False
         # Use a thread, because pyroute2's event loop would conflict with the caller's.
-        with _refusing("this host does not support container networks"):
+        with _translate_errors("this host does not support container networks"):
             namespaces.in_thread(self._probe)
         if Path("/proc/sys/net/ipv4/ip_forward").read_text().strip() == "0":
             raise Refused(
@@ -107,12 +107,12 @@ class NetworkIsolator(Isolator):
     # --- Container lifecycle ---------------------------------------------------------------------
 
     def prepare(self, container: Container) -> Preparation:
-        wanted = requests.parse(container.info)
-        if wanted.kind is Kind.HOST:
+        requested = requests.parse(container.info)
+        if requested.kind is Kind.HOST:
             return NOTHING
-        member = self._members[container.container_id] = _Member(wanted)
-        with _refusing("cannot create the container's network"):
-            if wanted.kind is Kind.NONE:
+        member = self._members[container.container_id] = _Member(requested)
+        with _translate_errors("cannot create the container's network"):
+            if requested.kind is Kind.NONE:
                 member.namespace = namespaces.create()
                 links.loopback(member.namespace)
                 environment = {}
@@ -138,14 +138,14 @@ class NetworkIsolator(Isolator):
     def isolate(self, container_id: str, pid: int) -> None:
         member = self._members.get(container_id)
         if member is not None:
-            _let_go(member)
+            _close_namespace(member)
 
     def update(self, container_id: str, resources: Resources) -> None:
         member = self._members.get(container_id)
         if member is None or member.address is None:
             return
-        self._map(member, _still_mapped(member.asked, resources, member.address))
-        self._limit(container_id, member, requests.rates_of(member.asked, resources))
+        self._map(member, _still_mapped(member.request, resources, member.address))
+        self._limit(container_id, member, requests.rates_of(member.request, resources))
 
     def usage(self, container_id: str) -> Usage:
         member = self._members.get(container_id)
@@ -174,7 +174,7 @@ class NetworkIsolator(Isolator):
             if not self._recovered:
                 self._remove_devices(container_id)
             return
-        _let_go(member)
+        _close_namespace(member)
         self._map(member, ())
         if member.address is not None:
             self._remove_devices(container_id, shaper=member.shaped)
@@ -192,7 +192,7 @@ class NetworkIsolator(Isolator):
     # --- Recovery --------------------------------------------------------------------------------
 
     def recover(self, containers: Sequence[Recovered]) -> None:
-        with _refusing("cannot recover container networks"):
+        with _translate_errors("cannot recover container networks"):
             namespaces.in_thread(lambda: self._recover(containers))
         self._recovered = True
 
@@ -206,12 +206,12 @@ class NetworkIsolator(Isolator):
                 if owner.container_id not in running:
                     log.info("removing device of exited container", device=device.name)
                     links.remove(device.name, names.alias(owner))
-                    self._shared.pool.rest(owner.address)
+                    self._shared.pool.defer_reuse(owner.address)
                 elif owner.container_id not in self._members:
-                    self._take_up(running[owner.container_id], owner.address)
-            self._take_up_the_rest(running.values())
+                    self._recover_container(running[owner.container_id], owner.address)
+            self._recover_remaining(running.values())
 
-    def _take_up(self, container: Recovered, address: IPv4Address) -> None:
+    def _recover_container(self, container: Recovered, address: IPv4Address) -> None:
         pool = self._shared.pool
         if address not in pool.network:
             raise InvalidValue(
@@ -221,34 +221,34 @@ class NetworkIsolator(Isolator):
                 "the agent before changing the range",
             )
         pool.hold(address, container.container_id)
-        wanted = _asked_before(container)
-        entries = _still_mapped(wanted, container.resources, address)
+        requested = _recovered_request(container)
+        entries = _still_mapped(requested, container.resources, address)
         self._shared.holders.update((each.key, each) for each in entries)
         self._members[container.container_id] = _Member(
-            wanted,
+            requested,
             address,
             entries=tuple(entries),
-            rates=requests.rates_of(wanted, container.resources),
+            rates=requests.rates_of(requested, container.resources),
             shaped=True,
         )
 
-    def _take_up_the_rest(self, running: Iterable[Recovered]) -> None:
+    def _recover_remaining(self, running: Iterable[Recovered]) -> None:
         """Recover the containers that have no devices, then restore the bridge and NAT table."""
         for each in running:
             if each.container_id not in self._members:
-                wanted = _asked_before(each)
-                if wanted.kind is Kind.BRIDGED:
+                requested = _recovered_request(each)
+                if requested.kind is Kind.BRIDGED:
                     log.warning("container has lost its network", container=each.container_id)
-                elif wanted.kind is Kind.NONE:
-                    self._members[each.container_id] = _Member(wanted)
+                elif requested.kind is Kind.NONE:
+                    self._members[each.container_id] = _Member(requested)
         self._make_ready()
 
     # --- Setup and removal -----------------------------------------------------------------------
 
     def _connect(self, container: Container, member: _Member) -> None:
         agent_id, container_id = self.facts.agent_id, container.container_id
-        mappings = requests.mappings_of(member.asked, container.resources)
-        rates = requests.rates_of(member.asked, container.resources)
+        mappings = requests.mappings_of(member.request, container.resources)
+        rates = requests.rates_of(member.request, container.resources)
         self._check_unused(mappings)
         pool = self._shared.pool
         with self._lock:
@@ -276,20 +276,20 @@ class NetworkIsolator(Isolator):
         shared.nat.make(self._bridge, shared.pool.network, list(shared.holders.values()))
         shared.ready = True
 
-    def _map(self, member: _Member, wanted: Sequence[Entry]) -> None:
+    def _map(self, member: _Member, requested: Sequence[Entry]) -> None:
         """Replace the container's port mappings."""
         with self._lock:
             holders = self._shared.holders
-            keep = set(wanted)
-            mine = {e for e in member.entries if holders.get(e.key) == e}
-            removed = mine - keep
+            keep = set(requested)
+            current = {e for e in member.entries if holders.get(e.key) == e}
+            removed = current - keep
             # An exited container that is not yet cleaned up may still hold the port.
-            taken = (holders.get(e.key) for e in wanted)
+            taken = (holders.get(e.key) for e in requested)
             removed.update(e for e in taken if e is not None and e not in keep)
-            added = [e for e in wanted if e not in mine]
+            added = [e for e in requested if e not in current]
             if removed or added:
                 self._change(sorted(removed), added)
-            member.entries = tuple(wanted)
+            member.entries = tuple(requested)
 
     def _change(self, removed: Sequence[Entry], added: Sequence[Entry]) -> None:
         shared = self._shared
@@ -307,7 +307,7 @@ class NetworkIsolator(Isolator):
             shared.nat.make(self._bridge, shared.pool.network, list(holders.values()))
         shared.holders = holders
         try:
-            forget(removed)
+            flush_conntrack(removed)
         except OSError as error:
             log.warning("failed to flush udp conntrack entries", error=error)
 
@@ -351,11 +351,11 @@ class NetworkIsolator(Isolator):
     def _check_unused(self, mappings: Iterable[PortMapping]) -> None:
         for each in mappings:
             kind = socket.SOCK_STREAM if each.protocol == "tcp" else socket.SOCK_DGRAM
-            with socket.socket(socket.AF_INET, kind) as trying:
+            with socket.socket(socket.AF_INET, kind) as sock:
                 if each.protocol == "tcp":
-                    trying.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 try:
-                    trying.bind(("0.0.0.0", each.host_port))
+                    sock.bind(("0.0.0.0", each.host_port))
                 except OSError as error:
                     if error.errno != errno.EADDRINUSE:
                         raise
@@ -366,42 +366,46 @@ class NetworkIsolator(Isolator):
                     ) from None
 
 
-def _still_mapped(wanted: Asked, resources: Resources, address: IPv4Address) -> list[Entry]:
+def _still_mapped(
+    requested: NetworkRequest, resources: Resources, address: IPv4Address
+) -> list[Entry]:
     """Return the NAT entries for the requested ports that the container still holds."""
-    if wanted.mappings is not None:
+    if requested.mappings is not None:
         given = resources.ranges.get("ports", ())
-        kept = (m for m in wanted.mappings if ranges.contains(given, ((m.host_port, m.host_port),)))
-        wanted = dataclasses.replace(wanted, mappings=tuple(kept))
-    return rules.entries(requests.mappings_of(wanted, resources), address)
+        kept = (
+            m for m in requested.mappings if ranges.contains(given, ((m.host_port, m.host_port),))
+        )
+        requested = dataclasses.replace(requested, mappings=tuple(kept))
+    return rules.entries(requests.mappings_of(requested, resources), address)
 
 
-def _asked_before(container: Recovered) -> Asked:
+def _recovered_request(container: Recovered) -> NetworkRequest:
     """Parse a running container's network request, using defaults if it is now invalid."""
     try:
-        wanted = requests.parse(container.info)
-        requests.rates_of(wanted, container.resources)
+        requested = requests.parse(container.info)
+        requests.rates_of(requested, container.resources)
     except InvalidValue as error:
         log.warning(
             "recovered container has an unsupported network request",
             container=container.container_id,
             error=error,
         )
-        return Asked(Kind.BRIDGED)
-    return wanted
+        return NetworkRequest(Kind.BRIDGED)
+    return requested
 
 
-def _let_go(member: _Member) -> None:
+def _close_namespace(member: _Member) -> None:
     if member.namespace >= 0:
         fd, member.namespace = member.namespace, -1
         os.close(fd)
 
 
 @contextlib.contextmanager
-def _refusing(what: str) -> Iterator[None]:
+def _translate_errors(what: str) -> Iterator[None]:
     """Convert an OSError to Refused, prefixing its message with `what`."""
     try:
         yield
     except OSError as error:
-        lacking = error.errno in (errno.EPERM, errno.EACCES)
-        hint = "; the agent must run as root" if lacking else ""
+        denied = error.errno in (errno.EPERM, errno.EACCES)
+        hint = "; the agent must run as root" if denied else ""
         raise Refused(f"{what}: {error.strerror}{hint}") from error

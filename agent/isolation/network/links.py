@@ -21,7 +21,7 @@ from pyroute2.netlink.rtnl import TC_H_ROOT
 from agent.isolation.network import names, namespaces
 
 # Name of the veth end inside the container.
-INSIDE: Final = "eth0"
+CONTAINER_DEVICE: Final = "eth0"
 _DEFAULT_MTU: Final = 1500
 _ETH_P_ALL: Final = 0x0003
 # Handle and parent of the ingress qdisc.
@@ -45,27 +45,27 @@ class Device:
 
 
 @contextlib.contextmanager
-def said(what: str) -> Iterator[None]:
+def netlink_errors(action: str) -> Iterator[None]:
     """Convert a NetlinkError to an OSError that names the attempted action."""
     try:
         yield
     except NetlinkError as error:
-        raise OSError(error.code, f"{what}: {os.strerror(error.code)}") from error
+        raise OSError(error.code, f"{action}: {os.strerror(error.code)}") from error
 
 
 def devices() -> list[Device]:
-    with said("list the network devices"), IPRoute() as route:
+    with netlink_errors("list the network devices"), IPRoute() as route:
         return [_device(each) for each in route.get_links()]
 
 
 def find(name: str) -> Device | None:
-    with said(f"look up the device {name}"), IPRoute() as route:
+    with netlink_errors(f"look up the device {name}"), IPRoute() as route:
         return _find(route, name)
 
 
 def addresses() -> list[tuple[str, IPv4Interface]]:
     """Return (device name, address) for all IPv4 addresses in the current namespace."""
-    with said("list the addresses"), IPRoute() as route:
+    with netlink_errors("list the addresses"), IPRoute() as route:
         by_index = {each["index"]: each.get_attr("IFLA_IFNAME") for each in route.get_links()}
         return [
             (
@@ -81,7 +81,7 @@ def addresses() -> list[tuple[str, IPv4Interface]]:
 
 def make_bridge(name: str, alias: str, gateway: IPv4Address, network: IPv4Network) -> None:
     """Create the bridge with its address and alias, or complete a partial setup."""
-    with said(f"create the bridge {name}"), IPRoute() as route:
+    with netlink_errors(f"create the bridge {name}"), IPRoute() as route:
         found = _find(route, name)
         if found is None:
             # Without an explicit MAC address, the bridge's changes with its ports.
@@ -102,14 +102,14 @@ def make_bridge(name: str, alias: str, gateway: IPv4Address, network: IPv4Networ
                     address=each.get_attr("IFA_ADDRESS"),
                     prefixlen=each["prefixlen"],
                 )
-        with _existing():
+        with _ignore_existing():
             route.addr("add", index=found.index, address=str(gateway), prefixlen=network.prefixlen)
         route.link("set", index=found.index, state="up")
 
 
 def remove(name: str, alias: str) -> None:
     """Remove the named device if it exists and its alias starts with `alias`."""
-    with said(f"remove the device {name}"), IPRoute() as route:
+    with netlink_errors(f"remove the device {name}"), IPRoute() as route:
         found = _find(route, name)
         if found is None or not (found.alias or "").startswith(alias):
             return
@@ -127,18 +127,18 @@ def connect(
     namespace: int, name: str, bridge: str, alias: str, address: IPv4Interface, gateway: IPv4Address
 ) -> None:
     """Create a veth pair between the bridge and a namespace. `name` is the host end."""
-    with said(f"connect {name} to {bridge}"), IPRoute() as route:
+    with netlink_errors(f"connect {name} to {bridge}"), IPRoute() as route:
         master = _find(route, bridge)
         if master is None:
             raise NetlinkError(errno.ENODEV)
         inside = {
-            "ifname": INSIDE,
+            "ifname": CONTAINER_DEVICE,
             "net_ns_fd": namespace,
             "address": names.mac(address.ip),
             "mtu": master.mtu,
         }
         route.link("add", ifname=name, kind="veth", mtu=master.mtu, peer=inside)
-        index = _found(route, name)
+        index = _index_of(route, name)
         route.link("set", index=index, ifalias=alias, master=master.index, state="up")
         # Hairpin mode lets a container reach itself through a host port when br_netfilter is
         # enabled.
@@ -153,10 +153,10 @@ def loopback(namespace: int) -> None:
 
 def _set_up(address: IPv4Interface | None, gateway: IPv4Address | None) -> None:
     """Configure the devices and default route. Must run in the container's namespace."""
-    with said("set up the container's network"), IPRoute() as route:
-        route.link("set", index=_found(route, "lo"), state="up")
+    with netlink_errors("set up the container's network"), IPRoute() as route:
+        route.link("set", index=_index_of(route, "lo"), state="up")
         if address is not None:
-            index = _found(route, INSIDE)
+            index = _index_of(route, CONTAINER_DEVICE)
             route.addr(
                 "add", index=index, address=str(address.ip), prefixlen=address.network.prefixlen
             )
@@ -166,7 +166,7 @@ def _set_up(address: IPv4Interface | None, gateway: IPv4Address | None) -> None:
 
 def traffic(name: str) -> dict[str, int] | None:
     """Return a device's rx and tx counters."""
-    with said(f"read the counters of {name}"), IPRoute() as route:
+    with netlink_errors(f"read the counters of {name}"), IPRoute() as route:
         for each in route.link("get", ifname=name):
             counters = each.get_attr("IFLA_STATS64")
             return None if counters is None else {key: int(counters[key]) for key in counters}
@@ -178,24 +178,24 @@ def traffic(name: str) -> dict[str, int] | None:
 
 def limit_ingress(name: str, rate: int | None) -> None:
     """Limit traffic into a container at its host veth `name`. None removes the limit."""
-    with said(f"set the ingress limit on {name}"), IPRoute() as route:
-        _shape(route, _found(route, name), rate)
+    with netlink_errors(f"set the ingress limit on {name}"), IPRoute() as route:
+        _shape(route, _index_of(route, name), rate)
 
 
 def limit_egress(name: str, shaper: str, alias: str, rate: int | None) -> None:
     """Limit traffic out of a container through the ifb device `shaper`. None removes it."""
-    with said(f"set the egress limit on {name}"), IPRoute() as route:
-        index = _found(route, name)
+    with netlink_errors(f"set the egress limit on {name}"), IPRoute() as route:
+        index = _index_of(route, name)
         existing = _find(route, shaper)
         if rate is None:
             if existing is not None:
-                with _missing():
+                with _ignore_missing():
                     route.tc("del", index=index, parent=_AT_INGRESS)
                 route.link("del", index=existing.index)
             return
         if existing is None:
             _make_shaper(shaper, alias)
-        through = _found(route, shaper)
+        through = _index_of(route, shaper)
         route.link("set", index=through, state="up")
         _shape(route, through, rate)
         if existing is None:
@@ -227,9 +227,9 @@ def _make_shaper(name: str, alias: str) -> None:
     here, elsewhere = namespaces.own(), namespaces.create()
 
     def work() -> None:
-        with said(f"create the device {name}"), IPRoute() as route:
+        with netlink_errors(f"create the device {name}"), IPRoute() as route:
             route.link("add", ifname=name, kind="ifb")
-            index = _found(route, name)
+            index = _index_of(route, name)
             route.link("set", index=index, ifalias=alias)
             route.link("set", index=index, net_ns_fd=here)
 
@@ -242,7 +242,7 @@ def _make_shaper(name: str, alias: str) -> None:
 
 def _shape(route: Any, index: int, rate: int | None) -> None:
     if rate is None:
-        with _missing():
+        with _ignore_missing():
             route.tc("del", index=index, parent=TC_H_ROOT)
         return
     bytes_s = rate // 8
@@ -283,7 +283,7 @@ def _find(route: Any, name: str) -> Device | None:
     return None
 
 
-def _found(route: Any, name: str) -> int:
+def _index_of(route: Any, name: str) -> int:
     """Return a device's index. Raise NetlinkError if it does not exist."""
     found = _find(route, name)
     if found is None:
@@ -292,7 +292,7 @@ def _found(route: Any, name: str) -> int:
 
 
 @contextlib.contextmanager
-def _missing() -> Iterator[None]:
+def _ignore_missing() -> Iterator[None]:
     """Ignore the error from deleting an object that does not exist."""
     try:
         yield
@@ -302,7 +302,7 @@ def _missing() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _existing() -> Iterator[None]:
+def _ignore_existing() -> Iterator[None]:
     """Ignore the error from adding an object that already exists."""
     try:
         yield

@@ -56,11 +56,11 @@ def alias(owner: Owner) -> str:
 
 def owner_of(alias: str | None) -> Owner | None:
     """Parse a container device's alias. Return None if no agent created it."""
-    words = (alias or "").split(" ")
-    if len(words) != 4 or words[0] != _MARK or not words[1] or not words[2]:
+    fields = (alias or "").split(" ")
+    if len(fields) != 4 or fields[0] != _MARK or not fields[1] or not fields[2]:
         return None
     try:
-        return Owner(words[1], words[2], IPv4Address(words[3]))
+        return Owner(fields[1], fields[2], IPv4Address(fields[3]))
     except ValueError:
         return None
 

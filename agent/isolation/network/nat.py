@@ -19,13 +19,13 @@ from pyroute2.netlink.nfnetlink.nfctsocket import NFCTAttrTuple, NFCTSocket
 from pyroute2.nftables.main import NFTables
 
 from agent.isolation.network import rules
-from agent.isolation.network.links import said
+from agent.isolation.network.links import netlink_errors
 from agent.isolation.network.rules import Entry
 
 # Maximum map elements per batch, limited by the netlink socket buffer.
-_AT_ONCE: Final = 2 * rules.CHUNK
+_MAX_BATCH: Final = 2 * rules.CHUNK
 # Maximum ports per conntrack flush, because each one scans the whole table.
-_FORGOTTEN: Final = 16
+_MAX_FLUSHED_PORTS: Final = 16
 
 
 class Nat:
@@ -35,13 +35,13 @@ class Nat:
         self._table = table
 
     def exists(self) -> bool:
-        with said("list the tables of nftables"), _netlink() as netlink:
+        with netlink_errors("list the tables of nftables"), _netlink() as netlink:
             found = netlink.request_get(nfgen_msg(), nft.NFT_MSG_GETTABLE)
             return any(each.get_attr("NFTA_TABLE_NAME") == self._table for each in found)
 
     def make(self, bridge: str, network: IPv4Network, ports: Sequence[Entry] = ()) -> None:
         """Create or replace the table, with exactly these port mappings."""
-        first, rest = ports[:_AT_ONCE], ports[_AT_ONCE:]
+        first, rest = ports[:_MAX_BATCH], ports[_MAX_BATCH:]
         self._send("create the table", rules.new_table(self._table, bridge, network, first))
         self.change((), rest)
 
@@ -53,7 +53,7 @@ class Nat:
         """Return the current port mappings, or [] if the table does not exist."""
         request, kind = rules.all_elements(self._table)
         try:
-            with said(f"list the ports of {self._table}"), _netlink() as netlink:
+            with netlink_errors(f"list the ports of {self._table}"), _netlink() as netlink:
                 return rules.read(netlink.request_get(request, kind))
         except OSError as error:
             if error.errno == errno.ENOENT:
@@ -65,32 +65,32 @@ class Nat:
 
         Raises OSError if a removed entry is missing or an added one already exists.
         """
-        if len(removed) + len(added) <= _AT_ONCE:
+        if len(removed) + len(added) <= _MAX_BATCH:
             messages = rules.remove(self._table, removed) + rules.add(self._table, added)
             if messages:
                 self._send("map ports", messages)
             return
-        for start in range(0, len(removed), _AT_ONCE):
-            self.change(removed[start : start + _AT_ONCE], ())
-        for start in range(0, len(added), _AT_ONCE):
-            self.change((), added[start : start + _AT_ONCE])
+        for start in range(0, len(removed), _MAX_BATCH):
+            self.change(removed[start : start + _MAX_BATCH], ())
+        for start in range(0, len(added), _MAX_BATCH):
+            self.change((), added[start : start + _MAX_BATCH])
 
-    def _send(self, what: str, messages: Sequence[Any]) -> None:
-        with said(f"{what} in {self._table}"), _netlink() as netlink:
+    def _send(self, action: str, messages: Sequence[Any]) -> None:
+        with netlink_errors(f"{action} in {self._table}"), _netlink() as netlink:
             netlink.nlm_request_batch(rules.batch(messages))
 
 
-def forget(ports: Sequence[Entry]) -> None:
+def flush_conntrack(ports: Sequence[Entry]) -> None:
     """Delete the UDP conntrack entries of removed port mappings.
 
     Otherwise an active client would keep reaching the old container's address for minutes. New TCP
     connections use the new mapping anyway.
     """
-    wanted = [each for each in ports if each.protocol == "udp"][:_FORGOTTEN]
-    if not wanted:
+    udp_ports = [each for each in ports if each.protocol == "udp"][:_MAX_FLUSHED_PORTS]
+    if not udp_ports:
         return
-    with said("flush conntrack entries"):
-        for each in wanted:
+    with netlink_errors("flush conntrack entries"):
+        for each in udp_ports:
             for original in _tracked(each):
                 # A pyroute2 NFCTSocket handles only one request.
                 with NFCTSocket() as netlink, contextlib.suppress(NetlinkError):

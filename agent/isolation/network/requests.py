@@ -41,7 +41,7 @@ class PortMapping(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Asked:
+class NetworkRequest:
     """A container's validated network settings.
 
     If `mappings` is None, each allocated port maps to the same number. Rates are in bits per
@@ -54,10 +54,10 @@ class Asked:
     ingress: int | None = None
 
 
-HOST: Final = Asked(Kind.HOST)
+HOST: Final = NetworkRequest(Kind.HOST)
 
 
-def parse(info: pb.ContainerInfo | None) -> Asked:
+def parse(info: pb.ContainerInfo | None) -> NetworkRequest:
     """Validate and return a container's network settings. Raises InvalidValue."""
     if info is None or not info.network_infos:
         return HOST
@@ -83,7 +83,7 @@ def parse(info: pb.ContainerInfo | None) -> Asked:
     if kind is not Kind.BRIDGED and (mappings or rates):
         reason = f"the network {kind.value!r} has neither port mappings nor rates"
         raise InvalidValue(f"{FIELD}.name", kind.value, reason)
-    return Asked(kind, mappings, rates.get("egress"), rates.get("ingress"))
+    return NetworkRequest(kind, mappings, rates.get("egress"), rates.get("ingress"))
 
 
 def _mappings(given: Iterable[pb.NetworkInfo.PortMapping]) -> tuple[PortMapping, ...] | None:
@@ -137,23 +137,23 @@ def _in_bounds(field: str, shown: object, bits: int) -> int:
     return bits
 
 
-def mappings_of(asked: Asked, resources: Resources) -> tuple[PortMapping, ...]:
+def mappings_of(request: NetworkRequest, resources: Resources) -> tuple[PortMapping, ...]:
     """Return the container's port mappings. Raise InvalidValue for an unallocated host port."""
     given = resources.ranges.get("ports", ())
-    if asked.mappings is None:
+    if request.mappings is None:
         return tuple(
             PortMapping(protocol, port, port)
             for port in ranges.numbers(given)
             for protocol in ("tcp", "udp")
         )
-    for each in asked.mappings:
+    for each in request.mappings:
         if not ranges.contains(given, ((each.host_port, each.host_port),)):
             reason = f"is not among the ports allocated to the task: {ranges.text(given)}"
             raise InvalidValue(f"{FIELD}.port_mappings.host_port", each.host_port, reason)
-    return asked.mappings
+    return request.mappings
 
 
-def rates_of(asked: Asked, resources: Resources) -> tuple[int | None, int | None]:
+def rates_of(request: NetworkRequest, resources: Resources) -> tuple[int | None, int | None]:
     """Return the egress and ingress limits in bits per second.
 
     The `network_bandwidth` resource (Mbit/s) caps both, and labels can lower them. Raises
@@ -161,10 +161,10 @@ def rates_of(asked: Asked, resources: Resources) -> tuple[int | None, int | None
     """
     milli = resources.scalars.get(BANDWIDTH)
     if milli is None:
-        return asked.egress, asked.ingress
-    most = _in_bounds(f"resources.{BANDWIDTH}", milli / MILLI, milli * 10**6 // MILLI)
-    for name, wanted in (("egress", asked.egress), ("ingress", asked.ingress)):
-        if wanted is not None and wanted > most:
+        return request.egress, request.ingress
+    limit = _in_bounds(f"resources.{BANDWIDTH}", milli / MILLI, milli * 10**6 // MILLI)
+    for name, wanted in (("egress", request.egress), ("ingress", request.ingress)):
+        if wanted is not None and wanted > limit:
             reason = f"is more than the {milli / MILLI:g} Mbit/s of {BANDWIDTH}"
             raise InvalidValue(f"{FIELD}.labels.{name}", wanted, reason)
-    return asked.egress or most, asked.ingress or most
+    return request.egress or limit, request.ingress or limit

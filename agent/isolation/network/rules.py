@@ -101,7 +101,7 @@ class _Rule(nft.nft_rule_msg):  # type: ignore[misc]
 
 def batch(messages: Sequence[Any]) -> list[Any]:
     """Wrap messages in a batch that the kernel applies atomically."""
-    return [_edge(_BATCH_BEGIN), *messages, _edge(_BATCH_END)]
+    return [_batch_marker(_BATCH_BEGIN), *messages, _batch_marker(_BATCH_END)]
 
 
 def new_table(table: str, bridge: str, network: IPv4Network, ports: Sequence[Entry]) -> list[Any]:
@@ -132,9 +132,9 @@ def new_table(table: str, bridge: str, network: IPv4Network, ports: Sequence[Ent
     ):
         made.append(_chain(table, kind, name, hook, priority))
     made += [_rule(table, chain, _to_container()) for chain in ("prerouting", "output")]
-    made.append(_rule(table, "postrouting", _leaving(bridge, network)))
-    made.append(_rule(table, "postrouting", _turning_back(bridge, network)))
-    made.append(_rule(table, "forward", _unasked(bridge)))
+    made.append(_rule(table, "postrouting", _masquerade_outbound(bridge, network)))
+    made.append(_rule(table, "postrouting", _masquerade_hairpin(bridge, network)))
+    made.append(_rule(table, "forward", _drop_unsolicited(bridge)))
     return made + add(table, ports)
 
 
@@ -177,10 +177,10 @@ def all_elements(table: str) -> tuple[Any, int]:
     return request, nft.NFT_MSG_GETSETELEM
 
 
-def read(answers: Iterable[Any]) -> list[Entry]:
+def read(responses: Iterable[Any]) -> list[Entry]:
     """Parse the responses to `all_elements`, skipping unrecognized elements."""
     found = []
-    for answer in answers:
+    for answer in responses:
         for element in answer.get_attr("NFTA_SET_ELEM_LIST_ELEMENTS") or ():
             key = element.get_attr("NFTA_SET_ELEM_KEY").get_attr("NFTA_DATA_VALUE")
             data = element.get_attr("NFTA_SET_ELEM_DATA").get_attr("NFTA_DATA_VALUE")
@@ -215,41 +215,41 @@ def _to_container() -> list[Any]:
     ]
 
 
-def _leaving(bridge: str, network: IPv4Network) -> list[Any]:
-    return [*_from(network), *_by(_META_OIFNAME, bridge, _NEQ), genex("masq", {})]
+def _masquerade_outbound(bridge: str, network: IPv4Network) -> list[Any]:
+    return [*_match_source(network), *_match_device(_META_OIFNAME, bridge, _NEQ), genex("masq", {})]
 
 
-def _turning_back(bridge: str, network: IPv4Network) -> list[Any]:
+def _masquerade_hairpin(bridge: str, network: IPv4Network) -> list[Any]:
     return [
-        *_from(network),
-        *_by(_META_OIFNAME, bridge, _EQ),
-        *_tracked(_CT_STATUS, _IPS_DST_NAT, _NEQ),
+        *_match_source(network),
+        *_match_device(_META_OIFNAME, bridge, _EQ),
+        *_match_conntrack(_CT_STATUS, _IPS_DST_NAT, _NEQ),
         genex("masq", {}),
     ]
 
 
-def _unasked(bridge: str) -> list[Any]:
+def _drop_unsolicited(bridge: str) -> list[Any]:
     verdict = {"attrs": [("NFTA_VERDICT_CODE", _DROP)]}
     data = {"attrs": [("NFTA_DATA_VERDICT", verdict)]}
     return [
-        *_by(_META_OIFNAME, bridge, _EQ),
-        *_by(_META_IIFNAME, bridge, _NEQ),
-        *_tracked(_CT_STATE, _ESTABLISHED_OR_RELATED, _EQ),
-        *_tracked(_CT_STATUS, _IPS_DST_NAT, _EQ),
+        *_match_device(_META_OIFNAME, bridge, _EQ),
+        *_match_device(_META_IIFNAME, bridge, _NEQ),
+        *_match_conntrack(_CT_STATE, _ESTABLISHED_OR_RELATED, _EQ),
+        *_match_conntrack(_CT_STATUS, _IPS_DST_NAT, _EQ),
         genex("immediate", {"dreg": _REG_VERDICT, "data": data}),
     ]
 
 
-def _tracked(key: int, bits: int, how: int) -> list[Any]:
+def _match_conntrack(key: int, bits: int, operator: int) -> list[Any]:
     """Match if none (_EQ) or any (_NEQ) of the conntrack `bits` is set."""
     return [
         genex("ct", {"dreg": _REG_1, "key": key}),
         *_masked(struct.pack("=I", bits)),
-        *_compare(how, bytes(4)),
+        *_compare(operator, bytes(4)),
     ]
 
 
-def _from(network: IPv4Network) -> list[Any]:
+def _match_source(network: IPv4Network) -> list[Any]:
     source = {"dreg": _REG_1, "base": _NETWORK_HEADER, "offset": 12, "len": 4}
     return [
         genex("payload", source),
@@ -258,9 +258,9 @@ def _from(network: IPv4Network) -> list[Any]:
     ]
 
 
-def _by(direction: int, device: str, how: int) -> list[Any]:
+def _match_device(direction: int, device: str, operator: int) -> list[Any]:
     name = device.encode().ljust(16, b"\0")
-    return [genex("meta", {"dreg": _REG_1, "key": direction}), *_compare(how, name)]
+    return [genex("meta", {"dreg": _REG_1, "key": direction}), *_compare(operator, name)]
 
 
 def _masked(mask: bytes) -> list[Any]:
@@ -268,8 +268,8 @@ def _masked(mask: bytes) -> list[Any]:
     return [genex("bitwise", {**fields, "mask": _data(mask), "xor": _data(bytes(len(mask)))})]
 
 
-def _compare(how: int, value: bytes) -> list[Any]:
-    return [genex("cmp", {"sreg": _REG_1, "op": how, "data": _data(value)})]
+def _compare(operator: int, value: bytes) -> list[Any]:
+    return [genex("cmp", {"sreg": _REG_1, "op": operator, "data": _data(value)})]
 
 
 # ---- Messages -----------------------------------------------------------------------
@@ -289,14 +289,14 @@ def _table(name: str, kind: int) -> Any:
 
 
 def _chain(table: str, kind: str, name: str, hook: int, priority: int) -> Any:
-    place = [("NFTA_HOOK_HOOKNUM", hook), ("NFTA_HOOK_PRIORITY", priority)]
+    hook_attrs = [("NFTA_HOOK_HOOKNUM", hook), ("NFTA_HOOK_PRIORITY", priority)]
     return _message(
         nft.nft_chain_msg,
         nft.NFT_MSG_NEWCHAIN,
         NLM_F_CREATE,
         table=table,
         name=name,
-        hook={"attrs": place},
+        hook={"attrs": hook_attrs},
         type=kind,
         policy=_ACCEPT,
     )
@@ -336,7 +336,7 @@ def _message(cls: Any, kind: int, more_flags: int, /, **attributes: Any) -> Any:
     return made
 
 
-def _edge(kind: int) -> Any:
+def _batch_marker(kind: int) -> Any:
     made = nfgen_msg()
     made["header"]["type"] = kind
     made["header"]["flags"] = NLM_F_REQUEST

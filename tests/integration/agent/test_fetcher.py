@@ -125,7 +125,7 @@ async def test_what_cannot_be_had_fails_the_task_with_uri_and_cause(master, agen
     digits = "0" * 64
     right = hashlib.sha256(b"content").hexdigest()
     cases = {
-        "missing": (f"file://{tmp_path}/no", f"file://{tmp_path}/no: is not there"),
+        "missing": (f"file://{tmp_path}/no", f"file://{tmp_path}/no: does not exist"),
         "not-found": (web.uri("/none"), "/none: the server returned 404 Not Found"),
         "forbidden": (web.uri("/auth"), "/auth: the server returned 403 Forbidden"),
         "broken": (web.uri("/f"), "/f: broke off: "),
@@ -175,12 +175,12 @@ async def test_a_server_that_stalls_and_a_fetch_that_takes_too_long(master, web,
     async with running_agent(master, tmp_path / "stall", *stalling) as agent:
         master.run(fetching("t", URI(value=web.uri("/f"))))
         status = await failed(master, "t")
-        assert status.message == f"cannot fetch {web.uri('/f')}: stalled: nothing came for 300ms"
+        assert status.message == f"cannot fetch {web.uri('/f')}: stalled: no data for 300ms"
         await eventually(lambda: len(children_of(agent.pid)) == 1)
     async with running_agent(master, tmp_path / "long", "--fetcher-timeout", "500ms"):
         master.run(fetching("t2", URI(value=web.uri("/f"))))
         status = await failed(master, "t2")
-        assert status.message.endswith("/f: took longer than 500ms in all")
+        assert status.message.endswith("/f: timed out after 500ms")
 
 
 async def test_a_kill_while_fetching_stops_it(master, agent, web):

@@ -250,7 +250,7 @@ async def test_cleanup_ends_everything_and_forgets_the_agent(master, host, damag
     warden = warden_of(agent)
     await host.kill()
     if damaged:
-        store.forget_all(host.work_dir)
+        store.delete_checkpoint(host.work_dir)
         (host.work_dir / store.NAME).write_bytes(b"rubbish")
         refused = host.launch()
         assert await refused.ended() != 0

@@ -81,7 +81,7 @@ async def test_a_warden_that_hangs_is_ended_and_its_tasks_go_on(master, host, mo
     warden = warden_of(agent)
     await host.kill()
     os.kill(warden, signal.SIGSTOP)
-    monkeypatch.setattr(client, "_ANSWER_S", 0.2)
+    monkeypatch.setattr(client, "_RESPONSE_TIMEOUT_S", 0.2)
     assert await asyncio.to_thread(client.attach, str(host.work_dir)) is None
     await until_gone(warden)
     await host.start()

@@ -34,7 +34,7 @@ from agent.core.state.effects import (
 )
 from agent.core.state.journal import Kind, RecordKey
 from agent.core.state.records import Exit
-from agent.core.state.volume_mounts import NOWHERE, Directories
+from agent.core.state.volume_mounts import NO_STORAGE, VolumeStorage
 from mesos_py.base.clock import ManualClock
 from mesos_py.model.task_states import short_name
 from mesos_py.resources import Resources
@@ -64,7 +64,7 @@ class AgentWorld:
     """One core, registered unless told otherwise, and what it has asked for so far."""
 
     def __init__(
-        self, *, registered: bool = True, directories: Directories = NOWHERE, **settings: Any
+        self, *, registered: bool = True, directories: VolumeStorage = NO_STORAGE, **settings: Any
     ) -> None:
         self.clock = ManualClock()
         made = Settings(

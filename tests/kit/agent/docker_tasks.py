@@ -105,7 +105,7 @@ class Heard:
     def container_limited(self, container_id: str, limitation: Limitation) -> None:
         self.events.append(("limited", container_id, limitation))
 
-    def containers_told(self) -> None:
+    def flush_container_events(self) -> None:
         pass
 
     def of(self, what: str, container_id: str = "c1") -> tuple[Any, ...] | None:
@@ -171,8 +171,8 @@ class Rig:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         for container in self.launcher._containers.values():
-            if container.copying is not None:
-                await container.copying.cancel()
+            if container.copier is not None:
+                await container.copier.cancel()
         await self.launcher._engine.close()
         self.launcher._files.shutdown()
         self.crashed = True

@@ -16,9 +16,9 @@ from agent.api.http.flags import HttpFlags
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
 from agent.api.operator import AgentOperator
-from agent.api.v0.pages import About, Pages
+from agent.api.v0.pages import Pages, ProcessInfo
 from agent.api.virtual_files import VirtualFiles
-from agent.sandboxes.logfile import Cuts
+from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
 from agent.usage.collector import UsageCollector
 from mesos_py.http.jsonpb import as_object
@@ -64,9 +64,9 @@ class ServedAgent:
     def open(self) -> None:
         """It has recovered."""
         state = self.world.core.state
-        pages = Pages(state, About("1.11.0", 1.0), self.usage.collect, as_object)
+        pages = Pages(state, ProcessInfo("1.11.0", 1.0), self.usage.collect, as_object)
         self.http.operator.open(self.operator)
-        self.http.older.open(pages, _numbers)
+        self.http.v0.open(pages, _numbers)
         self.http.files.open(self.files, state)
 
     async def ask(
@@ -113,5 +113,5 @@ def _numbers() -> dict[str, float]:
     return {"slave/b": 2.0, "a": 1.0}
 
 
-def _not_followed(container_id: str, name: str, directory: int) -> Cuts:
+def _not_followed(container_id: str, name: str, directory: int) -> RotationState:
     raise AssertionError("nobody follows")

@@ -15,18 +15,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from agent.containers.nested.manager import START_LIMIT_S, Nested
-from agent.containers.nested.nested_processes import Within
+from agent.containers.nested.manager import START_LIMIT_S, NestedContainers
+from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
 from agent.containers.os_level.users import Users
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
-from agent.core.tasks.nested import Allowed, Wanted
-from agent.isolation.runner import Isolating
+from agent.core.tasks.nested import NestedPolicy, NestedSpec
+from agent.isolation.runner import IsolatorRunner
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, command
 
-WANTED = Wanted("/bin/sh", ["sh", "-c", "sleep 9"], {"OWN": "1"}, "")
+WANTED = NestedSpec("/bin/sh", ["sh", "-c", "sleep 9"], {"OWN": "1"}, "")
 
 
 class Host:
@@ -34,8 +34,8 @@ class Host:
 
     def __init__(self) -> None:
         self.users = Users()
-        self.isolating = Isolating([])
-        self.within = Within(self._take)
+        self.isolator_runner = IsolatorRunner([])
+        self.nested_processes = NestedProcesses(self._take)
         # What the warden would have been told.
         self.sent: list[list[Any]] = []
         # Those of tasks and executors: what was wanted of them.
@@ -68,7 +68,7 @@ class Host:
     def close(self) -> None:
         """All that was started ends."""
         for mark, files in self.opened.items():
-            self.within.heard("probed", mark, [9, "", ""])
+            self.nested_processes.on_warden_message("probed", mark, [9, "", ""])
             for each in files:
                 each.close()
 
@@ -76,9 +76,9 @@ class Host:
         """As the warden does, a little later."""
         loop = asyncio.get_running_loop()
         if self.refusal is not None:
-            loop.call_soon(self.within.heard, "probed", mark, [None, "", self.refusal])
+            loop.call_soon(self.nested_processes.on_warden_message, "probed", mark, [None, "", self.refusal])
         else:
-            loop.call_soon(self.within.heard, "probing", mark, next(self._pids))
+            loop.call_soon(self.nested_processes.on_warden_message, "probing", mark, next(self._pids))
 
     def signals(self) -> list[tuple[str, int]]:
         return [(each[1], each[2]) for each in self.sent if each[0] == "signal"]
@@ -96,11 +96,11 @@ class Host:
 def within(
     world: AgentWorld,
     host: Host,
-    allowed: Allowed = Allowed.OWN_USER,
+    allowed: NestedPolicy = NestedPolicy.OWN_USER,
     start_limit_s: float = START_LIMIT_S,
-) -> Nested:
+) -> NestedContainers:
     is_docker = {"docker"}.__contains__
-    return Nested(world.core.state, host, host.end, is_docker, allowed, start_limit_s)
+    return NestedContainers(world.core.state, host, host.end, is_docker, allowed, start_limit_s)
 
 
 class NestedScene:
@@ -109,7 +109,7 @@ class NestedScene:
     def __init__(
         self,
         work_dir: Path | None = None,
-        allowed: Allowed = Allowed.OWN_USER,
+        allowed: NestedPolicy = NestedPolicy.OWN_USER,
         start_limit_s: float = START_LIMIT_S,
     ) -> None:
         self.world = AgentWorld()
@@ -131,7 +131,7 @@ class NestedScene:
         return found
 
     async def launch(
-        self, *names: str, wanted: Wanted = WANTED, session: Session | None = None
+        self, *names: str, wanted: NestedSpec = WANTED, session: Session | None = None
     ) -> bool:
         return await self.nested.launch(self.id(*names), wanted, session)
 
@@ -140,10 +140,10 @@ class NestedScene:
 
     def ended(self, *names: str, status: int = 0) -> None:
         """Nothing of it runs any more."""
-        self.host.within.heard("probed", self.mark(*names), [status, "", ""])
+        self.host.nested_processes.on_warden_message("probed", self.mark(*names), [status, "", ""])
 
     def outermost_ended(self, status: int = 0) -> None:
-        self.nested.outermost_over(self.outermost, Exit(status))
+        self.nested.on_root_exited(self.outermost, Exit(status))
 
-    def shown(self) -> list[str]:
-        return [each.container_id.value for each in self.nested.shown()]
+    def list_running(self) -> list[str]:
+        return [each.container_id.value for each in self.nested.list_running()]

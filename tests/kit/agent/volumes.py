@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypeVar
 
-from agent.core.resources.volumes import Directories
-from agent.core.state.volume_mounts import VolumeKey
+from agent.core.state.volume_mounts import VolumeKey, VolumeStorage
 from mesos_py.errors import Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
@@ -26,7 +25,7 @@ def agent_with_disk() -> pb.AgentInfo:
 class VolumeWorld(AgentWorld):
     """An agent of which disk is reserved; `agent_core.agent_info` is `agent_with_disk`."""
 
-    def __init__(self, directories: Directories) -> None:
+    def __init__(self, directories: VolumeStorage) -> None:
         super().__init__(directories=directories)
         self._numbers = iter(range(1, 1000))
         self.apply(reserve(DISK))
@@ -56,7 +55,7 @@ def made(volume_id: str = "v1", disk_mb: float = 10):
 
 
 class Listed:
-    """Directories that are only a list of what was asked for."""
+    """VolumeStorage that are only a list of what was asked for."""
 
     def __init__(self) -> None:
         self.done: list[str] = []

@@ -14,7 +14,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.fetcher.archives import BadArchive, checked_name, format_of, unpack
-from agent.fetcher.tree import Full, Tree, Unsafe
+from agent.fetcher.tree import LimitExceeded, Tree, UnsafeEntry
 
 PARTS = st.sampled_from(["..", ".", "", "a", "b", "x" * 300, "é", "\\", "%2e%2e", " "])
 NAMES = st.builds(
@@ -38,7 +38,7 @@ def unpacked(data: bytes, name: str) -> None:
         assert form is not None
         try:
             unpack(io.BytesIO(data), form, [name], Tree(fd, 1 << 20), lambda *_: None)
-        except (Unsafe, Full, BadArchive, OSError):
+        except (UnsafeEntry, LimitExceeded, BadArchive, OSError):
             pass
         finally:
             os.close(fd)
@@ -86,7 +86,7 @@ def test_bytes_that_are_no_archive_are_refused_or_harmless(data, suffix):
 def test_a_name_is_taken_apart_or_refused(name):
     try:
         parts = checked_name(name)
-    except Unsafe:
+    except UnsafeEntry:
         return
     assert not {"", ".", ".."} & set(parts)
     assert not any("/" in part or "\0" in part for part in parts)

@@ -5,9 +5,16 @@ from __future__ import annotations
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from agent.isolation.cgroups.io import parse_limits, tightened
-from agent.isolation.cgroups.mounts import best, mounts_of, own_groups
-from agent.isolation.cgroups.stat_parsing import blkio, cpu_list, cpu_text, io_stat, keyed, number
+from agent.isolation.cgroups.io import merge_limits, parse_limits
+from agent.isolation.cgroups.mounts import choose_mounts, mounts_of, own_groups
+from agent.isolation.cgroups.stat_parsing import (
+    blkio,
+    cpu_list,
+    cpu_text,
+    io_stat,
+    number,
+    parse_keyed,
+)
 from mesos_py.errors import InvalidValue
 
 words = st.sampled_from(
@@ -26,14 +33,14 @@ texts = st.text() | lines.map("\n".join)
 def test_any_text_gives_whole_numbers_that_are_not_negative(text):
     single = number(text)
     assert (0 if single is None else single) >= 0
-    for parse in (keyed, io_stat, blkio):
+    for parse in (parse_keyed, io_stat, blkio):
         found = parse(text)
         assert all(value >= 0 for value in found.values())
 
 
 @given(st.dictionaries(st.from_regex(r"[a-z_]{1,12}", fullmatch=True), st.integers(0, 2**64 - 1)))
 def test_what_a_kernel_writes_is_read_as_it_is(figures):
-    assert keyed("".join(f"{name} {value}\n" for name, value in figures.items())) == figures
+    assert parse_keyed("".join(f"{name} {value}\n" for name, value in figures.items())) == figures
     assert io_stat("8:0 " + " ".join(f"{n}={v}" for n, v in figures.items())) == figures
 
 
@@ -50,7 +57,7 @@ def test_any_text_is_a_list_of_processors_of_some_kind(text):
 @given(texts, texts)
 def test_any_text_of_mounts_and_groups_can_be_looked_at(mountinfo, own):
     groups = own_groups(own)
-    for key, mount in best(mounts_of(mountinfo), groups).items():
+    for key, mount in choose_mounts(mounts_of(mountinfo), groups).items():
         where = mount.group_of(groups.get(key))
         assert where is None or not where.startswith("/")
 
@@ -64,4 +71,4 @@ def test_limits_are_read_or_refused_by_name(text):
         limits = {error.field: {}}
         assert "field" in limits
     assert all(value > 0 for items in limits.values() for value in items.values())
-    assert tightened(limits, limits) == limits
+    assert merge_limits(limits, limits) == limits

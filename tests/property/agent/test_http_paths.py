@@ -7,7 +7,7 @@ from urllib.parse import quote
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.api.http_paths import location_of, offset_of
+from agent.api.http_paths import parse_location, parse_offset
 from mesos_py.errors import InvalidValue
 
 NASTY = st.sampled_from(
@@ -19,7 +19,7 @@ PATHS = st.lists(NASTY, max_size=8).map("/".join)
 @given(st.one_of(st.text(max_size=80), PATHS, PATHS.map("/files/F/E/C/".__add__)))
 def test_all_names_lead_downwards(path):
     try:
-        location = location_of(path)
+        location = parse_location(path)
     except InvalidValue:
         return
     for name in location:
@@ -32,7 +32,7 @@ def test_all_names_lead_downwards(path):
 @given(st.binary(min_size=1, max_size=20).filter(lambda name: name not in (b".", b"..")))
 def test_any_file_name_can_be_asked_for(name):
     plain = name.replace(b"/", b"_").replace(b"\0", b"_")
-    location = location_of("/files/F/E/C/dir/" + quote(plain, safe=""))
+    location = parse_location("/files/F/E/C/dir/" + quote(plain, safe=""))
     assert location.parts[0] == "dir"
     assert location.parts[1].encode("utf-8", "surrogateescape") == plain
 
@@ -40,6 +40,6 @@ def test_any_file_name_can_be_asked_for(name):
 @given(st.text(max_size=30) | st.integers().map(str))
 def test_an_offset_is_a_number_or_refused(text):
     try:
-        assert str(offset_of(text)) == text.lstrip("0") or int(text) == offset_of(text)
+        assert str(parse_offset(text)) == text.lstrip("0") or int(text) == parse_offset(text)
     except InvalidValue:
         pass

@@ -181,7 +181,7 @@ def test_a_fork_bomb_stays_within_its_limit_and_ends_as_a_whole(h, isolator):
     wait_for("the limit", lambda: isolator.usage("c1")["pids"] >= 49)
     assert isolator.usage("c1")["pids_limit"] == 50
     assert isolator.end("c1") is None
-    assert isolator.ending.pids(isolator.layout.kill.agent.child("c1")) == []
+    assert isolator.killer.pids(isolator.layout.kill.agent.child("c1")) == []
 
 
 def test_pause_stops_all_of_it_and_resume_lets_it_go_on(h, isolator):

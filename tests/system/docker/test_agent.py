@@ -177,7 +177,7 @@ async def test_an_agent_without_dockerd_says_so_and_does_not_start(master, tmp_p
     flags = ("--containerizers", "posix,docker", "--docker-socket", str(tmp_path / "none"))
     agent = AgentProcess(master.address, tmp_path / "agent", *flags)
     assert agent.process.wait(30) != 0
-    assert "dockerd does not answer: No such file or directory" in agent.log.read_text()
+    assert "dockerd is not responding: No such file or directory" in agent.log.read_text()
 
 
 def test_run_takes_an_image(tmp_path, dockerd):

@@ -246,7 +246,7 @@ async def test_a_pull_that_stalls_ends_in_its_time_and_says_how_far_it_came(dock
             here.launcher.launch(container_spec(container=container_info(image=image)))
             text = await message(here)
     assert text == (
-        f"cannot pull image {image!r}: not done within 1 s (0 of 0 layers done, 0.0 MB downloaded)"
+        f"cannot pull image {image!r}: timed out after 1 s (0 of 0 layers done, 0.0 MB downloaded)"
     )
 
 

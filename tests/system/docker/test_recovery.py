@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from agent.containers.docker.launcher import GONE, NOT_MADE
+from agent.containers.docker.launcher import GONE, NOT_CREATED
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from mesos_py.resources import Resources
@@ -53,7 +53,7 @@ async def rig_that_leaves(dockerd, work_dir):
     try:
         yield made
     finally:
-        await made.launcher.leave()
+        await made.launcher.detach()
 
 
 async def started(here: Rig, script: str, container_id: str) -> None:
@@ -174,7 +174,7 @@ async def test_an_agent_that_comes_back_before_dockerd_waits_for_it(own_dockerd,
     first = Rig(own_dockerd, tmp_path / "agent")
     await first.launcher.start()
     await started(first, "sleep 1000", "c1")
-    await first.launcher.leave()
+    await first.launcher.detach()
     own_dockerd.kill()
     second = Rig(own_dockerd, tmp_path / "agent")
     await second.launcher.start(required=False)
@@ -197,8 +197,8 @@ async def test_what_is_gone_or_was_never_started_is_settled(first, dockerd, tmp_
     async with rig(dockerd, tmp_path / "agent") as second:
         await second.launcher.recover("A1", saved)
         assert await second.heard.until("ended", "ran") == ("ended", "ran", Exit(None, GONE))
-        assert (await second.heard.until("failed", "asked"))[2] == NOT_MADE
-        assert (await second.heard.until("failed", "made"))[2] == NOT_MADE
+        assert (await second.heard.until("failed", "asked"))[2] == NOT_CREATED
+        assert (await second.heard.until("failed", "made"))[2] == NOT_CREATED
         assert not dockerd.ids()
 
 
@@ -234,7 +234,7 @@ async def test_an_agent_that_leaves_does_not_wait_for_a_dockerd_that_stands_stil
         here.launcher.kill("c1", Signal.KILL)
         await asyncio.sleep(0.2)
         async with asyncio.timeout(10):
-            await here.launcher.leave()
+            await here.launcher.detach()
         ours = [each for each in threading.enumerate() if each.name.startswith("docker_")]
         for each in ours:
             await asyncio.to_thread(each.join, 10)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.resources import detect, offered, parse_attributes, taken_ports, usable_mb
+from agent.resources import detect, ephemeral_overlap, offered, parse_attributes, usable_mb
 from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
@@ -153,7 +153,7 @@ def test_malformed_attributes_are_refused(text, words):
 def test_ports_that_the_kernel_gives_to_anybody_are_found(
     offered_ports, kernels_own, reserved, taken
 ):
-    assert taken_ports(offered_ports, kernels_own, reserved) == taken
+    assert ephemeral_overlap(offered_ports, kernels_own, reserved) == taken
 
 
 def test_repeated_resources_add_up_and_repeated_attributes_are_kept(tmp_path):

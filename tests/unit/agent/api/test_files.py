@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from agent.api import files
-from agent.api.files import ON_ITS_WAY_LOOKS, FileService
-from agent.core.state.records import Place
-from agent.sandboxes.logfile import Cuts
+from agent.api.files import UNKNOWN_TASK_POLLS, FileService
+from agent.core.state.records import SandboxLocation
+from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.errors import NotFound
 from mesos_py.v1 import agent_pb2
@@ -32,14 +32,14 @@ async def stalls(monkeypatch):
         looks.append(timeout_s)
         await asyncio.sleep(0)
 
-    monkeypatch.setattr(files, "_changed", stood_still)
+    monkeypatch.setattr(files, "_wait_for_change", stood_still)
     monkeypatch.setattr(loop, "time", lambda: began + 60 * len(looks))
     return looks
 
 
 def service(tmp_path, find):
     removals = Removals(tmp_path / "removed")
-    return FileService(str(tmp_path), lambda: "A1", find, removals, lambda *_: Cuts())
+    return FileService(str(tmp_path), lambda: "A1", find, removals, lambda *_: RotationState())
 
 
 async def read(made):
@@ -51,7 +51,7 @@ async def test_a_task_that_is_on_its_way_is_waited_for_also_while_nothing_moves(
     tmp_path, stalls, late
 ):
     sandbox = tmp_path.joinpath(*SANDBOX)
-    ended = Place(SANDBOX, started=True, ended=True)
+    ended = SandboxLocation(SANDBOX, started=True, ended=True)
 
     def find(_):
         if len(stalls) < late:
@@ -66,4 +66,4 @@ async def test_a_task_that_is_on_its_way_is_waited_for_also_while_nothing_moves(
 async def test_one_that_never_comes_is_given_up(tmp_path, stalls):
     with pytest.raises(NotFound):
         await read(service(tmp_path, lambda _: None))
-    assert len(stalls) == ON_ITS_WAY_LOOKS - 1
+    assert len(stalls) == UNKNOWN_TASK_POLLS - 1

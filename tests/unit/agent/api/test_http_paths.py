@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.api.http_paths import location_of, offset_of
+from agent.api.http_paths import parse_location, parse_offset
 from mesos_py.errors import InvalidValue
 
 
@@ -19,7 +19,7 @@ from mesos_py.errors import InvalidValue
     ],
 )
 def test_what_a_path_names(path, location):
-    assert location_of(path) == location
+    assert parse_location(path) == location
 
 
 @pytest.mark.parametrize(
@@ -47,11 +47,11 @@ def test_what_a_path_names(path, location):
 )
 def test_what_leads_elsewhere_is_refused(path):
     with pytest.raises(InvalidValue):
-        location_of(path)
+        parse_location(path)
 
 
 def test_offsets():
-    assert [offset_of(text) for text in (None, "0", "12", "-3")] == [0, 0, 12, -3]
+    assert [parse_offset(text) for text in (None, "0", "12", "-3")] == [0, 0, 12, -3]
     for text in ("", "-", "x", "1.5", "--1", "9" * 30, "\u0663"):
         with pytest.raises(InvalidValue):
-            offset_of(text)
+            parse_offset(text)

@@ -29,7 +29,7 @@ def test_operations_are_counted_as_large_as_they_are():
     for _ in range(count):
         assert link.send(told)
     batches = []
-    while (batch := link._take()) is not None:
+    while (batch := link._next_batch()) is not None:
         batches.append(batch)
     assert sum(len(batch.calls) for batch in batches) == count
     assert max(batch.ByteSize() for batch in batches) < MAX_MESSAGE_BYTES

@@ -13,7 +13,7 @@ from agent.checkpoint.store import CheckpointUnwritable
 from agent.core.agent import AgentCore
 from agent.core.state.agent_state import Settings
 from agent.core.state.effects import LinkVolumes, Signal
-from agent.core.state.volume_mounts import VolumeKey, VolumeUse
+from agent.core.state.volume_mounts import VolumeKey, VolumeMount
 from mesos_py.base.clock import SystemClock
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import agent_pb2, executor_pb2
@@ -65,13 +65,13 @@ async def launcher() -> Recorder:
 
 @pytest.fixture
 async def shell(disk: FullDisk, launcher: Recorder, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(shells, "WRITE_AGAIN_S", 0.01)
+    monkeypatch.setattr(shells, "WRITE_RETRY_S", 0.01)
     core = AgentCore(Settings("/srv/agent", executor_endpoint=""), agent_info(), CountingIds())
     others: Any = Recorder()
     made = Shell(core, SystemClock(), Metrics(), disk, others, others)  # type: ignore[arg-type]
     made.wire(others, launcher, others, others, others)
     registered = Event.Registered(agent_id=pb.AgentID(value="A1"))
-    made.master_said([Event(type=Event.REGISTERED, registered=registered)])
+    made.on_master_events([Event(type=Event.REGISTERED, registered=registered)])
     yield made
     made.close()
 
@@ -93,14 +93,14 @@ def kill(task_id: str) -> Event:
 
 
 async def test_a_task_is_written_down_before_it_is_launched(shell, disk, launcher):
-    shell.master_said([run("t")])
+    shell.on_master_events([run("t")])
     assert launcher.done == ["launch"]
     assert disk.count > 0
 
 
 async def test_nothing_is_launched_that_cannot_be_written_down_until_it_can(shell, disk, launcher):
     disk.full = True
-    shell.master_said([run("t")])
+    shell.on_master_events([run("t")])
     assert launcher.done == []
     disk.full = False
     await launcher.news.wait()
@@ -108,22 +108,22 @@ async def test_nothing_is_launched_that_cannot_be_written_down_until_it_can(shel
 
 
 async def test_what_fills_the_disk_can_be_killed(shell, disk, launcher):
-    shell.master_said([run("t")])
+    shell.on_master_events([run("t")])
     disk.full = True
-    shell.master_said([kill("t")])
+    shell.on_master_events([kill("t")])
     assert launcher.done == ["launch", "kill"]
 
 
 async def test_what_an_operator_has_ended_is_ended(shell, launcher):
-    shell.master_said([run("t")])
+    shell.on_master_events([run("t")])
     (container_id,) = shell.core.state.containers
-    shell.container_unwanted(container_id, Signal.TERM)
+    shell.kill_requested(container_id, Signal.TERM)
     assert launcher.done == ["launch", "kill"]
 
 
 async def test_a_kill_does_not_overtake_the_launch_that_waits(shell, disk, launcher):
     disk.full = True
-    shell.master_said([run("t"), kill("t")])
+    shell.on_master_events([run("t"), kill("t")])
     assert launcher.done == []
     disk.full = False
     await launcher.news.wait()
@@ -134,7 +134,7 @@ async def test_no_master_is_told_of_reservations_that_are_not_written_down(shell
     """Not even in REGISTER: this agent would have promised what its next run forgets."""
     await shell.may_register()
     disk.full = True
-    shell.master_said([apply(reserve(amount(by("ads"), cpus=1)))])
+    shell.on_master_events([apply(reserve(amount(by("ads"), cpus=1)))])
     shell.link_lost()
     waiting = asyncio.create_task(shell.may_register())
     await asyncio.sleep(0)
@@ -147,7 +147,7 @@ async def test_no_master_is_told_of_reservations_that_are_not_written_down(shell
 async def test_an_agent_whose_disk_is_full_of_other_things_can_register(shell, disk):
     """What it runs can be killed then, which may be what gives room."""
     disk.full = True
-    shell.master_said([run("t")])
+    shell.on_master_events([run("t")])
     shell.link_lost()
     await shell.may_register()
 
@@ -157,7 +157,7 @@ class Unshown:
 
     links = property(lambda self: self)
 
-    def show_beneath(self, *_args):
+    def link_beneath(self, *_args):
         "é".encode("ascii")
 
 
@@ -170,12 +170,12 @@ async def test_an_executor_is_not_sent_a_task_whose_volume_cannot_be_shown(
 ):
     shell._volumes = volumes
     order = Event.RunTasks(framework_info=framework_info(), tasks=[for_executor("t")])
-    shell.master_said([Event(type=Event.RUN_TASKS, run_tasks=order)])
+    shell.on_master_events([Event(type=Event.RUN_TASKS, run_tasks=order)])
     state = shell.core.state
     (task,) = state.tasks.values()
-    use = VolumeUse(VolumeKey("ads", "v1"), "data")
+    use = VolumeMount(VolumeKey("ads", "v1"), "data")
     key, sandbox = task.executor.key, task.executor.sandbox
     state.effects.append(LinkVolumes(key, executor_pb2.Event(), (task.key,), sandbox, [use]))
-    shell.containers_told()
+    shell.flush_container_events()
     assert task.state == pb.TASK_FAILED
     assert why in task.status.message

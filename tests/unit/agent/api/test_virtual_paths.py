@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.api.http_paths import Location
-from agent.api.virtual_paths import located, virtual_of
+from agent.api.virtual_paths import resolve_virtual_path, virtual_sandbox_path
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 
 WORK_DIR = "/srv/agent"
@@ -13,7 +13,7 @@ RUN = "/srv/agent/agents/A1/frameworks/F/executors/e/runs/c1"
 
 
 def place(path):
-    return located(path, WORK_DIR, "A1")
+    return resolve_virtual_path(path, WORK_DIR, "A1")
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ def place(path):
         (f"/{RUN}//sub/./a", Location("F", "e", "c1", ("sub", "a"))),
         (f"{RUN}/sub/../stdout", Location("F", "e", "c1", ("stdout",))),
         (f"{RUN[:-2]}latest/x", Location("F", "e", "latest", ("x",))),
-        (f"{virtual_of('F', 'e')}/x", Location("F", "e", "latest", ("x",))),
+        (f"{virtual_sandbox_path('F', 'e')}/x", Location("F", "e", "latest", ("x",))),
         (f"{RUN}/.../..x/%2e%2e", Location("F", "e", "c1", ("...", "..x", "%2e%2e"))),
     ],
 )

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.checkpoint import store
-from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, forget_all
+from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, delete_checkpoint
 from agent.core.recovery import Record
 from agent.core.state.journal import Change, Kind
 from agent.core.state.volume_mounts import VolumeKey
@@ -91,17 +91,17 @@ def test_a_step_that_cannot_be_written_leaves_nothing_of_it(checkpoint):
 
 
 def test_the_log_is_folded_into_the_file(checkpoint, monkeypatch):
-    monkeypatch.setattr(store, "_FOLD_AFTER", 3)
+    monkeypatch.setattr(store, "_WAL_CHECKPOINT_EVERY", 3)
     for number in range(3):
         checkpoint.write([Change(TASK, (str(number),), b"x" * 10_000)])
-    checkpoint._folding.join()
+    checkpoint._wal_thread.join()
     assert checkpoint.path.stat().st_size > 30_000
     assert len(again(checkpoint)) == 3
 
 
 def test_the_log_does_not_grow_for_ever_though_no_fold_finds_all_of_it(checkpoint, monkeypatch):
     """A reader stands for what is written while the thread folds: it stops there."""
-    monkeypatch.setattr(store, "_FOLD_AFTER", 5)
+    monkeypatch.setattr(store, "_WAL_CHECKPOINT_EVERY", 5)
     wal = checkpoint.path.with_name(f"{store.NAME}-wal")
     sizes = []
     for _ in range(20):
@@ -109,9 +109,9 @@ def test_the_log_does_not_grow_for_ever_though_no_fold_finds_all_of_it(checkpoin
         reader.execute("BEGIN")
         reader.execute("SELECT count(*) FROM records").fetchone()
         checkpoint.write([Change(TASK, ("a",), b"x" * 1000)])
-        while checkpoint._folding is None:
+        while checkpoint._wal_thread is None:
             checkpoint.write([Change(TASK, ("a",), b"x" * 1000)])
-        checkpoint._folding.join()
+        checkpoint._wal_thread.join()
         reader.close()
         checkpoint.write([Change(TASK, ("a",), b"x" * 1000)])
         sizes.append(wal.stat().st_size)
@@ -147,8 +147,8 @@ def test_forgetting_leaves_no_file(tmp_path):
     made = Checkpoint(tmp_path)
     made.write([Change(TASK, ("a",), b"1")])
     made.close()
-    forget_all(tmp_path)
-    forget_all(tmp_path)
+    delete_checkpoint(tmp_path)
+    delete_checkpoint(tmp_path)
     assert list(tmp_path.iterdir()) == []
 
 

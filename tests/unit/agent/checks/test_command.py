@@ -49,7 +49,7 @@ class Scene:
     def outcome(self, *detail: Any) -> Outcome:
         """Of a probe with this answer."""
         self.probe()
-        self.probes.heard("probed", "c.health", list(detail))
+        self.probes.on_warden_message("probed", "c.health", list(detail))
         return self.ended[-1][1]
 
 
@@ -59,9 +59,9 @@ def test_a_probe_is_started_as_its_container_was_with_a_mark_of_its_own():
     scene.probe(value="look", environment=pb.Environment(variables=[given]))
     ((what, request, (container, limit_s)),) = scene.sent
     assert (what, container, limit_s) == ("probe", "c", 25)
-    like = base()
+    template = base()
     for same in ("sandbox", "owner", "user", "enter", "namespaces", "rlimits"):
-        assert request[same] == like[same]
+        assert request[same] == template[same]
     assert (request["id"], request["argv"]) == ("c.health", ["sh", "-c", "look"])
     assert request["env"] == {"PATH": "/bin", "A": "2", "MESOS_CONTAINER_ID": "c.health"}
 
@@ -78,7 +78,7 @@ def test_a_probe_without_a_time_has_none_at_the_warden_either():
         ((0, "fine\n", ""), True, 0, "the command exited with status 0"),
         ((256, "a\nno disk \x1b[1m\n\n", ""), False, 1, "exited with status 1: no disk  [1m"),
         ((9, "", "it timed out"), False, None, "signal SIGKILL, since it timed out"),
-        ((None, "", "no such file"), False, None, "it could not be run: no such file"),
+        ((None, "", "no such file"), False, None, "the command could not be run: no such file"),
     ],
 )
 def test_what_an_answer_means(detail, good, value, text):
@@ -90,7 +90,7 @@ def test_what_an_answer_means(detail, good, value, text):
 def test_what_was_not_even_tried_says_nothing():
     scene = Scene()
     scene.probe()
-    scene.probes.heard("unprobed", "c.health", "OSError: Too many open files")
+    scene.probes.on_warden_message("unprobed", "c.health", "OSError: Too many open files")
     assert scene.ended == [(1, Outcome(None, None, "OSError: Too many open files"))]
 
 
@@ -101,10 +101,10 @@ def test_the_next_waits_until_the_one_that_was_stopped_is_gone():
     scene.probes.stop_probe("c", "health")
     scene.probe(2)
     assert [message[0] for message in scene.sent] == ["probe", "signal"]
-    scene.probes.heard("probed", "c.health", [9, "", ""])
+    scene.probes.on_warden_message("probed", "c.health", [9, "", ""])
     assert [message[0] for message in scene.sent] == ["probe", "signal", "probe"]
     assert scene.ended == []  # nobody wants to know of the first
-    scene.probes.heard("probed", "c.health", [0, "", ""])
+    scene.probes.on_warden_message("probed", "c.health", [0, "", ""])
     assert [number for number, _ in scene.ended] == [2]
 
 
@@ -114,7 +114,7 @@ def test_what_was_to_follow_is_given_up_with_it():
     scene.probes.stop_probe("c", "health")
     scene.probe(2)
     scene.probes.stop_probe("c", "health")
-    scene.probes.heard("probed", "c.health", [9, "", ""])
+    scene.probes.on_warden_message("probed", "c.health", [9, "", ""])
     assert [message[0] for message in scene.sent] == ["probe", "signal"]
 
 
@@ -122,11 +122,11 @@ def test_what_was_to_follow_is_given_up_with_it():
 def test_with_the_warden_its_probes_are_lost(stopped, told):
     scene = Scene()
     scene.probe(1)
-    scene.probes.heard("probing", "c.health", 77)
+    scene.probes.on_warden_message("probing", "c.health", 77)
     if stopped:
         scene.probes.stop_probe("c", "health")
     taken: list[tuple[str, int]] = []
-    scene.probes.lost(lambda probe, pid: taken.append((probe, pid)))
+    scene.probes.on_warden_lost(lambda probe, pid: taken.append((probe, pid)))
     assert taken == [("c.health", 77)]
     assert [number for number, outcome in scene.ended if outcome.good is None] == told
     scene.probe(2)
@@ -138,7 +138,7 @@ def test_the_one_that_waited_for_its_turn_is_lost_too():
     scene.probe(1)
     scene.probes.stop_probe("c", "health")
     scene.probe(2)
-    scene.probes.lost(lambda probe, pid: None)
+    scene.probes.on_warden_lost(lambda probe, pid: None)
     assert [number for number, _ in scene.ended] == [2]
 
 

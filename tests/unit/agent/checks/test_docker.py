@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import pytest
 
 from agent.checks.docker import DockerProbes
-from agent.containers.docker.execs import Ran
+from agent.containers.docker.execs import ExecResult
 from agent.core.state.check_state import Outcome
 from mesos_py.v1 import types_pb2 as pb
 
@@ -19,16 +19,16 @@ class Scene:
     def __init__(self) -> None:
         self.probes = DockerProbes(self.run_in, self)
         self.begun: list[tuple[list[str], Mapping[str, str]]] = []
-        self.answers: list[asyncio.Future[Ran | None]] = []
+        self.answers: list[asyncio.Future[ExecResult | None]] = []
         self.killed = 0
         self.ended: list[tuple[int, Outcome]] = []
         self.told = asyncio.Event()
 
     async def run_in(
         self, container_id: str, argv: list[str], environment: Mapping[str, str]
-    ) -> Ran | None:
+    ) -> ExecResult | None:
         self.begun.append((argv, environment))
-        answer: asyncio.Future[Ran | None] = asyncio.get_running_loop().create_future()
+        answer: asyncio.Future[ExecResult | None] = asyncio.get_running_loop().create_future()
         self.answers.append(answer)
         try:
             return await answer
@@ -39,7 +39,7 @@ class Scene:
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None:
         self.ended.append((number, outcome))
 
-    def containers_told(self) -> None:
+    def flush_container_events(self) -> None:
         self.told.set()
 
     def probe(self, number: int = 1, **command: object) -> None:
@@ -54,9 +54,9 @@ class Scene:
 @pytest.mark.parametrize(
     ("ran", "good", "value", "text"),
     [
-        (Ran(0, "fine"), True, 0, "the command exited with status 0"),
-        (Ran(7, "x\nno disk\n"), False, 7, "the command exited with status 7: no disk"),
-        (Ran(None, "no answer"), None, None, "dockerd reported no exit code: no answer"),
+        (ExecResult(0, "fine"), True, 0, "the command exited with status 0"),
+        (ExecResult(7, "x\nno disk\n"), False, 7, "the command exited with status 7: no disk"),
+        (ExecResult(None, "no answer"), None, None, "dockerd reported no exit code: no answer"),
         (None, None, None, "the container is not running"),
     ],
 )
@@ -99,7 +99,7 @@ async def test_what_is_stopped_is_killed_and_not_told_and_the_next_one_comes_aft
     await scene.settle()
     assert scene.killed == 1
     assert len(scene.begun) == 2
-    scene.answers[1].set_result(Ran(0, ""))
+    scene.answers[1].set_result(ExecResult(0, ""))
     await scene.told.wait()
     assert [number for number, _ in scene.ended] == [2]
     scene.probes.stop_probe("c", "health")

@@ -15,7 +15,7 @@ from agent.checks.groups import MAX_LOOKUPS, GroupProbes
 from agent.containers.os_level.users import User
 from agent.core.state.check_state import Outcome
 from agent.isolation.base import AgentFacts, Isolator, Preparation
-from agent.isolation.runner import Isolating
+from agent.isolation.runner import IsolatorRunner
 from mesos_py.builders.tasks import health_command
 from mesos_py.errors import Refused
 from mesos_py.resources import Resources
@@ -74,7 +74,7 @@ class Scene:
     def __init__(self) -> None:
         self.world = AgentWorld(default_executor=("/program",), python_path="/modules")
         self.users: Any = Users()
-        self.isolating = Isolating([Cgroup(AgentFacts("A1", "/nowhere", Resources()))])
+        self.isolator_runner = IsolatorRunner([Cgroup(AgentFacts("A1", "/nowhere", Resources()))])
         self.sent: list[list[Any]] = []
         self.flushed = asyncio.Event()
         self.ended: list[tuple[str, int, Outcome]] = []
@@ -124,7 +124,7 @@ class Scene:
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None:
         self.ended.append((kind, number, outcome))
 
-    def containers_told(self) -> None:
+    def flush_container_events(self) -> None:
         self.told.set()
 
 
@@ -133,7 +133,7 @@ async def scene() -> AsyncIterator[Scene]:
     made = Scene()
     yield made
     await made.groups.close()
-    await made.isolating.close()
+    await made.isolator_runner.close()
 
 
 async def test_it_runs_as_its_task_does_and_not_as_the_executor(scene):
@@ -166,7 +166,7 @@ async def test_its_answer_comes_as_any_probes_does(scene):
     scene.run()
     scene.probe(number=3)
     _, request, _ = await scene.asked()
-    scene.probes.heard("probed", request["id"], [0, "", ""])
+    scene.probes.on_warden_message("probed", request["id"], [0, "", ""])
     ((kind, number, outcome),) = scene.ended
     assert (kind, number, outcome.good, outcome.value) == (scene.kind, 3, True, 0)
 
@@ -243,7 +243,7 @@ async def test_one_that_is_stopped_before_it_is_started_never_is(scene):
     scene.groups.stop_probe(scene.world.container("ex"), kind)
     scene.probe(number=2)
     _, request, _ = await scene.asked()
-    scene.probes.heard("probed", request["id"], [0, "", ""])
+    scene.probes.on_warden_message("probed", request["id"], [0, "", ""])
     assert [each[0] for each in scene.sent] == ["probe"]
     assert [number for _, number, _ in scene.ended] == [2]
 

@@ -44,7 +44,7 @@ class Scene:
     def probe_ended(self, container_id: str, kind: str, number: int, outcome: Outcome) -> None:
         self.ended.append((container_id, kind, number, outcome))
 
-    def containers_told(self) -> None:
+    def flush_container_events(self) -> None:
         self.told.set()
 
     def start(self, probe: Probe) -> None:
@@ -162,7 +162,7 @@ async def test_a_network_that_is_gone_says_nothing_of_the_task(scene, probe):
 
 
 def test_a_socket_of_a_network_that_is_gone_cannot_be_made():
-    with pytest.raises(dial.CannotLook, match="/proc/self/ns/none"):
+    with pytest.raises(dial.ProbeUnavailable, match="/proc/self/ns/none"):
         dial.open_socket(socket.AF_INET, ["/proc/self/ns/none"])
 
 
@@ -170,7 +170,7 @@ async def test_a_fault_of_ours_says_nothing_of_the_task(scene, monkeypatch):
     async def broken(*_: object) -> Outcome:
         raise RuntimeError("a bug")
 
-    monkeypatch.setattr(tcp, "tried", broken)
+    monkeypatch.setattr(tcp, "run_probe", broken)
     outcome = await scene.outcome(TcpProbe(80))
     assert outcome == Outcome(None, None, "RuntimeError: a bug")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.state.effects import SentAway
+from agent.core.state.effects import MasterShutdown
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import (
@@ -286,7 +286,7 @@ def test_an_agent_that_is_started_again_goes_on_draining(world):
     world.advance(20)
     world.restart()
     assert registered(world).draining
-    world.core.on_executors_welcome(world.clock.now())
+    world.core.on_accepting_executors(world.clock.now())
     world.collect()
     world.advance(9)
     assert [signal for _, signal in world.kills()] == ["TERM"]
@@ -307,7 +307,7 @@ def test_one_that_was_killed_before_it_killed_its_tasks_does_so(world):
     # The drain was written, and no more came of it.
     world.records = {**records, **{k: v for k, v in world.records.items() if "agent" in k[1]}}
     world.restart()
-    world.core.on_executors_welcome(world.clock.now())
+    world.core.on_accepting_executors(world.clock.now())
     world.collect()
     assert world.kills() == [(world.container("t"), "TERM")]
 
@@ -316,7 +316,7 @@ def test_an_executor_that_comes_back_is_told_again(world):
     on_executor(world, "t")
     drain(world, 30)
     world.restart()
-    world.core.on_executors_welcome(world.clock.now())
+    world.core.on_accepting_executors(world.clock.now())
     world.subscribe("ex", unacknowledged_tasks=[for_executor("t")])
     assert world.told_types("ex")[-1] == "KILL"
     world.report("ex", status("t", pb.TASK_KILLED, b"k" * 16))
@@ -339,7 +339,7 @@ def send_away(world):
 
 
 def sent_away(world):
-    return [each.reason for each in world.of(SentAway)]
+    return [each.reason for each in world.of(MasterShutdown)]
 
 
 def test_an_agent_that_is_sent_away_ends_its_tasks_and_then_itself(world):
@@ -379,4 +379,4 @@ def test_it_is_still_stopped_by_its_operator(world):
     send_away(world)
     world.core.on_stop(world.clock.now())
     world.collect()
-    assert [each.wanted for each in world.stops()] == [True]
+    assert [each.requested for each in world.stops()] == [True]

@@ -62,7 +62,7 @@ def test_an_executor_that_does_not_come_back_is_killed(custom):
 
 def test_the_time_of_executors_begins_when_they_can_connect(custom):
     custom.advance(9)
-    custom.core.on_executors_welcome(custom.clock.now())
+    custom.core.on_accepting_executors(custom.clock.now())
     custom.advance(9)
     assert custom.kills() == []
     custom.advance(2)

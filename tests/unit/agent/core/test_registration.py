@@ -146,7 +146,7 @@ def test_a_master_that_gives_it_another_id_ends_the_agent():
     world = AgentWorld()
     world.register("A2")
     (stop,) = world.stops()
-    assert not stop.wanted
+    assert not stop.requested
     assert "A2" in stop.reason
 
 

@@ -13,7 +13,7 @@ def world() -> AgentWorld:
 
 
 def unwanted(world: AgentWorld, executor_id: str, signal: Signal) -> None:
-    world.core.on_container_unwanted(world.container(executor_id), signal, world.clock.now())
+    world.core.on_kill_requested(world.container(executor_id), signal, world.clock.now())
     world.collect()
 
 
@@ -74,7 +74,7 @@ def test_one_that_runs_tasks_is_sent_term_itself(world):
 
 
 def test_of_what_is_not_there_nothing_comes(world):
-    world.core.on_container_unwanted("c9", Signal.KILL, world.clock.now())
+    world.core.on_kill_requested("c9", Signal.KILL, world.clock.now())
     world.collect()
     assert world.kills() == []
     assert world.drops() == ["unknown container is unwanted"]

@@ -17,7 +17,7 @@ import pytest
 import zstandard
 
 from agent.fetcher.archives import BadArchive, format_of, unpack
-from agent.fetcher.tree import Full, Tree, Unsafe
+from agent.fetcher.tree import LimitExceeded, Tree, UnsafeEntry
 
 COMPRESSORS: dict[str, Callable[[bytes], bytes]] = {
     "": bytes,
@@ -44,7 +44,7 @@ class Sandbox:
         return unpack(io.BytesIO(data), form, [name], tree, lambda *_: None)
 
     def refused(self, data: bytes, name: str, why: str, max_bytes: int = 1 << 20) -> None:
-        with pytest.raises((Unsafe, Full, BadArchive), match=why):
+        with pytest.raises((UnsafeEntry, LimitExceeded, BadArchive), match=why):
             self.unpack(data, name, max_bytes)
         self.check()
 

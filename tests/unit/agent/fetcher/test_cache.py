@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.fetcher.cache import Cache, Growing, Key, Lease, NoRoom
+from agent.fetcher.cache import Cache, Key, Lease, NotCacheable, Reservation
 
 
 def key(name: str, user: str = "0") -> Key:
@@ -26,7 +26,7 @@ class Filler:
         if open:
             self.gate.set()
 
-    async def __call__(self, fd: int, growing: Growing) -> None:
+    async def __call__(self, fd: int, growing: Reservation) -> None:
         self.times += 1
         await self.gate.wait()
         if self.error is not None:
@@ -112,7 +112,7 @@ async def test_the_least_recently_used_goes_first(cache):
 
 async def test_what_is_in_use_is_not_evicted(cache):
     lease: Lease = await cache.get(key("a"), Filler(60))
-    with pytest.raises(NoRoom):
+    with pytest.raises(NotCacheable):
         await cache.get(key("b"), Filler(60))
     assert cache.used_bytes == 60
     lease.release()
@@ -122,7 +122,7 @@ async def test_what_is_in_use_is_not_evicted(cache):
 
 async def test_what_is_larger_than_the_cache_has_no_room(cache):
     await got(cache, "small", 10)
-    with pytest.raises(NoRoom):
+    with pytest.raises(NotCacheable):
         await cache.get(key("a"), Filler(101))
     assert files(cache) <= 1
 
@@ -136,7 +136,7 @@ async def test_two_that_are_filled_at_once_do_not_get_the_same_room(cache):
     second.gate.set()
     results = await asyncio.gather(one, two, return_exceptions=True)
     kinds = sorted(type(each).__name__ for each in results)
-    assert kinds == ["Lease", "NoRoom"]
+    assert kinds == ["Lease", "NotCacheable"]
     for each in results:
         if isinstance(each, Lease):
             each.release()
@@ -168,7 +168,7 @@ async def test_what_turned_out_to_be_bad_is_not_given_again(cache):
 
 async def test_a_directory_that_cannot_be_written_means_no_cache(cache):
     cache._directory.rmdir()
-    with pytest.raises(NoRoom, match="cannot be written"):
+    with pytest.raises(NotCacheable, match="cannot be written"):
         await cache.get(key("a"), Filler(1))
 
 

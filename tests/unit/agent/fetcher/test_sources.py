@@ -8,7 +8,7 @@ import os
 import pytest
 
 from agent.fetcher import sources
-from agent.fetcher.sources import SourceError, open_uri, prepare, why
+from agent.fetcher.sources import SourceError, error_text, open_uri, prepare
 
 
 def read(uri: str) -> tuple[bytes, int | None]:
@@ -40,7 +40,7 @@ def test_what_is_no_file_is_said(tmp_path, what):
         "directory": "is a directory",
         "pipe": "is not a regular file",
     }
-    assert why(caught.value) == said[what]
+    assert error_text(caught.value) == said[what]
 
 
 def test_a_store_of_fsspec():
@@ -86,4 +86,4 @@ def test_every_scheme_is_one_of_fsspec():
     ],
 )
 def test_errors_in_words(error, text):
-    assert why(error) == text
+    assert error_text(error) == text

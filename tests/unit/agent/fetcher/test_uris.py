@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.fetcher.uris import item_of, path_of, shown
+from agent.fetcher.uris import parse_item, path_of, redact
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 
@@ -27,7 +27,7 @@ URI = pb.CommandInfo.URI
     ],
 )
 def test_where_it_is_and_what_it_is_called(value, uri, target):
-    item = item_of(URI(value=value), "/home/frameworks")
+    item = parse_item(URI(value=value), "/home/frameworks")
     assert (item["uri"], item["target"]) == (uri, target)
     assert item["extract"]
     assert not item["executable"]
@@ -35,24 +35,24 @@ def test_where_it_is_and_what_it_is_called(value, uri, target):
 
 
 def test_a_plain_path_has_no_escapes():
-    item = item_of(URI(value="/data/100%25#1?"))
+    item = parse_item(URI(value="/data/100%25#1?"))
     assert path_of(item["uri"]) == "/data/100%25#1?"
 
 
 def test_what_is_executable_is_not_unpacked():
-    assert not item_of(URI(value="/a.tgz", executable=True, extract=True))["extract"]
-    assert not item_of(URI(value="/a.tgz", extract=False))["extract"]
+    assert not parse_item(URI(value="/a.tgz", executable=True, extract=True))["extract"]
+    assert not parse_item(URI(value="/a.tgz", extract=False))["extract"]
 
 
 def test_an_output_file_may_be_in_a_directory():
-    item = item_of(URI(value="http://h/a", output_file="./bin/tool"))
+    item = parse_item(URI(value="http://h/a", output_file="./bin/tool"))
     assert item["target"] == ["bin", "tool"]
 
 
 @pytest.mark.parametrize("kind", ["sha256", "sha512"])
 def test_a_checksum_is_no_part_of_the_uri_or_the_name(kind):
     digits = "aB" * (32 if kind == "sha256" else 64)
-    item = item_of(URI(value=f"http://h/f#{kind}={digits}"))
+    item = parse_item(URI(value=f"http://h/f#{kind}={digits}"))
     assert item["uri"] == "http://h/f"
     assert item["target"] == ["f"]
     assert item["checksum"] == (kind, digits.lower())
@@ -86,7 +86,7 @@ def test_a_checksum_is_no_part_of_the_uri_or_the_name(kind):
 )
 def test_what_cannot_be_fetched_is_refused_in_words(value, why):
     with pytest.raises(InvalidValue, match=why):
-        item_of(URI(value=value))
+        parse_item(URI(value=value))
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ def test_what_cannot_be_fetched_is_refused_in_words(value, why):
 )
 def test_an_output_file_elsewhere_is_refused(name):
     with pytest.raises(InvalidValue, match=r"uris\.output_file"):
-        item_of(URI(value="http://h/a", output_file=name))
+        parse_item(URI(value="http://h/a", output_file=name))
 
 
 @pytest.mark.parametrize(
@@ -107,13 +107,13 @@ def test_an_output_file_elsewhere_is_refused(name):
     ],
 )
 def test_people_see_no_secrets(uri, text):
-    assert shown(uri) == text
+    assert redact(uri) == text
 
 
 @given(st.text(max_size=60), st.none() | st.text(max_size=60))
 def test_any_text_is_taken_or_refused_and_stays_beneath(value, output_file):
     try:
-        item = item_of(URI(value=value, output_file=output_file), "/home")
+        item = parse_item(URI(value=value, output_file=output_file), "/home")
     except InvalidValue:
         return
     assert item["target"]

@@ -123,7 +123,7 @@ def test_a_sandbox_that_is_gone_or_a_link_is_not_measured_and_not_followed(tmp_p
     disk.prepare(one)
     Path(one.sandbox).rmdir()
     Path(one.sandbox).symlink_to(outside)
-    assert disk._look("c1") == 0.01
+    assert disk._check("c1") == 0.01
     assert "disk_bytes" not in disk.usage("c1")
     disk.cleanup("c1")
 

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from agent.isolation.disk.periodic import Rounds
+from agent.isolation.disk.periodic import PeriodicWorkers
 from tests.kit.waiting import until
 
 LIMIT_S = 10.0
@@ -21,7 +21,7 @@ def test_work_is_called_again_as_long_as_it_says_so():
             return None
         return 0
 
-    rounds = Rounds(work, "test", 2)
+    rounds = PeriodicWorkers(work, "test", 2)
     rounds.add("a", 0)
     assert done.wait(LIMIT_S)
     until(lambda: len(rounds) == 0)
@@ -38,7 +38,7 @@ def test_what_is_due_first_comes_first():
             busy.set()
             assert go_on.wait(LIMIT_S)
 
-    rounds = Rounds(work, "test", 1)
+    rounds = PeriodicWorkers(work, "test", 1)
     rounds.add("first", 0)
     assert busy.wait(LIMIT_S)
     # The one thread is busy until both are there, however slow this one is.
@@ -50,7 +50,7 @@ def test_what_is_due_first_comes_first():
 
 
 def test_a_key_that_was_removed_is_not_called_and_its_threads_end():
-    rounds = Rounds(pytest.fail, "test-removed", 2)
+    rounds = PeriodicWorkers(pytest.fail, "test-removed", 2)
     rounds.add("a", 3600)
     rounds.add("b", 3600)
     rounds.remove("a")
@@ -71,7 +71,7 @@ def test_a_key_whose_work_runs_is_not_started_a_second_time_beside_it():
         leave.acquire(timeout=LIMIT_S)
         inside.remove(key)
 
-    rounds = Rounds(work, "test", 4)
+    rounds = PeriodicWorkers(work, "test", 4)
     rounds.add("a", 0)
     assert entered.acquire(timeout=LIMIT_S)
     rounds.add("a", 0)
@@ -94,7 +94,7 @@ def test_a_key_that_is_removed_while_its_work_runs_does_not_come_again():
         leave.wait(LIMIT_S)
         return 0
 
-    rounds = Rounds(work, "test-gone", 1)
+    rounds = PeriodicWorkers(work, "test-gone", 1)
     rounds.add("a", 0)
     assert entered.wait(LIMIT_S)
     rounds.remove("a")
@@ -110,7 +110,7 @@ def test_different_keys_run_side_by_side_but_no_more_than_there_are_threads():
         entered.release()
         leave.wait(LIMIT_S)
 
-    rounds = Rounds(work, "test-beside", 2)
+    rounds = PeriodicWorkers(work, "test-beside", 2)
     for key in "abc":
         rounds.add(key, 0)
     assert entered.acquire(timeout=LIMIT_S)
@@ -128,7 +128,7 @@ def test_work_that_raises_stops_nothing_else(capsys):
             raise RuntimeError("no")
         done.set()
 
-    rounds = Rounds(work, "test", 1)
+    rounds = PeriodicWorkers(work, "test", 1)
     rounds.add("bad", 0)
     rounds.add("good", 0)
     assert done.wait(LIMIT_S)

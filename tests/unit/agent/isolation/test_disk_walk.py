@@ -12,7 +12,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from agent.isolation.disk.walk import KEPT_OPEN, Stopped, used_beneath
+from agent.isolation.disk.walk import MAX_OPEN, Stopped, measure_tree
 
 KB = 1024
 
@@ -28,7 +28,7 @@ def opened(path: Path) -> Iterator[int]:
 
 def used(path: Path) -> int:
     with opened(path) as fd:
-        return used_beneath(fd).bytes
+        return measure_tree(fd).bytes
 
 
 def du(path: Path) -> int:
@@ -132,10 +132,10 @@ def test_ten_thousand_directories_deep_needs_few_descriptors(box, monkeypatch):
     before = open_files()
     monkeypatch.setattr("os.scandir", counting)
     with opened(box) as fd:
-        found = used_beneath(fd)
+        found = measure_tree(fd)
     assert found.bytes == du(box)
     assert found.skipped == 0
-    assert most - before < KEPT_OPEN + 10
+    assert most - before < MAX_OPEN + 10
 
 
 def during_the_scan_of(monkeypatch, name: str, act) -> None:
@@ -195,21 +195,21 @@ def test_a_deep_directory_that_is_moved_out_during_the_walk_leads_nowhere_else(
     outside = tmp_path / "outside"
     outside.mkdir()
     fill(outside / "big", 500)
-    chain(box, 3 * KEPT_OPEN)
+    chain(box, 3 * MAX_OPEN)
     second = box / "d" / "d"
-    deepest = box.joinpath(*["d"] * (3 * KEPT_OPEN))
+    deepest = box.joinpath(*["d"] * (3 * MAX_OPEN))
     (deepest / "last").mkdir()
     fill(box / "counted", 64)
     during_the_scan_of(monkeypatch, "last", lambda: second.rename(outside / "moved"))
     with opened(box) as fd:
-        found = used_beneath(fd)
-    assert 64 * KB <= found.bytes < 500 * KB + 3 * KEPT_OPEN * 4 * KB
+        found = measure_tree(fd)
+    assert 64 * KB <= found.bytes < 500 * KB + 3 * MAX_OPEN * 4 * KB
 
 
 def test_nobody_wants_to_know_any_more(box):
     (box / "sub").mkdir()
     with opened(box) as fd, pytest.raises(Stopped):
-        used_beneath(fd, lambda: True)
+        measure_tree(fd, lambda: True)
 
 
 def test_a_directory_without_rights_is_said_to_be_skipped(box, monkeypatch):
@@ -224,7 +224,7 @@ def test_a_directory_without_rights_is_said_to_be_skipped(box, monkeypatch):
 
     monkeypatch.setattr("os.open", refusing)
     with opened(box) as fd:
-        found = used_beneath(fd)
+        found = measure_tree(fd)
     assert found.skipped == 1
     assert found.bytes < 64 * KB
 

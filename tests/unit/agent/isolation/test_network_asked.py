@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from agent.isolation.network.requests import (
     HOST,
-    Asked,
     Kind,
+    NetworkRequest,
     PortMapping,
     mappings_of,
     parse,
@@ -47,11 +47,11 @@ def test_who_asks_for_nothing_is_in_the_machines_network(asked):
 
 @pytest.mark.parametrize("asked", [network(), network(""), network("mesos-py")])
 def test_who_names_no_network_gets_the_agents_own(asked):
-    assert parse(asked) == Asked(Kind.BRIDGED)
+    assert parse(asked) == NetworkRequest(Kind.BRIDGED)
 
 
 def test_the_network_none_is_nothing_but_loopback():
-    assert parse(network("none")) == Asked(Kind.NONE)
+    assert parse(network("none")) == NetworkRequest(Kind.NONE)
 
 
 def test_an_unknown_network_is_refused_with_those_that_there_are():
@@ -133,19 +133,19 @@ def test_tcp_is_what_is_mapped_by_default_and_the_same_port_may_be_mapped_for_bo
 
 
 def test_without_mappings_each_port_leads_to_the_same_number_inside():
-    assert mappings_of(Asked(Kind.BRIDGED), PORTS) == (
+    assert mappings_of(NetworkRequest(Kind.BRIDGED), PORTS) == (
         PortMapping("tcp", 31000, 31000),
         PortMapping("udp", 31000, 31000),
         PortMapping("tcp", 31001, 31001),
         PortMapping("udp", 31001, 31001),
     )
-    assert mappings_of(Asked(Kind.BRIDGED), Resources.of(cpus=1)) == ()
+    assert mappings_of(NetworkRequest(Kind.BRIDGED), Resources.of(cpus=1)) == ()
 
 
 def test_only_ports_that_the_task_was_given_can_be_mapped():
-    mine = Asked(Kind.BRIDGED, (PortMapping("tcp", 31001, 80),))
+    mine = NetworkRequest(Kind.BRIDGED, (PortMapping("tcp", 31001, 80),))
     assert mappings_of(mine, PORTS) == mine.mappings
-    other = Asked(Kind.BRIDGED, (PortMapping("tcp", 31002, 80),))
+    other = NetworkRequest(Kind.BRIDGED, (PortMapping("tcp", 31002, 80),))
     with pytest.raises(InvalidValue) as caught:
         mappings_of(other, PORTS)
     assert caught.value.field == "container.network_infos.port_mappings.host_port"
@@ -186,17 +186,19 @@ def test_any_text_is_a_rate_within_bounds_or_refused(text):
 
 def test_bandwidth_that_was_given_limits_both_directions_and_labels_limit_further():
     given = Resources.of(network_bandwidth=100)
-    assert rates_of(Asked(Kind.BRIDGED), given) == (100_000_000, 100_000_000)
-    less = Asked(Kind.BRIDGED, egress=5_000_000)
+    assert rates_of(NetworkRequest(Kind.BRIDGED), given) == (100_000_000, 100_000_000)
+    less = NetworkRequest(Kind.BRIDGED, egress=5_000_000)
     assert rates_of(less, given) == (5_000_000, 100_000_000)
     assert rates_of(less, Resources.of(cpus=1)) == (5_000_000, None)
 
 
 def test_labels_cannot_go_beyond_the_bandwidth_that_was_given():
     with pytest.raises(InvalidValue, match=r"more than the 1\.5 Mbit/s of network_bandwidth"):
-        rates_of(Asked(Kind.BRIDGED, ingress=2_000_000), Resources.of(network_bandwidth=1.5))
+        rates_of(
+            NetworkRequest(Kind.BRIDGED, ingress=2_000_000), Resources.of(network_bandwidth=1.5)
+        )
 
 
 def test_a_bandwidth_that_no_device_can_hold_to_is_refused():
     with pytest.raises(InvalidValue, match="8kbit to 32gbit"):
-        rates_of(Asked(Kind.BRIDGED), Resources.of(network_bandwidth=0.001))
+        rates_of(NetworkRequest(Kind.BRIDGED), Resources.of(network_bandwidth=0.001))

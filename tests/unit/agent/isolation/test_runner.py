@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from agent.isolation.base import NOTHING, AgentFacts, Isolator, Limitation, Preparation
-from agent.isolation.runner import Isolating
+from agent.isolation.runner import IsolatorRunner
 from mesos_py.errors import Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
@@ -55,8 +55,8 @@ class Scripted(Isolator):
 
 
 @pytest.fixture
-async def closing() -> AsyncIterator[list[Isolating]]:
-    made: list[Isolating] = []
+async def closing() -> AsyncIterator[list[IsolatorRunner]]:
+    made: list[IsolatorRunner] = []
     yield made
     for each in made:
         await each.close()
@@ -66,17 +66,17 @@ async def test_what_a_further_process_needs_is_the_sum_of_all(closing):
     first, second = Scripted(), Scripted()
     first.needs = Preparation({"A": "1", "B": "1"}, ("g1",), (), ((7, 1, 2),))
     second.needs = Preparation({"B": "2"}, ("g2",), ("n",), ())
-    closing.append(isolating := Isolating([first, second]))
+    closing.append(isolating := IsolatorRunner([first, second]))
     found = await isolating.join("c1", 7)
     assert found == Preparation({"A": "1", "B": "2"}, ("g1", "g2"), ("n",), ((7, 1, 2),))
     assert first.calls == [("i", "join c1 7")]
-    closing.append(none := Isolating([]))
+    closing.append(none := IsolatorRunner([]))
     assert await none.join("c1", 7) == NOTHING
 
 
-async def ended(isolating: Isolating) -> Limitation | None:
+async def ended(isolating: IsolatorRunner) -> Limitation | None:
     told: asyncio.Future[Limitation | None] = asyncio.get_running_loop().create_future()
-    isolating.end("c1", told.set_result, again_s=0.001)
+    isolating.end("c1", told.set_result, retry_s=0.001)
     async with asyncio.timeout(WITHIN_S):
         return await told
 
@@ -84,14 +84,14 @@ async def ended(isolating: Isolating) -> Limitation | None:
 async def test_the_first_limitation_is_told_with_the_end(closing):
     one, two = Scripted(), Scripted()
     two.ends = [LIMITATION]
-    closing.append(Isolating([one, two]))
+    closing.append(IsolatorRunner([one, two]))
     assert await ended(closing[0]) == LIMITATION
 
 
 async def test_what_does_not_end_yet_is_asked_again_until_it_has(closing):
     one = Scripted()
     one.ends = [Unavailable("hangs"), Unavailable("hangs"), None]
-    closing.append(Isolating([one]))
+    closing.append(IsolatorRunner([one]))
     assert await ended(closing[0]) is None
     assert one.calls == [("i", "end")] * 3
 
@@ -100,15 +100,15 @@ async def test_an_isolator_that_fails_does_not_keep_the_task_for_ever(closing):
     one, two = Scripted(), Scripted()
     one.ends = [RuntimeError("odd")]
     two.ends = [LIMITATION]
-    closing.append(Isolating([one, two]))
+    closing.append(IsolatorRunner([one, two]))
     assert await ended(closing[0]) == LIMITATION
 
 
 async def test_a_cleanup_is_repeated_until_it_succeeds(closing):
     one = Scripted()
     one.cleanups = [OSError("in use"), OSError("in use"), None]
-    closing.append(Isolating([one]))
-    closing[0].cleanup("c1", again_s=0.001)
+    closing.append(IsolatorRunner([one]))
+    closing[0].cleanup("c1", retry_s=0.001)
     assert await asyncio.to_thread(one.cleaned.wait, WITHIN_S)
     assert len(one.calls) == 3
 
@@ -116,7 +116,7 @@ async def test_a_cleanup_is_repeated_until_it_succeeds(closing):
 async def test_a_kill_asks_all_isolators_to_end_it(closing):
     one, two = Scripted("one"), Scripted("two")
     one.calls = two.calls
-    closing.append(Isolating([one, two]))
+    closing.append(IsolatorRunner([one, two]))
     closing[0].kill("c1")
     assert await ended(closing[0]) is None
     assert one.calls == [("one", "end"), ("two", "end")] * 2
@@ -126,8 +126,8 @@ async def test_at_the_end_isolators_are_closed_last_made_first_and_nothing_is_re
     calls: list[tuple[str, str]] = []
     one, two = Scripted("one", calls), Scripted("two", calls)
     one.cleanups = [OSError("in use")]
-    isolating = Isolating([one, two])
-    isolating.cleanup("c1", again_s=0.001)
+    isolating = IsolatorRunner([one, two])
+    isolating.cleanup("c1", retry_s=0.001)
     await isolating.close()
     await asyncio.sleep(0)
     assert calls == [("two", "cleanup"), ("one", "cleanup"), ("two", "close"), ("one", "close")]

@@ -150,7 +150,7 @@ def test_the_end_is_noted_in_the_sandbox_itself(world):
     sandbox = world.sandbox("a", 100 * DAY)
     world.collector.ended(tuple(sandbox.relative_to(world.work_dir).parts))
     world.collector.ended(("agents", "A1", "never", "made"))
-    world.collector._note_ends()
+    world.collector._touch_exited()
     assert abs(sandbox.stat().st_mtime - time.time()) < 3600
 
 
@@ -191,10 +191,10 @@ def test_between_two_looks_at_everything_only_what_has_ended_is_looked_at(tmp_pa
     unseen = world.sandbox("unseen", 1)
     ended = world.sandbox("ended", 1)
     world.collector.ended(tuple(ended.relative_to(tmp_path).parts))
-    world.collector._note_ends()
+    world.collector._touch_exited()
     gone = world.sandbox("gone", 1)
     world.collector.ended(tuple(gone.relative_to(tmp_path).parts))
-    world.collector._note_ends()
+    world.collector._touch_exited()
     shutil.rmtree(gone)
     # Written to after all.
     os.utime(old / "stdout", (NOW + 10, NOW + 10))

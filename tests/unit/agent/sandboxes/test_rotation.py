@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.sandboxes import rotation
-from agent.sandboxes.logfile import START, Cuts, LogFile, cuts_on_disk
+from agent.sandboxes.logfile import START, LogFile, RotationState, load_rotation_state
 from agent.sandboxes.rotation import Limits, Rotator, enforce_limits, rotate
 from mesos_py.telemetry.metrics import Metrics
 
@@ -21,7 +21,7 @@ class Log:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        self.cuts = Cuts()
+        self.cuts = RotationState()
         self.fd = os.open(path / "stdout", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
         self.written = 0
 
@@ -39,7 +39,7 @@ class Log:
         rotate(self.directory, "stdout", self.cuts, limits)
 
     def reader(self, *, known: bool = True) -> LogFile:
-        cuts = (lambda *_: self.cuts) if known else (lambda name, fd: cuts_on_disk(fd, name))
+        cuts = (lambda *_: self.cuts) if known else (lambda name, fd: load_rotation_state(fd, name))
         return LogFile(self.directory, ["stdout"], cuts)
 
     def all(self, at: int = 0, *, known: bool = True) -> tuple[int, bytes]:

@@ -98,7 +98,7 @@ async def test_who_asks_meanwhile_gets_the_same_answer(scene):
 
 
 async def test_an_isolator_that_fails_or_hangs_hides_no_other_number(scene, monkeypatch):
-    monkeypatch.setattr(collecting, "ISOLATORS_S", 0.01)
+    monkeypatch.setattr(collecting, "ISOLATOR_TIMEOUT_S", 0.01)
     slow, broken = scene.run("slow", 7), scene.run("broken", 8)
     scene.source.numbers = {slow: None, broken: RuntimeError("no such group")}
     found = await scene.collect()

@@ -11,7 +11,7 @@ import pytest
 
 from agent.api.executor_streams import ExecutorStreams
 from agent.core.state.effects import ExecutorKey
-from agent.core.tasks.executors import Standing
+from agent.core.tasks.executors import SubscriptionStatus
 from mesos_py.http.media import Media
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -35,8 +35,8 @@ class Executors:
     def __init__(self) -> None:
         self.heard: list[bytes] = []
 
-    def executor_standing(self, key: ExecutorKey) -> Standing:
-        return Standing.SUBSCRIBED if key == EXECUTOR else Standing.UNKNOWN
+    def executor_status(self, key: ExecutorKey) -> SubscriptionStatus:
+        return SubscriptionStatus.SUBSCRIBED if key == EXECUTOR else SubscriptionStatus.UNKNOWN
 
     def executor_subscribed(self, key: ExecutorKey, call: ExecutorCall.Subscribe) -> str | None:
         self.heard.append(call.SerializeToString())
@@ -51,7 +51,7 @@ class Executors:
 
     def executor_disconnected(self, key: ExecutorKey) -> None: ...
 
-    def executors_told(self) -> None: ...
+    def flush_executor_events(self) -> None: ...
 
 
 @pytest.fixture

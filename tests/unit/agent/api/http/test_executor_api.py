@@ -13,8 +13,8 @@ from agent.api.http.flags import HttpFlags
 from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
 from agent.core.state.effects import ExecutorKey
-from agent.core.tasks.executors import Standing
-from agent.sandboxes.logfile import Cuts
+from agent.core.tasks.executors import SubscriptionStatus
+from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import executor_pb2
@@ -31,12 +31,12 @@ class Agent:
 
     def __init__(self) -> None:
         self.refusal: str | None = None
-        self.standing = Standing.SUBSCRIBED
+        self.standing = SubscriptionStatus.SUBSCRIBED
         self.updates: list[pb.TaskStatus] = []
         self.disconnected = asyncio.Event()
         self.streams = ExecutorStreams(self)
 
-    def executor_standing(self, key: ExecutorKey) -> Standing:
+    def executor_status(self, key: ExecutorKey) -> SubscriptionStatus:
         return self.standing
 
     def executor_subscribed(
@@ -55,10 +55,10 @@ class Agent:
     def executor_disconnected(self, key: ExecutorKey) -> None:
         self.disconnected.set()
 
-    def executors_told(self) -> None: ...
+    def flush_executor_events(self) -> None: ...
 
 
-def nothing_cut(run: str, name: str, directory: int) -> Cuts:
+def nothing_cut(run: str, name: str, directory: int) -> RotationState:
     raise AssertionError("nobody follows")
 
 

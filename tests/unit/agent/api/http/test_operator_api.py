@@ -189,7 +189,7 @@ async def test_containers_within_others_by_both_names_of_the_calls(scene, kind):
         shown = json.loads(body)["get_containers"]["containers"]
         assert [each["container_id"]["value"] for each in shown] == expected
     assert shown[1]["container_status"]["container_id"] == within("a")["container_id"]
-    scene.host.within.heard("probed", "c1..a", [9, "", ""])
+    scene.host.nested_processes.on_warden_message("probed", "c1..a", [9, "", ""])
     _, body = await ask("WAIT", within("a"))
     name = f"WAIT_{kind}"
     assert json.loads(body) == {"type": name, name.lower(): {"exit_status": 9}}

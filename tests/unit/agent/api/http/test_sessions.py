@@ -60,7 +60,7 @@ class Scene:
     def over(self, status: int = 0) -> None:
         for each in self.process():
             each.close()
-        self.host.within.heard("probed", MARK, [status, "", ""])
+        self.host.nested_processes.on_warden_message("probed", MARK, [status, "", ""])
 
     async def signalled(self) -> None:
         async with asyncio.timeout(WITHIN_S):
@@ -173,7 +173,7 @@ async def test_a_client_that_takes_nothing_is_cut_off(scene, client, monkeypatch
 
     writing = asyncio.create_task(asyncio.to_thread(write))
     await scene.signalled()
-    scene.host.within.heard("probed", MARK, [9, "", ""])
+    scene.host.nested_processes.on_warden_message("probed", MARK, [9, "", ""])
     await writing
 
 
@@ -184,7 +184,7 @@ async def test_a_client_that_does_not_take_the_end_is_cut_off(scene, client, mon
     monkeypatch.setattr(sessions, "MAX_STALL_S", 0.1)
     monkeypatch.setattr(web.StreamResponse, "write_eof", never)
     await scene.open(client)
-    scene.over()
+    scene.mark_exited()
     async with asyncio.timeout(WITHIN_S):
         assert await client.ended()
 
@@ -205,14 +205,14 @@ async def test_nothing_goes_out_behind_the_end_for_which_no_other_waits(scene, c
         await beaten.wait()
         await write_eof(answer, data)
 
-    monkeypatch.setattr(sessions, "_beat", beat)
+    monkeypatch.setattr(sessions, "_send_heartbeats", beat)
     monkeypatch.setattr(web.StreamResponse, "write_eof", end)
     await scene.open(client)
     session = scene.session()
     # When that has come, heartbeats have begun.
     scene.process()[1].write(b"x")
     assert await record(client) == said("STDOUT", b"x")
-    scene.over()
+    scene.mark_exited()
     async with asyncio.timeout(WITHIN_S):
         assert await client.chunk() == b""
     # (aiohttp ends it once more.)
@@ -225,7 +225,7 @@ async def test_others_look_on_until_the_end(scene, client, other):
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
     scene.process()[1].write(b"x")
     assert await record(other) == await record(client) == said("STDOUT", b"x")
-    scene.over()
+    scene.mark_exited()
     assert await other.chunk() == await client.chunk() == b""
 
 
@@ -366,7 +366,7 @@ async def test_a_client_that_goes_while_the_process_takes_nothing_makes_room_for
     async def gone(_: web.Request) -> None:
         await found.wait()
 
-    monkeypatch.setattr(sessions, "_gone", gone)
+    monkeypatch.setattr(sessions, "_wait_for_disconnect", gone)
     await scene.open(client)
     reading, _, _ = scene.process()
     size = fcntl.fcntl(reading, fcntl.F_GETPIPE_SZ)
@@ -384,7 +384,7 @@ async def test_a_client_that_goes_while_the_process_takes_nothing_makes_room_for
 
 @pytest.mark.parametrize("end", ["peer", "transport", "request"])
 async def test_that_a_client_has_gone_is_found_without_reading(monkeypatch, end):
-    monkeypatch.setattr(sessions, "_LOOK_S", 0.0)
+    monkeypatch.setattr(sessions, "_DISCONNECT_POLL_S", 0.0)
     ours, theirs = socket.socketpair()
     closing = False
     transport: Any = SimpleNamespace(
@@ -393,7 +393,7 @@ async def test_that_a_client_has_gone_is_found_without_reading(monkeypatch, end)
     request: Any = SimpleNamespace(transport=transport)
     with ours, theirs:
         theirs.send(b"x")
-        watching = asyncio.create_task(sessions._gone(request))
+        watching = asyncio.create_task(sessions._wait_for_disconnect(request))
         for _ in range(9):
             await asyncio.sleep(0)
         assert not watching.done()
@@ -412,7 +412,7 @@ async def test_the_end_of_the_session_answers_who_has_nothing_to_say(scene, clie
     stream = await sending(other)
     await stream.data(b"a")
     assert await read(scene.process()[0], 1) == b"a"
-    scene.over()
+    scene.mark_exited()
     assert (await other.head()).status == 200
 
 

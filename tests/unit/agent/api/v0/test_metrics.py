@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.api.v0.metrics import Recovery, snapshot
+from agent.api.v0.metrics import RecoveryStats, snapshot
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, command, for_executor, status
 
@@ -83,7 +83,7 @@ def numbers(world, **ours):
         world.core.state,
         ours,
         uptime_s=12.5,
-        recovery=Recovery(seconds=0.25, errors=1),
+        recovery=RecoveryStats(seconds=0.25, errors=1),
         cache_bytes=2048,
     )
 

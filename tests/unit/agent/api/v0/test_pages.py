@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.api.v0.pages import About, Pages
+from agent.api.v0.pages import Pages, ProcessInfo
 from agent.core import operator_views
-from agent.usage.statistics import note_asked, statistics
+from agent.usage.statistics import add_soft_limits, statistics
 from mesos_py.http.jsonpb import as_object
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
@@ -17,7 +17,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor, status
 from tests.kit.master.reserving import amount, by, volume
 
-ABOUT = About(version="1.2.3", started_wall_s=100.0, flags={"work_dir": "/srv/agent"})
+ABOUT = ProcessInfo(version="1.2.3", started_wall_s=100.0, flags={"work_dir": "/srv/agent"})
 STATE_KEYS = (
     "version build_date build_time build_user start_time id pid hostname capabilities resources "
     "reserved_resources unreserved_resources reserved_resources_full unreserved_resources_full "
@@ -59,7 +59,7 @@ def pages(world):
         found = operator_views.containers(world.core.state)
         for each in found:
             used = statistics({"memory_rss_bytes": 4096, "cpu_user_seconds": 1.5}, 12.0)
-            note_asked(used, each.resources)
+            add_soft_limits(used, each.resources)
             each.resource_statistics.CopyFrom(used)
         return found
 

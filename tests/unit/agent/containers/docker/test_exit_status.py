@@ -2,13 +2,13 @@
 
 import pytest
 
-from agent.containers.docker.exit_status import standing_of
+from agent.containers.docker.exit_status import parse_state
 from agent.core.state.records import Exit
 
 
 def standing(**state):
     config = {"Labels": {"k": "v"}}
-    return standing_of({"Id": "abc", "State": {"Status": "exited", **state}, "Config": config})
+    return parse_state({"Id": "abc", "State": {"Status": "exited", **state}, "Config": config})
 
 
 def test_a_look_at_one_that_runs():
@@ -56,5 +56,5 @@ def test_memory_is_the_cause_only_if_dockerd_says_so_and_it_ended_badly(
 
 
 def test_an_answer_without_its_parts_is_no_error():
-    found = standing_of({})
+    found = parse_state({})
     assert (found.status, found.pid, found.alive, found.labels) == ("", 0, False, {})

@@ -125,7 +125,7 @@ def test_the_last_entries_are_enough_if_the_first_of_them_is_known(drawn, read, 
     positions = Positions()
     written = positions.take(entries[:read])
     last = entries[-tail:]
-    if len(last) == len(entries) or positions.know(last[0]):
+    if len(last) == len(entries) or positions.covers(last[0]):
         positions.resume()
         for n, more in enumerate(positions.take(last)):
             written[n] += more
@@ -137,13 +137,13 @@ def test_what_dockerd_sends_twice_is_written_once(drawn, at, back):
     """As it does when it rotates its files."""
     entries = entries_of(drawn)
     times = [entry.time for entry in entries]
-    again = entries[max(0, at - back) : at]
+    resume = entries[max(0, at - back) : at]
     # The last entry alone cannot be told from one with the same time.
-    assume(all(times.count(each.time) == 1 for each in again) and len(again) != 1)
-    by_itself = {0: [e for e in again if not e.stream], 1: [e for e in again if e.stream]}
+    assume(all(times.count(each.time) == 1 for each in resume) and len(resume) != 1)
+    by_itself = {0: [e for e in resume if not e.stream], 1: [e for e in resume if e.stream]}
     assume(all(len(each) != 1 for each in by_itself.values()))
     positions = Positions()
-    assert positions.take([*entries[:at], *again, *entries[at:]]) == by_stream(entries)
+    assert positions.take([*entries[:at], *resume, *entries[at:]]) == by_stream(entries)
 
 
 def test_a_clock_that_is_set_back_costs_no_output():
@@ -193,12 +193,12 @@ def test_a_link_in_the_place_of_a_file_is_not_followed(tmp_path):
 
 def test_a_note_is_kept_until_it_is_forgotten(tmp_path):
     files = OutputFiles(str(tmp_path), (), str(tmp_path / "note"))
-    assert files.noted() == ""
-    files.note("x")
-    assert files.noted() == "x"
+    assert files.load_position() == ""
+    files.save_position("x")
+    assert files.load_position() == "x"
     files.forget()
     files.forget()
-    assert files.noted() == ""
+    assert files.load_position() == ""
 
 
 @pytest.mark.parametrize("size", [1, 7, 31, 1000])

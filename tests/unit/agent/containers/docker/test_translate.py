@@ -4,14 +4,14 @@ import pytest
 
 from agent.containers.docker.request import CreateRequest, MountPoint, Ulimit
 from agent.containers.docker.settings import Dockerd, DockerSettings
-from agent.containers.docker.translate import Place, create_request, sandbox_directories
-from agent.core.state.volume_mounts import VolumeKey, VolumeUse
+from agent.containers.docker.translate import HostContext, create_request, sandbox_directories
+from agent.core.state.volume_mounts import VolumeKey, VolumeMount
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.docker_tasks import Docker, container_info, container_spec
 
-PLACE = Place("/srv", 1001, 1002, (1002, 20), "/srv/docker/socket")
+PLACE = HostContext("/srv", 1001, 1002, (1002, 20), "/srv/docker/socket")
 SANDBOX = MountPoint("/srv/agents/A1/runs/c1", "/mnt/mesos/sandbox")
 PORTS = Resources.of([(31000, 31009)], cpus=1, mem=64)
 
@@ -179,7 +179,7 @@ def test_rlimits_that_docker_cannot_set_are_refused(rlimit, reason):
 def test_persistent_volumes_are_mounts_and_relative_paths_are_in_the_sandbox():
     key = VolumeKey("ads/x", "v1")
     spec = container_spec()
-    spec.volumes = [VolumeUse(key, "data"), VolumeUse(key, "/d/", read_only=True)]
+    spec.volumes = [VolumeMount(key, "data"), VolumeMount(key, "/d/", read_only=True)]
     kept = "/srv/volumes/roles/ads x/v1"
     assert request(spec).mounts == [
         SANDBOX,
@@ -191,14 +191,14 @@ def test_persistent_volumes_are_mounts_and_relative_paths_are_in_the_sandbox():
 def test_two_slashes_at_the_beginning_are_one():
     spec = container_spec()
     keys = [VolumeKey("ads", name) for name in ("v1", "v2")]
-    spec.volumes = [VolumeUse(keys[0], "/d"), VolumeUse(keys[1], "//d")]
+    spec.volumes = [VolumeMount(keys[0], "/d"), VolumeMount(keys[1], "//d")]
     with pytest.raises(InvalidValue, match="is already mounted"):
         request(spec)
 
 
 def test_a_persistent_volume_is_not_mounted_over_another():
     spec = container_spec()
-    spec.volumes = [VolumeUse(VolumeKey("ads", name), "data") for name in ("v1", "v2")]
+    spec.volumes = [VolumeMount(VolumeKey("ads", name), "data") for name in ("v1", "v2")]
     with pytest.raises(InvalidValue, match="is already mounted"):
         request(spec)
 

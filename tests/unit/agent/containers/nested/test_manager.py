@@ -17,7 +17,7 @@ from agent.containers.nested.session import Session
 from agent.containers.os_level.users import User
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
-from agent.core.tasks.nested import MAX_DEPTH, Allowed, Size
+from agent.core.tasks.nested import MAX_DEPTH, NestedPolicy, Size
 from agent.sandboxes.tree_removal import Trash
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Refused
 from mesos_py.v1 import types_pb2 as pb
@@ -55,7 +55,7 @@ async def test_it_is_started_in_its_container_with_a_directory_of_its_own(scene)
     assert request["sandbox"] == [*sandbox, "containers", "a"]
     assert request["env"]["MESOS_SANDBOX"].endswith("/c1/containers/a")
     assert request["env"]["OWN"] == "1"
-    (shown,) = scene.nested.shown()
+    (shown,) = scene.nested.list_running()
     assert shown.container_id == pb.ContainerID(value="a")
     assert shown.container_status.container_id == scene.id("a")
     assert shown.container_status.executor_pid == 1000
@@ -84,7 +84,7 @@ async def test_nothing_is_launched_within_a_session(scene):
         await scene.launch("s", "a")
     with pytest.raises(InvalidValue, match=r"'c1\.s': is a session"):
         await scene.nested.open_session(scene.id("s", "a"), WANTED)
-    assert scene.shown() == ["s"]
+    assert scene.list_running() == ["s"]
     scene.nested.end_session(scene.id("s"), session)
 
 
@@ -149,7 +149,7 @@ async def test_a_session_that_may_not_be_named_so_leaves_nothing_open(scene, mon
     for names in (deep, ["no name"]):
         with pytest.raises(InvalidValue):
             await scene.nested.open_session(scene.id(*names), WANTED)
-    assert not any(each._theirs or not each.closed.done() for each in made)
+    assert not any(each._child_fds or not each.closed.done() for each in made)
 
 
 async def test_while_it_runs_it_is_not_started_again_and_afterwards_it_is(scene):
@@ -158,7 +158,7 @@ async def test_while_it_runs_it_is_not_started_again_and_afterwards_it_is(scene)
     scene.ended("a", status=3 << 8)
     assert await over(scene, "a") == Exit(3 << 8)
     assert await scene.launch("a")
-    assert scene.shown() == ["a"]
+    assert scene.list_running() == ["a"]
 
 
 async def test_what_it_would_be_in_must_be_there(scene):
@@ -194,7 +194,9 @@ async def test_nothing_is_launched_within_what_may_yet_fail_to_start(scene):
     await asked(scene)
     with pytest.raises(InvalidValue, match=r"^container_id.parent: 'c1.m': has not started yet"):
         await scene.launch("m", "z")
-    scene.host.within.heard("probed", scene.mark("m"), [None, "", "no such file"])
+    scene.host.nested_processes.on_warden_message(
+        "probed", scene.mark("m"), [None, "", "no such file"]
+    )
     with pytest.raises(InvalidValue, match="no such file"):
         await launching
     assert len([each for each in scene.host.sent if each[0] == "within"]) == 1
@@ -239,14 +241,14 @@ async def test_it_runs_as_the_user_of_what_it_is_in_unless_any_is_allowed(monkey
             InvalidValue, match=r"^command.user: 'bob': must be the parent container's"
         ):
             await scene.launch(*names, wanted=replace(WANTED, user="bob"))
-    scene = NestedScene(allowed=Allowed.ANY_USER)
+    scene = NestedScene(allowed=NestedPolicy.ANY_USER)
     known_users(monkeypatch, scene)
     assert await scene.launch("other", wanted=replace(WANTED, user="bob"))
     assert scene.host.request()[1]["owner"] == (8, 8)
 
 
 async def test_it_can_be_forbidden():
-    scene = NestedScene(allowed=Allowed.OFF)
+    scene = NestedScene(allowed=NestedPolicy.OFF)
     with pytest.raises(Refused, match=r"nested containers are disabled"):
         await scene.launch("a")
     assert scene.host.sent == []
@@ -304,7 +306,7 @@ async def test_who_goes_away_does_not_keep_it_from_being_started(scene):
     await asyncio.wait([launching])
     assert not await scene.launch("a")
     scene.host.answer(scene.mark("a"))
-    scene.host.within.heard("probing", scene.mark("a"), 7)
+    scene.host.nested_processes.on_warden_message("probing", scene.mark("a"), 7)
     scene.ended("a")
     assert await over(scene, "a") == Exit(0)
 
@@ -317,10 +319,10 @@ async def test_it_ends_after_those_within_it_which_end_with_it(scene):
     assert scene.host.signals() == [(scene.mark("m", "z"), KILL), (scene.mark("m", "z", "y"), KILL)]
     waiting = asyncio.create_task(over(scene, "m"))
     scene.ended("m", "z", status=9)
-    assert scene.shown() == ["m", "z", "y"]
+    assert scene.list_running() == ["m", "z", "y"]
     scene.ended("m", "z", "y", status=9)
     assert await waiting == Exit(9)
-    assert scene.shown() == []
+    assert scene.list_running() == []
 
 
 async def test_the_end_of_the_outermost_is_that_of_all(scene):
@@ -345,7 +347,9 @@ async def test_one_that_is_being_started_when_the_outermost_ends_is_not(scene):
     launching = asyncio.create_task(scene.launch("a"))
     await asked(scene)
     scene.outermost_ended()
-    scene.host.within.heard("unprobed", scene.mark("a"), "its container has ended")
+    scene.host.nested_processes.on_warden_message(
+        "unprobed", scene.mark("a"), "its container has ended"
+    )
     with pytest.raises(InvalidValue, match="its container has ended"):
         await launching
 
@@ -436,7 +440,7 @@ async def test_there_are_bounds(scene, monkeypatch):
 
 
 async def test_a_warden_that_is_too_old_is_not_asked(scene):
-    scene.host.within.possible = False
+    scene.host.nested_processes.supported = False
     with pytest.raises(InvalidValue, match=r"cannot be launched: .* an earlier version without"):
         await scene.launch("a")
     assert scene.host.sent == []
@@ -449,7 +453,7 @@ async def test_with_its_warden_it_is_lost(scene):
     launching = asyncio.create_task(scene.launch("b"))
     await asked(scene)
     taken = []
-    scene.host.within.lost(lambda mark, pid: taken.append((mark, pid)))
+    scene.host.nested_processes.on_warden_lost(lambda mark, pid: taken.append((mark, pid)))
     assert taken == [(scene.mark("a"), 1000), (scene.mark("b"), 0)]
     with pytest.raises(InvalidValue, match="cannot be launched: the warden exited"):
         await launching

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agent.containers.nested.session import MAX_LISTENERS, PIECE_BYTES, Kind, Session
+from agent.containers.nested.session import CHUNK_BYTES, MAX_LISTENERS, Kind, Session
 from mesos_py.errors import Conflict, InvalidValue
 
 WITHIN_S = 60
@@ -27,7 +27,7 @@ class Scene:
         self.input, self.out, self.err = (
             io.FileIO(path, mode) for path, mode in zip(stdio, ("r", "w", "w"), strict=True)
         )
-        self.session.handed_over()
+        self.session.close_child_fds()
 
     def close(self) -> None:
         for each in (self.input, self.out, self.err):
@@ -44,7 +44,7 @@ class Listener:
         self.told: list[tuple[Kind, bytes]] = []
         self.over = False
 
-    def heard(self, kind: Kind, data: bytes) -> None:
+    def on_output(self, kind: Kind, data: bytes) -> None:
         self.told.append((kind, data))
 
     def ended(self) -> None:
@@ -70,7 +70,7 @@ async def test_what_is_written_comes_out_until_it_is_over(scene):
         await asyncio.sleep(0)
     # It may have closed its output, and go on.
     assert not reading.done()
-    scene.session.over()
+    scene.session.mark_exited()
     found = await reading
     assert b"".join(data for kind, data in found if kind is Kind.STDOUT) == b"out"
     assert b"".join(data for kind, data in found if kind is Kind.STDERR) == b"errmore"
@@ -80,13 +80,13 @@ async def test_what_is_in_the_pipes_at_the_end_is_all_whoever_has_them_open(scen
     reading = asyncio.create_task(scene.all())
     await asyncio.sleep(0)
     scene.out.write(b"last")
-    scene.session.over()
+    scene.session.mark_exited()
     assert await reading == [(Kind.STDOUT, b"last")]
 
 
 async def test_who_writes_on_when_it_is_over_keeps_it_from_no_end(scene):
     scene.out.write(b"last")
-    scene.session.over()
+    scene.session.mark_exited()
     found = []
     async with contextlib.aclosing(scene.session.pieces()) as pieces:
         async for _, data in pieces:
@@ -99,16 +99,16 @@ async def test_who_writes_on_when_it_is_over_keeps_it_from_no_end(scene):
 async def test_who_writes_on_to_the_terminal_keeps_it_from_no_end():
     session = Session((0, 0))
     process = os.open(session.stdio(os.getuid(), os.getgid())[0], os.O_RDWR | os.O_NOCTTY)
-    session.handed_over()
+    session.close_child_fds()
     os.write(process, b"x" * 1000)
-    session.over()
+    session.mark_exited()
     found = 0
     async with contextlib.aclosing(session.pieces()) as pieces:
         async for _, data in pieces:
             found += len(data)
             os.write(process, b"x" * 1000)
-            assert found < PIECE_BYTES * 2
-    assert 1000 <= found <= PIECE_BYTES
+            assert found < CHUNK_BYTES * 2
+    assert 1000 <= found <= CHUNK_BYTES
     os.close(process)
     session.close()
 
@@ -131,33 +131,33 @@ async def test_what_nobody_takes_waits_in_the_process(scene):
     assert scene.out.write(b"x") is None
     async with contextlib.aclosing(scene.session.pieces()) as pieces:
         kind, data = await anext(pieces)
-    assert (kind, len(data)) == (Kind.STDOUT, min(PIECE_BYTES, size))
+    assert (kind, len(data)) == (Kind.STDOUT, min(CHUNK_BYTES, size))
 
 
 async def test_others_are_told_and_hear_of_the_end(scene):
     first, second = Listener(), Listener()
-    with scene.session.told(first):
+    with scene.session.subscribe(first):
         scene.out.write(b"a")
         async with contextlib.aclosing(scene.session.pieces()) as pieces:
             assert await anext(pieces) == (Kind.STDOUT, b"a")
-            with scene.session.told(second):
+            with scene.session.subscribe(second):
                 scene.err.write(b"b")
                 assert await anext(pieces) == (Kind.STDERR, b"b")
         assert first.told == [(Kind.STDOUT, b"a"), (Kind.STDERR, b"b")]
         assert second.told == first.told[1:]
         scene.session.close()
         assert (first.over, second.over) == (True, False)
-    with scene.session.told(late := Listener()):
+    with scene.session.subscribe(late := Listener()):
         assert late.over
 
 
 async def test_not_any_number_looks_on(scene):
     with contextlib.ExitStack() as stack:
         for _ in range(MAX_LISTENERS):
-            stack.enter_context(scene.session.told(Listener()))
-        with pytest.raises(Conflict, match="16 others"), scene.session.told(Listener()):
+            stack.enter_context(scene.session.subscribe(Listener()))
+        with pytest.raises(Conflict, match="16 others"), scene.session.subscribe(Listener()):
             pass
-    with scene.session.told(Listener()):
+    with scene.session.subscribe(Listener()):
         pass
 
 
@@ -195,11 +195,11 @@ async def test_input_that_nobody_takes_any_more_ends(scene, what):
 async def test_a_terminal_is_one_for_input_and_output():
     session = Session((33, 77))
     # As most systems have it.
-    os.fchmod(session._theirs[0], 0o620)
+    os.fchmod(session._child_fds[0], 0o620)
     name, *others = session.stdio(os.getuid(), os.getgid())
     assert others == [name, name]
     process = os.open(name, os.O_RDWR | os.O_NOCTTY)
-    session.handed_over()
+    session.close_child_fds()
     try:
         assert stat.S_IMODE(os.fstat(process).st_mode) == 0o600
         assert os.get_terminal_size(process) == (77, 33)
@@ -219,7 +219,7 @@ async def test_a_terminal_is_one_for_input_and_output():
     finally:
         os.close(process)
     # What was typed is shown; then nobody has it open any more.
-    session.over()
+    session.mark_exited()
     async with asyncio.timeout(WITHIN_S):
         assert b"".join([data async for _, data in session.pieces()]) == b"in\r\n"
     session.close()
@@ -229,7 +229,7 @@ async def test_a_terminal_is_one_for_input_and_output():
 async def test_a_terminal_that_was_closed_can_be_opened_again():
     session = Session((0, 0))
     name = session.stdio(os.getuid(), os.getgid())[0]
-    session.handed_over()
+    session.close_child_fds()
     async with contextlib.aclosing(session.pieces()) as pieces, asyncio.timeout(WITHIN_S):
         for text in (b"one", b"two"):
             coming = asyncio.create_task(anext(pieces))
@@ -241,7 +241,7 @@ async def test_a_terminal_that_was_closed_can_be_opened_again():
             os.write(process, text)
             os.close(process)
             assert await coming == (Kind.STDOUT, text)
-        session.over()
+        session.mark_exited()
         assert [each async for each in pieces] == []
     session.close()
 
@@ -263,8 +263,8 @@ async def test_one_writes_at_a_time(scene):
 
 
 async def test_one_that_was_left_is_closed_when_it_is_over(scene):
-    scene.session.leave()
+    scene.session.detach()
     assert not scene.session.closed.done()
-    scene.session.over()
+    scene.session.mark_exited()
     assert scene.session.closed.done()
     assert await scene.all() == []

@@ -75,9 +75,9 @@ async def test_what_starts_later_is_ended_at_once_and_forgotten(scene, at_once, 
         await scene.launch("a")
     directory = directory_of(scene, tmp_path)
     await started(scene)
-    assert scene.shown() == ["a"]
+    assert scene.list_running() == ["a"]
     scene.ended("a", status=9)
-    assert scene.shown() == []
+    assert scene.list_running() == []
     await settled(scene)
     assert not directory.exists()
     await forgotten(scene)
@@ -176,4 +176,4 @@ async def test_the_end_of_the_outermost_is_that_of_one_that_is_given_up(scene, a
     await started(scene)
     scene.ended("a", status=9)
     await settled(scene)
-    assert scene.shown() == []
+    assert scene.list_running() == []

@@ -71,9 +71,9 @@ def ended(process: subprocess.Popen[bytes]) -> int:
     return process.pid
 
 
-def told_by(mine: processes.Processes) -> list[processes.Gone]:
+def told_by(mine: processes.Processes) -> list[processes.Exited]:
     """The next that are told to be gone."""
-    told: list[processes.Gone] = []
+    told: list[processes.Exited] = []
 
     def look() -> bool:
         told.extend(mine.reap())
@@ -95,13 +95,13 @@ def test_a_process_of_nobody_belongs_to_no_container(start):
 def test_of_a_process_that_has_ended_it_cannot_be_told_and_never_will(start):
     pid = ended(start(["/bin/true"], {"MESOS_CONTAINER_ID": "c-1"}))
     assert processes.container_of(pid) is None
-    assert processes._patience_s(pid) == 0
+    assert processes._identify_timeout_s(pid) == 0
 
 
 def test_of_a_process_without_environment_it_cannot_be_told_and_hardly_ever_will(start):
     pid = start(SLEEP, {}).pid
     assert processes.container_of(pid) is None
-    assert 0 < processes._patience_s(pid) < 1
+    assert 0 < processes._identify_timeout_s(pid) < 1
 
 
 def test_a_container_is_not_empty_while_it_is_not_clear_whose_a_child_is(start):
@@ -113,7 +113,7 @@ def test_a_container_is_not_empty_while_it_is_not_clear_whose_a_child_is(start):
     ended(first)
     ended(stranger)
     assert mine.reap() == []
-    assert mine.unsure
+    assert mine.needs_rescan
     assert [gone.container_id for gone in mine.reap()] == ["c-1"]
     first.returncode = 0  # it was reaped past Popen
 
@@ -216,5 +216,5 @@ def test_protection_from_running_out_of_memory_is_given_up_and_nothing_else(
 ):
     score = tmp_path / "oom_score_adj"
     score.write_text(inherited)
-    processes.lose_protection(str(score))
+    processes.reset_oom_score(str(score))
     assert score.read_text() == own

@@ -14,7 +14,7 @@ PARTS = ("agents", "A", "runs", "c1")
 
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[int]:
-    with sandbox.opened(str(tmp_path)) as fd:
+    with sandbox.open_root(str(tmp_path)) as fd:
         yield fd
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.containers.os_level import sandbox, volume_links
-from agent.core.resources.sandbox_paths import Link
+from agent.core.resources.sandbox_paths import MAX_DEPTH, Link, split_relative_path
 from mesos_py.errors import InvalidValue
 
 ME = (os.getuid(), os.getgid())
@@ -32,7 +32,7 @@ def outside(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def opened(place: Path) -> Iterator[int]:
-    with sandbox.opened(str(place)) as fd:
+    with sandbox.open_root(str(place)) as fd:
         yield fd
 
 
@@ -43,11 +43,11 @@ def opened(place: Path) -> Iterator[int]:
         ("data/", ("data",)),
         ("./a//b/.", ("a", "b")),
         ("..data/x..", ("..data", "x..")),
-        ("/".join(["d"] * volume_links.MAX_DEPTH), ("d",) * volume_links.MAX_DEPTH),
+        ("/".join(["d"] * MAX_DEPTH), ("d",) * MAX_DEPTH),
     ],
 )
 def test_a_path_is_its_names(path, names):
-    assert volume_links.names_beneath("path", path) == names
+    assert split_relative_path("path", path) == names
 
 
 @pytest.mark.parametrize(
@@ -60,12 +60,12 @@ def test_a_path_is_its_names(path, names):
         ("..", r"'\.\.'"),
         ("a/../../b", r"'\.\.'"),
         ("a\0b", "NUL"),
-        ("/".join(["d"] * (volume_links.MAX_DEPTH + 1)), "64 directories"),
+        ("/".join(["d"] * (MAX_DEPTH + 1)), "64 directories"),
     ],
 )
 def test_what_may_lead_elsewhere_is_refused_by_field_and_value(opened, path, why):
     with pytest.raises(InvalidValue, match=why) as caught:
-        volume_links.names_beneath("volumes[2].path", path)
+        split_relative_path("volumes[2].path", path)
     assert (caught.value.field, caught.value.value) == ("volumes[2].path", path)
     with pytest.raises(InvalidValue, match=f"container_path.*{why}"):
         volume_links.link_volume(opened, path, "/v", *ME)
@@ -151,12 +151,12 @@ def volume(container_path: str, path: str, *, of_parent: bool = False) -> Link:
 
 
 def test_volumes_lead_into_the_own_sandbox_or_the_parents(opened, place, tmp_path, outside):
-    own = volume_links.Place(opened, str(place), *ME)
-    with sandbox.opened(str(outside)) as fd:
-        parent = volume_links.Place(fd, str(outside), *ME)
+    own = volume_links.SandboxDir(opened, str(place), *ME)
+    with sandbox.open_root(str(outside)) as fd:
+        parent = volume_links.SandboxDir(fd, str(outside), *ME)
         links = [volume("mine", "a/b"), volume("x/ours", "./shared/", of_parent=True)]
         for _ in range(2):  # a start that has come as far as this may be repeated
-            volume_links.show(links, own, parent)
+            volume_links.link_all(links, own, parent)
     assert (place / "mine").readlink() == place / "a/b"
     assert (place / "x/ours").readlink() == outside / "shared"
     (place / "x/ours/file").write_text("seen")
@@ -164,16 +164,16 @@ def test_volumes_lead_into_the_own_sandbox_or_the_parents(opened, place, tmp_pat
 
 
 def test_a_volume_that_is_what_it_leads_to_is_refused(opened, place):
-    own = volume_links.Place(opened, str(place), *ME)
+    own = volume_links.SandboxDir(opened, str(place), *ME)
     with pytest.raises(InvalidValue, match=r"volumes\[3\]\.container_path: 'data': something"):
-        volume_links.show([volume("data", "data")], own)
+        volume_links.link_all([volume("data", "data")], own)
 
 
 def test_a_volume_whose_path_a_task_has_made_a_link_is_refused(opened, place, outside):
     (place / "a").symlink_to(outside)
-    own = volume_links.Place(opened, str(place), *ME)
+    own = volume_links.SandboxDir(opened, str(place), *ME)
     with pytest.raises(InvalidValue, match=r"volumes\[3\]\.path: 'a/b': traverses a link"):
-        volume_links.show([volume("data", "a/b")], own)
+        volume_links.link_all([volume("data", "a/b")], own)
     assert not list(outside.iterdir())
 
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from agent.containers.os_level.processes import container_of
-from agent.containers.recovery.orphans import Strays
+from agent.containers.recovery.orphans import Orphans
 from agent.core.state.records import Exit
 from tests.kit.waiting import until
 
@@ -20,7 +20,7 @@ WITHIN_S = 60
 class Scene:
     def __init__(self) -> None:
         self.ended: dict[str, Exit] = {}
-        self.strays = Strays(self.ended.__setitem__, lambda: None)
+        self.strays = Orphans(self.ended.__setitem__, lambda: None)
         self.started: list[subprocess.Popen[bytes]] = []
 
     def start(self, mark: str = "") -> int:
@@ -35,7 +35,7 @@ class Scene:
     async def gone(self) -> None:
         self.strays.reap()
         async with asyncio.timeout(WITHIN_S):
-            await self.strays.all_gone()
+            await self.strays.wait_empty()
 
 
 @pytest.fixture
@@ -49,14 +49,14 @@ async def scene() -> AsyncIterator[Scene]:
 
 
 async def test_one_that_has_cleared_its_environment_is_killed_all_the_same(scene):
-    scene.strays.end_child("c1..a", scene.start())
+    scene.strays.kill_child("c1..a", scene.start())
     await scene.gone()
     assert scene.ended == {"c1..a": Exit(9)}
 
 
 async def test_its_number_may_be_that_of_another_container_by_now(scene):
     pid = scene.start("c2")
-    scene.strays.end_child("c1..a", pid)
+    scene.strays.kill_child("c1..a", pid)
     scene.strays.signal("c1..a", signal.SIGTERM)
     await scene.gone()
     assert scene.ended == {"c1..a": Exit(15)}

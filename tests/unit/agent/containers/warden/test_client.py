@@ -16,4 +16,4 @@ def test_whether_it_has_containers_within_others_is_told_by_the_version_it_says(
     with socket.socket(socket.AF_UNIX) as link:
         found = Attached(link, 1, said, protocol.Unpacker()).version
     assert found == version
-    assert (found >= protocol.WITHIN) is can
+    assert (found >= protocol.NESTED_SINCE) is can

@@ -2,7 +2,13 @@
 
 import pytest
 
-from agent.core.state.history import MAX_STATUSES, MAX_TASKS, Past, note_end, note_status
+from agent.core.state.history import (
+    MAX_STATUSES,
+    MAX_TASKS,
+    CompletedExecutors,
+    record_completion,
+    record_status,
+)
 from agent.core.state.records import Executor, Framework, Task
 from mesos_py.base.clock import Now
 from mesos_py.model.task_states import short_name
@@ -33,11 +39,11 @@ def test_a_command_that_has_ended_is_remembered_with_its_story():
     world.run(command("t1"))
     world.started("t1", pid=7)
     world.ended("t1")
-    (ended,) = world.core.state.past
+    (ended,) = world.core.state.completed_executors
     assert ended.key == (FRAMEWORK, "t1")
     (its,) = ended.completed
     assert story(its) == ["STARTING", "RUNNING", "FINISHED"]
-    tally = world.core.state.tally
+    tally = world.core.state.counters
     assert (tally.updates, tally.executors_ended, tally.ended) == (3, 1, {pb.TASK_FINISHED: 1})
 
 
@@ -45,8 +51,8 @@ def test_a_command_that_could_not_be_started_is_counted():
     world = AgentWorld()
     world.run(command("t1"))
     world.failed("t1", "no such user")
-    assert world.core.state.tally.launches_failed == 1
-    assert [each.key[1] for each in world.core.state.past] == ["t1"]
+    assert world.core.state.counters.launches_failed == 1
+    assert [each.key[1] for each in world.core.state.completed_executors] == ["t1"]
 
 
 def test_a_custom_executor_that_runs_on_has_had_tasks():
@@ -58,7 +64,7 @@ def test_a_custom_executor_that_runs_on_has_had_tasks():
     (running,) = world.core.state.executors.values()
     assert [each.key[1] for each in running.completed] == ["t1"]
     assert list(running.tasks) == ["t2"]
-    assert not len(world.core.state.past)
+    assert not len(world.core.state.completed_executors)
 
 
 def test_what_waits_for_its_acknowledgement_is_known_after_a_restart():
@@ -67,18 +73,18 @@ def test_what_waits_for_its_acknowledgement_is_known_after_a_restart():
     world.started("t1", pid=7)
     world.ended("t1")
     world.restart()
-    (ended,) = world.core.state.past
+    (ended,) = world.core.state.completed_executors
     assert [story(each) for each in ended.completed] == [["FINISHED"]]
 
 
 def test_a_story_repeats_nothing_and_has_an_end():
     told = task(executor())
-    note_status(told, status(pb.TASK_RUNNING, message="first"))
-    note_status(told, status(pb.TASK_RUNNING, message="second"))
+    record_status(told, status(pb.TASK_RUNNING, message="first"))
+    record_status(told, status(pb.TASK_RUNNING, message="second"))
     assert [each.message for each in told.statuses] == ["second"]
     for _ in range(MAX_STATUSES):
-        note_status(told, status(pb.TASK_KILLING))
-        note_status(told, status(pb.TASK_RUNNING))
+        record_status(told, status(pb.TASK_KILLING))
+        record_status(told, status(pb.TASK_RUNNING))
     assert len(told.statuses) == MAX_STATUSES
 
 
@@ -86,8 +92,8 @@ def test_data_is_not_kept_but_stays_with_the_update():
     its = executor()
     told = task(its, data=b"x" * 1000, executor=pb.ExecutorInfo(data=b"y"))
     given, info = status(pb.TASK_FINISHED, data=b"z"), told.info
-    note_status(told, given)
-    note_end(told)
+    record_status(told, given)
+    record_completion(told)
     assert not told.statuses[0].data
     assert given.data == b"z"
     (kept,) = its.completed
@@ -99,7 +105,7 @@ def test_data_is_not_kept_but_stays_with_the_update():
 def test_an_info_without_data_is_not_copied():
     told = task(executor())
     info = told.info
-    note_end(told)
+    record_completion(told)
     assert told.info is info
     assert not told.info.HasField("executor")
 
@@ -107,7 +113,7 @@ def test_an_info_without_data_is_not_copied():
 def test_an_executor_remembers_its_newest_tasks():
     its = executor()
     for number in range(MAX_TASKS + 2):
-        note_end(task(its, f"t{number}"))
+        record_completion(task(its, f"t{number}"))
     assert [each.key[1] for each in (its.completed[0], its.completed[-1])] == [
         "t2",
         f"t{MAX_TASKS + 1}",
@@ -116,22 +122,22 @@ def test_an_executor_remembers_its_newest_tasks():
 
 @pytest.mark.parametrize(("limit", "left"), [(0, []), (1, ["c3"]), (3, ["c2", "c3"])])
 def test_the_oldest_executors_are_forgotten_with_their_tasks(limit, left):
-    past = Past(limit)
+    past = CompletedExecutors(limit)
     for number, tasks in ((1, 2), (2, 2), (3, 1)):
         its = executor(f"c{number}")
         for at in range(tasks):
-            note_end(task(its, f"t{at}"))
+            record_completion(task(its, f"t{at}"))
         past.add(its)
     assert [each.container_id for each in past] == left
     assert [past.get(each) is not None for each in ("c1", "c3")] == [False, bool(left)]
 
 
 def test_an_executor_that_is_added_again_is_counted_anew():
-    past, its, other = Past(2), executor("c1"), executor("c2")
+    past, its, other = CompletedExecutors(2), executor("c1"), executor("c2")
     past.add(its)
-    note_end(task(its))
+    record_completion(task(its))
     past.add(its)
     past.add(other)
-    note_end(task(other))
+    record_completion(task(other))
     past.add(other)
     assert [each.container_id for each in past] == ["c1", "c2"]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.state.records import Exit, History, Place
+from agent.core.state.records import Exit, History, SandboxLocation
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ def test_a_status_that_nobody_saw_is_neither():
 def test_the_history_keeps_the_newest():
     history = History(2)
     for name in ("a", "b", "a", "c"):
-        history.add(("F", name), Place((name,), started=True, ended=True))
+        history.add(("F", name), SandboxLocation((name,), started=True, ended=True))
     assert history.get(("F", "b")) is None
     assert history.get(("F", "a")) is not None
     assert len(history) == 2

@@ -4,9 +4,9 @@ from agent.core.state.journal import Journal
 from agent.core.state.status_streams import (
     FIRST_RETRY_S,
     MAX_RETRY_S,
-    NEWS_RETRY_S,
     SLICE,
     SLICE_S,
+    TERMINAL_RETRY_S,
     Ack,
     UpdateStreams,
 )
@@ -38,7 +38,7 @@ class Streams:
         end = self.clock.monotonic_s + seconds
         while (at := self.streams.next_s()) is not None and at <= end:
             self.clock.advance(at - self.clock.monotonic_s)
-            self.streams.repeat(self.clock.now())
+            self.streams.resend_due(self.clock.now())
         self.clock.advance(end - self.clock.monotonic_s)
 
     def uuids(self) -> list[str]:
@@ -94,17 +94,17 @@ def test_an_end_behind_an_unacknowledged_head_is_told_soon_so_that_resources_are
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_FINISHED)
     assert s.sent == [("1", "TASK_STARTING")]
-    s.advance(NEWS_RETRY_S)
+    s.advance(TERMINAL_RETRY_S)
     assert s.sent[-1] == ("1", "TASK_FINISHED")
 
 
 def test_an_end_shortly_before_the_repeat_waits_for_it():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
-    s.advance(FIRST_RETRY_S - NEWS_RETRY_S / 2)
+    s.advance(FIRST_RETRY_S - TERMINAL_RETRY_S / 2)
     s.add("2", pb.TASK_FINISHED)
     assert len(s.sent) == 1
-    s.advance(NEWS_RETRY_S / 2)
+    s.advance(TERMINAL_RETRY_S / 2)
     assert s.sent[-1] == ("1", "TASK_FINISHED")
 
 
@@ -112,7 +112,7 @@ def test_nothing_is_repeated_while_there_is_no_master():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.pause()
-    s.streams.repeat(s.clock.advance(FIRST_RETRY_S))
+    s.streams.resend_due(s.clock.advance(FIRST_RETRY_S))
     assert s.uuids() == ["1"]
 
 
@@ -188,7 +188,7 @@ def test_a_scheduler_that_subscribed_anew_is_sent_all_heads_at_once_and_interval
     s.ack("w", ("F1", "w"))
     s.advance(100)
     s.sent.clear()
-    s.streams.repeat_framework("F1", s.clock.now())
+    s.streams.resend_framework("F1", s.clock.now())
     assert s.sent == [("1", "TASK_FINISHED"), ("u", "TASK_RUNNING")]
     s.sent.clear()
     s.advance(FIRST_RETRY_S)
@@ -198,7 +198,7 @@ def test_a_scheduler_that_subscribed_anew_is_sent_all_heads_at_once_and_interval
 def test_of_a_framework_without_updates_nothing_is_repeated():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
-    s.streams.repeat_framework("F9", s.clock.now())
+    s.streams.resend_framework("F9", s.clock.now())
     assert s.uuids() == ["1"]
 
 
@@ -210,7 +210,7 @@ def test_thousands_of_heads_go_out_in_slices_each_once():
     # The agent's own repeat, of which the order makes nothing later.
     s.advance(FIRST_RETRY_S - SLICE_S / 2)
     s.sent.clear()
-    s.streams.repeat_framework("F1", s.clock.now())
+    s.streams.resend_framework("F1", s.clock.now())
     assert len(s.sent) == SLICE
     s.sent.clear()
     s.advance(SLICE_S / 2)
@@ -224,7 +224,7 @@ def test_orders_to_repeat_that_come_in_a_row_send_no_more_than_the_slices_hold()
         s.add(str(number), pb.TASK_FINISHED, ("F1", str(number)))
     s.sent.clear()
     for _ in range(100):
-        s.streams.repeat_framework("F1", s.clock.now())
+        s.streams.resend_framework("F1", s.clock.now())
         s.advance(SLICE_S / 100)
     assert 0 < len(s.sent) <= 2 * SLICE
     s.advance(4 * SLICE_S)
@@ -235,7 +235,7 @@ def test_what_is_asked_for_while_there_is_no_master_goes_out_once_when_there_is(
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.pause()
-    s.streams.repeat_framework("F1", s.clock.now())
+    s.streams.resend_framework("F1", s.clock.now())
     assert s.uuids() == ["1"]
     s.streams.resume(s.clock.now())
     assert s.uuids() == ["1", "1"]
@@ -245,7 +245,7 @@ def test_what_was_acknowledged_before_its_slice_came_is_not_sent():
     s = Streams()
     for number in range(SLICE + 2):
         s.add(str(number), pb.TASK_FINISHED, ("F1", str(number)))
-    s.streams.repeat_framework("F1", s.clock.now())
+    s.streams.resend_framework("F1", s.clock.now())
     s.sent.clear()
     last = str(SLICE)
     assert s.ack(last, ("F1", last)) is Ack.ENDED

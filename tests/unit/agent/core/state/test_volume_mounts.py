@@ -3,7 +3,7 @@
 import pytest
 
 from agent.core.state.effects import LinkVolumes, UnlinkVolumes
-from agent.core.state.volume_mounts import VolumeKey, VolumeUse
+from agent.core.state.volume_mounts import VolumeKey, VolumeMount
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.agent_pb2 import Event
 from tests.kit.agent import core
@@ -22,7 +22,7 @@ def world(monkeypatch):
 
 
 def seen(path, **more):
-    return VolumeUse(KEY, path, **more)
+    return VolumeMount(KEY, path, **more)
 
 
 def docker(info):
@@ -53,7 +53,7 @@ def test_an_executor_has_its_own_from_the_start_and_its_tasks_theirs_with_them(w
     world.started("ex")
     world.subscribe("ex")
     (linked,) = world.of(LinkVolumes)
-    assert linked.volumes == [VolumeUse(VolumeKey("ads", "v2"), "other")]
+    assert linked.volumes == [VolumeMount(VolumeKey("ads", "v2"), "other")]
     assert linked.event.launch.task.task_id.value == "t1"
     assert world.told_types("ex") == ["SUBSCRIBED"]
     world.report("ex", status_of("t1", pb.TASK_FINISHED))
@@ -164,9 +164,9 @@ def test_a_drain_ends_an_executor_whose_last_task_could_not_see_its_volume(world
     (linked,) = world.of(LinkVolumes)
     order = Event.Drain(config=pb.DrainConfig())
     world.master(Event(type=Event.DRAIN, drain=order))
-    assert not world.core.state.executors[linked.key].ending
+    assert not world.core.state.executors[linked.key].terminating
     world.core.on_volumes_not_linked(linked, "no room", world.clock.now())
-    assert world.core.state.executors[linked.key].ending
+    assert world.core.state.executors[linked.key].terminating
 
 
 def test_a_link_goes_though_the_agent_died_between_the_end_and_that(world):
@@ -178,7 +178,7 @@ def test_a_link_goes_though_the_agent_died_between_the_end_and_that(world):
     # The checkpoint has it; what followed from it may not have been done.
     world.restart()
     (gone,) = world.of(UnlinkVolumes)
-    assert gone.volumes == [VolumeUse(VolumeKey("ads", "v1"), "data")]
+    assert gone.volumes == [VolumeMount(VolumeKey("ads", "v1"), "data")]
 
 
 def test_a_link_stays_that_the_next_task_has_at_the_same_place(world):

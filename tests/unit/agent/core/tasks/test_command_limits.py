@@ -127,7 +127,7 @@ def test_the_agents_stop_kills_all_tasks_and_then_says_so():
     world.ended("b", 9)
     assert not world.stops()
     world.ended("a", 15)
-    assert [stop.wanted for stop in world.stops()] == [True]
+    assert [stop.requested for stop in world.stops()] == [True]
     assert world.states("a")[-1] == world.states("b")[-1] == "KILLED"
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from agent.core.state.journal import Kind
-from agent.core.state.records import Place
+from agent.core.state.records import SandboxLocation
 from mesos_py.v1 import agent_pb2, checkpoint_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, executor_info, for_executor, status
@@ -88,10 +88,10 @@ def test_each_task_has_a_directory_in_its_sandbox(world):
     running(world, "a", "b")
     sandbox = world.specs()[0].sandbox
     place = world.core.find_task(("F1", "a"))
-    assert place == Place(sandbox, started=True, ended=False, inner=("tasks", "a"))
+    assert place == SandboxLocation(sandbox, started=True, ended=False, inner=("tasks", "a"))
     world.report("ex", status("a", pb.TASK_FINISHED))
     world.acknowledge("a")
-    ended = Place(sandbox, started=True, ended=True, inner=("tasks", "a"))
+    ended = SandboxLocation(sandbox, started=True, ended=True, inner=("tasks", "a"))
     assert world.core.find_task(("F1", "a")) == ended
     world.report("ex", status("b", pb.TASK_FINISHED))
     world.restart()
@@ -190,7 +190,7 @@ def test_the_logs_of_its_tasks_are_looked_after_as_its_own_are(world):
     world.report("ex", status("a", pb.TASK_FINISHED))
     (executor,) = world.core.state.executors.values()
     name, sandbox = executor.container_id, executor.sandbox
-    assert list(executor.log_places()) == [
+    assert list(executor.log_directories()) == [
         (name, sandbox),
         (f"{name}/b", (*sandbox, "tasks", "b")),
     ]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.tasks.environment import NUMBERED_PORTS, duration_text, of_ports
+from agent.core.tasks.environment import NUMBERED_PORTS, duration_text, port_variables
 from mesos_py.resources import Resources
 from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
 
@@ -37,11 +37,11 @@ def ports(*pairs):
 
 
 def test_a_task_without_ports_is_told_of_none():
-    assert of_ports(Resources.of(cpus=1).to_proto()) == {}
+    assert port_variables(Resources.of(cpus=1).to_proto()) == {}
 
 
 def test_a_task_is_told_its_ports_in_rising_order():
-    assert of_ports(ports((31005, 31005), (31000, 31001))) == {
+    assert port_variables(ports((31005, 31005), (31000, 31001))) == {
         "MESOS_PORTS": "31000,31001,31005",
         "PORTS": "31000,31001,31005",
         "PORT": "31000",
@@ -52,14 +52,14 @@ def test_a_task_is_told_its_ports_in_rising_order():
 
 
 def test_thousand_ports_are_listed_one_by_one_but_not_each_has_a_variable():
-    told = of_ports(ports((31000, 31999)))
+    told = port_variables(ports((31000, 31999)))
     assert len(told["MESOS_PORTS"].split(",")) == 1000
     assert f"PORT{NUMBERED_PORTS - 1}" in told
     assert f"PORT{NUMBERED_PORTS}" not in told
 
 
 def test_more_ports_than_fit_a_variable_are_told_as_ranges():
-    told = of_ports(ports((1, 1), (3, 65535)))
+    told = port_variables(ports((1, 1), (3, 65535)))
     assert told["MESOS_PORTS"] == "1,3-65535"
     assert (told["PORT0"], told["PORT1"]) == ("1", "3")
 

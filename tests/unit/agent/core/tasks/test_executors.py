@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.tasks.executors import Standing
+from agent.core.tasks.executors import SubscriptionStatus
 from mesos_py.v1 import agent_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import (
@@ -472,23 +472,23 @@ def test_an_update_for_a_removed_framework_is_acknowledged_by_the_uuid_that_it_c
 
 def test_it_is_known_who_speaks_as_an_executor():
     world = AgentWorld()
-    assert world.core.executor_standing(("F1", "ex")) is Standing.NO_FRAMEWORK
+    assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.NO_FRAMEWORK
     world.run(for_executor("a"), command("c"))
-    assert world.core.executor_standing(("F1", "ex")) is Standing.SILENT
-    assert world.core.executor_standing(("F2", "ex")) is Standing.NO_FRAMEWORK
-    assert world.core.executor_standing(("F1", "other")) is Standing.UNKNOWN
+    assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.NOT_SUBSCRIBED
+    assert world.core.executor_status(("F2", "ex")) is SubscriptionStatus.NO_FRAMEWORK
+    assert world.core.executor_status(("F1", "other")) is SubscriptionStatus.UNKNOWN
     # The agent itself runs a command: nobody may speak for it.
-    assert world.core.executor_standing(("F1", "c")) is Standing.UNKNOWN
+    assert world.core.executor_status(("F1", "c")) is SubscriptionStatus.UNKNOWN
     world.started("ex")
     world.subscribe("ex")
-    assert world.core.executor_standing(("F1", "ex")) is Standing.SUBSCRIBED
+    assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.SUBSCRIBED
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())
-    assert world.core.executor_standing(("F1", "ex")) is Standing.SUBSCRIBED
+    assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.SUBSCRIBED
     # A new run of the agent waits until it has subscribed there.
     world.restart()
-    assert world.core.executor_standing(("F1", "ex")) is Standing.SILENT
+    assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.NOT_SUBSCRIBED
     world.subscribe("ex")
-    assert world.core.executor_standing(("F1", "ex")) is Standing.SUBSCRIBED
+    assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.SUBSCRIBED
 
 
 def test_an_update_that_comes_again_and_cannot_be_taken_is_counted():

@@ -306,7 +306,7 @@ def test_the_name_of_a_check_is_a_short_word_whatever_the_task_is_called(world):
     assert len(found) < 30
     assert found.replace("-", "").isalnum()
     (executor,) = world.core.state.executors.values()
-    whose = check_schedule.task_of(executor, found)
+    whose = check_schedule.find_check(executor, found)
     assert whose is not None
     task, check = whose
     assert (task.key[1], check.kind) == (long, "health")

@@ -4,7 +4,7 @@ import pytest
 
 from agent.core.state.journal import Kind
 from agent.core.tasks import nested
-from agent.core.tasks.nested import Outer, names_of
+from agent.core.tasks.nested import ParentContext, container_path
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, command, executor_info, for_executor
@@ -18,13 +18,13 @@ def chain(*names: str) -> pb.ContainerID:
 
 
 def test_a_name_is_that_of_all_that_it_is_in():
-    assert names_of("id", chain("c1", "a", "b")) == ("c1", "a", "b")
-    assert nested.text_of(("c1", "a", "b")) == "c1.a.b"
-    assert nested.mark_of(("c1", "a", "b")) == "c1..a.b"
-    assert nested.is_mark("c1..a")
+    assert container_path("id", chain("c1", "a", "b")) == ("c1", "a", "b")
+    assert nested.format_path(("c1", "a", "b")) == "c1.a.b"
+    assert nested.warden_id_of(("c1", "a", "b")) == "c1..a.b"
+    assert nested.is_nested_id("c1..a")
     # The id of a container, and that of a check of it.
-    assert not nested.is_mark("c1")
-    assert not nested.is_mark("c1.health")
+    assert not nested.is_nested_id("c1")
+    assert not nested.is_nested_id("c1.health")
 
 
 @pytest.mark.parametrize("name", ["", "a.b", "..", "a/b", "a" * 243, "\u00e4", "a\n", "a\0"])
@@ -37,25 +37,25 @@ def test_what_would_be_another_name_or_a_path_is_no_id(name):
         with pytest.raises(
             InvalidValue, match="must consist of 1 to 242 letters, digits"
         ) as caught:
-            names_of("id", given)
+            container_path("id", given)
         assert caught.value.field == f"id.{place}"
 
 
 def test_they_are_not_in_one_another_without_end():
     most = ["n"] * nested.MAX_DEPTH
-    assert len(names_of("id", chain(*most))) == nested.MAX_DEPTH
+    assert len(container_path("id", chain(*most))) == nested.MAX_DEPTH
     with pytest.raises(InvalidValue, match=r"^id: 'n': is in more than 7 others"):
-        names_of("id", chain("n", *most))
+        container_path("id", chain("n", *most))
 
 
 def test_what_is_wanted():
     environment = pb.Environment(variables=[Variable(name="A", value="1")])
     given = pb.CommandInfo(value="env", user="bob", environment=environment)
-    found = nested.wanted(given, pb.ContainerInfo(type=pb.ContainerInfo.MESOS))
+    found = nested.parse_spec(given, pb.ContainerInfo(type=pb.ContainerInfo.MESOS))
     assert (found.executable, found.argv) == ("/bin/sh", ["sh", "-c", "env"])
     assert (found.environment, found.user) == ({"A": "1"}, "bob")
     shared = pb.LinuxInfo(share_pid_namespace=True, share_cgroups=True)
-    assert nested.wanted(COMMAND, pb.ContainerInfo(linux_info=shared)).user == ""
+    assert nested.parse_spec(COMMAND, pb.ContainerInfo(linux_info=shared)).user == ""
 
 
 REFUSED = {
@@ -97,29 +97,29 @@ REFUSED = {
 @pytest.mark.parametrize("field", REFUSED)
 def test_what_it_would_have_for_itself_is_refused_by_name(field):
     with pytest.raises(InvalidValue) as caught:
-        nested.wanted(COMMAND, REFUSED[field])
+        nested.parse_spec(COMMAND, REFUSED[field])
     assert str(caught.value).startswith(field)
 
 
 def test_resources_limits_and_uris_are_refused_by_name():
     nothing = pb.ContainerInfo()
     with pytest.raises(InvalidValue, match=r"^resources: 'cpus'"):
-        nested.wanted(COMMAND, nothing, [pb.Resource(name="cpus")])
+        nested.parse_spec(COMMAND, nothing, [pb.Resource(name="cpus")])
     with pytest.raises(InvalidValue, match=r"^limits: 'mem'"):
-        nested.wanted(COMMAND, nothing, (), {"mem": pb.Value.Scalar(value=1)})
+        nested.parse_spec(COMMAND, nothing, (), {"mem": pb.Value.Scalar(value=1)})
     fetching = pb.CommandInfo(value="ls", uris=[pb.CommandInfo.URI(value="x")])
     with pytest.raises(InvalidValue, match=r"^command.uris: 'x'"):
-        nested.wanted(fetching, nothing)
+        nested.parse_spec(fetching, nothing)
     for missing in (None, pb.CommandInfo()):
         with pytest.raises(InvalidValue, match=r"^command.*: is required"):
-            nested.wanted(missing, nothing)
+            nested.parse_spec(missing, nothing)
 
 
 def test_a_session_may_have_a_terminal_of_some_size():
     def terminal(tty: pb.TTYInfo) -> nested.Size | None:
-        return nested.wanted(COMMAND, pb.ContainerInfo(tty_info=tty), session=True).terminal
+        return nested.parse_spec(COMMAND, pb.ContainerInfo(tty_info=tty), session=True).terminal
 
-    assert nested.wanted(COMMAND, pb.ContainerInfo(), session=True).terminal is None
+    assert nested.parse_spec(COMMAND, pb.ContainerInfo(), session=True).terminal is None
     assert terminal(pb.TTYInfo()) == (0, 0)
     window = pb.TTYInfo.WindowSize
     assert terminal(pb.TTYInfo(window_size=window(rows=33, columns=77))) == (33, 77)
@@ -127,9 +127,9 @@ def test_a_session_may_have_a_terminal_of_some_size():
         terminal(pb.TTYInfo(window_size=window(rows=1, columns=65536)))
 
 
-def outer(world: AgentWorld, executor_id: str) -> Outer:
+def outer(world: AgentWorld, executor_id: str) -> ParentContext:
     state = world.core.state
-    return nested.outer(state, state.containers[world.container(executor_id)])
+    return nested.parent_context(state, state.containers[world.container(executor_id)])
 
 
 def test_of_a_command_it_takes_over_user_directory_and_environment():
@@ -139,7 +139,7 @@ def test_of_a_command_it_takes_over_user_directory_and_environment():
     world.run(task)
     found = outer(world, "t1")
     spec = world.specs()[-1]
-    assert found == Outer("root", spec.environment | spec.command_environment, spec.sandbox)
+    assert found == ParentContext("root", spec.environment | spec.command_environment, spec.sandbox)
     assert found.environment["GIVEN"] == "1"
     assert found.environment["MESOS_TASK_ID"] == "t1"
 
@@ -150,7 +150,7 @@ def test_of_an_executor_the_same_also_when_it_has_no_task():
     world.run(for_executor("t1", executor_info(command=own)))
     found = outer(world, "ex")
     spec = world.specs()[-1]
-    assert found == Outer("bob", spec.environment | spec.command_environment, spec.sandbox)
+    assert found == ParentContext("bob", spec.environment | spec.command_environment, spec.sandbox)
     world.core.state.containers[world.container("ex")].tasks.clear()
     assert outer(world, "ex").environment["MESOS_EXECUTOR_ID"] == "ex"
 
@@ -169,7 +169,7 @@ def test_whose_user_was_written_down_and_is_damaged_takes_in_nobody(kind):
     assert unknown
     for each in unknown:
         with pytest.raises(InvalidValue, match=r"^container_id.parent: 'c\d': its user is not"):
-            nested.outer(world.core.state, each)
+            nested.parent_context(world.core.state, each)
 
 
 def test_a_user_of_its_own_is_known_without_its_framework():
@@ -178,12 +178,12 @@ def test_a_user_of_its_own_is_known_without_its_framework():
     world.started("t1")
     world.restart(damaged=[key for key in world.records if key[0] is Kind.FRAMEWORK])
     (executor,) = world.core.state.executors.values()
-    assert nested.outer(world.core.state, executor).user == "bob"
+    assert nested.parent_context(world.core.state, executor).user == "bob"
 
 
 def test_the_environment_within_is_its_own_and_a_session_has_that_of_the_other():
     names = ("c1", "a")
-    found = nested.environment_within(names, "/s/containers/a", {"A": "1", "PATH": "/opt"})
+    found = nested.nested_environment(names, "/s/containers/a", {"A": "1", "PATH": "/opt"})
     assert found == {
         "PATH": "/opt",
         "MESOS_SANDBOX": "/s/containers/a",
@@ -191,8 +191,8 @@ def test_the_environment_within_is_its_own_and_a_session_has_that_of_the_other()
         "A": "1",
         "MESOS_CONTAINER_ID": "c1..a",
     }
-    other = Outer("", {"B": "2", "A": "0", "MESOS_CONTAINER_ID": "c1"}, ())
-    assert nested.environment_of_session(names, other, {"A": "1"}) == {
+    other = ParentContext("", {"B": "2", "A": "0", "MESOS_CONTAINER_ID": "c1"}, ())
+    assert nested.session_environment(names, other, {"A": "1"}) == {
         "B": "2",
         "A": "1",
         "MESOS_CONTAINER_ID": "c1..a",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.core.tasks.validation import missing_for
+from agent.core.tasks.validation import unsupported_feature
 from mesos_py.http import jsonpb
 from mesos_py.v1 import types_pb2 as pb
 
@@ -42,7 +42,7 @@ def task(container: str, *, executor: bool = False) -> pb.TaskInfo:
     ],
 )
 def test_what_is_not_there_is_named(container, why, executor):
-    found = missing_for(task(container, executor=executor), {"docker"})
+    found = unsupported_feature(task(container, executor=executor), {"docker"})
     assert found is not None
     assert why in found
 
@@ -61,7 +61,7 @@ def test_what_is_not_there_is_named(container, why, executor):
     ],
 )
 def test_what_is_there_is_not_refused(container):
-    assert missing_for(task(container), {"docker"}) is None
+    assert unsupported_feature(task(container), {"docker"}) is None
 
 
 @pytest.mark.parametrize(
@@ -78,4 +78,4 @@ def test_unsupported_named_volumes_are_refused_by_field(source, path, mode, why)
     made = task('{"type":"MESOS"}')
     named = pb.Volume.Source(type=pb.Volume.Source.DOCKER_VOLUME, docker_volume=source)
     made.container.volumes.add(container_path=path, mode=mode, source=named)
-    assert why in (missing_for(made, set()) or "")
+    assert why in (unsupported_feature(made, set()) or "")

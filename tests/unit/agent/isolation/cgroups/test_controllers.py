@@ -31,7 +31,7 @@ def made(tree: FakeTree, kind, version: int, **options):
     chosen = Options(**options)
     layout = tree.v1(chosen) if version == 1 else tree.v2(chosen)
     layout.make()
-    return kind(layout.places[kind.name], chosen)
+    return kind(layout.hierarchies[kind.name], chosen)
 
 
 def put(controller, container_id: str, name: str, text: str) -> None:
@@ -58,8 +58,8 @@ def test_shares_follow_the_cpus_within_what_the_kernel_takes(milli, on_v1, on_v2
 def test_an_agents_tasks_weigh_together_what_it_gives_away(tree, version, name):
     cpu = made(tree, Cpu, version, cpus_milli=2500)
     per_core = {1: 1024, 2: 100}[version]
-    assert cpu.place.agent.read(name).strip() == str(per_core * 5 // 2)
-    assert cpu.place.chain[0].read(name).strip() == str(per_core * (os.cpu_count() or 1))
+    assert cpu.hierarchy.agent.read(name).strip() == str(per_core * 5 // 2)
+    assert cpu.hierarchy.chain[0].read(name).strip() == str(per_core * (os.cpu_count() or 1))
 
 
 def test_without_the_flag_there_is_no_hard_limit(tree):

@@ -8,7 +8,7 @@ import pytest
 
 from agent.isolation.base import Recovered
 from agent.isolation.cgroups.isolator import CgroupIsolator
-from agent.isolation.cgroups.teardown import Ending
+from agent.isolation.cgroups.teardown import CgroupKiller
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
@@ -33,7 +33,7 @@ def tree(tmp_path: Path) -> FakeTree:
 def isolator(tree: FakeTree, version: int, agent_id: str = "agent-S0") -> CgroupIsolator:
     layout = tree.v1(agent_id=agent_id) if version == 1 else tree.v2(agent_id=agent_id)
     made = CgroupIsolator(facts(agent_id=agent_id), layout=layout)
-    made.ending = Ending(version, tree.kill, within_s=0.01)
+    made.killer = CgroupKiller(version, tree.kill, timeout_s=0.01)
     made._is_dying = lambda pid: pid in tree.dying
     return made
 
@@ -114,7 +114,7 @@ def test_a_label_for_a_controller_that_is_missing_is_refused_in_words(tree):
 def test_a_kernel_that_does_not_count_its_victims_is_refused(tree):
     layout = tree.v1()
     layout.make()
-    Path(layout.places["memory"].agent.file("memory.oom_control")).write_text("under_oom 0\n")
+    Path(layout.hierarchies["memory"].agent.file("memory.oom_control")).write_text("under_oom 0\n")
     with pytest.raises(InvalidValue, match="does not count OOM kills"):
         CgroupIsolator(facts(), layout=layout)
 
@@ -192,12 +192,12 @@ def test_a_killed_child_is_told_once_while_its_parent_lives(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
-    made._held["c1"].exceeded = told.append
-    assert made._look("c1", True) == 0.005  # v1 tells before it kills
+    made._states["c1"].exceeded = told.append
+    assert made._check_oom("c1", True) == 0.005  # v1 tells before it kills
     kernel_kills(tree, version, 1)
-    assert made._look("c1", False) == 0.5  # the container may be about to end
+    assert made._check_oom("c1", False) == 0.5  # the container may be about to end
     assert not told
-    assert made._look("c1", False) is None
+    assert made._check_oom("c1", False) is None
     assert [(each.fatal, "which is still running" in each.message) for each in told] == [
         (False, True)
     ]
@@ -213,14 +213,14 @@ def test_a_victim_that_takes_its_time_to_die_is_waited_for(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
-    made._held["c1"].exceeded = told.append
+    made._states["c1"].exceeded = told.append
     kernel_kills(tree, version, 1)
     tree.dying.add(7)
-    assert [made._look("c1", number == 0) for number in range(4)] == [0.5] * 4
+    assert [made._check_oom("c1", number == 0) for number in range(4)] == [0.5] * 4
     tree.dying.clear()
-    assert made._look("c1", False) == 0.5  # and then for what follows from it
+    assert made._check_oom("c1", False) == 0.5  # and then for what follows from it
     assert not told
-    assert made._look("c1", False) is None
+    assert made._check_oom("c1", False) is None
     assert len(told) == 1
 
 
@@ -229,10 +229,10 @@ def test_a_killed_first_process_is_left_to_the_end(tree, version):
     made = isolator(tree, version)
     tree.enter(8, *made.prepare(container()).enter)
     made.isolate("c1", 7)
-    made._held["c1"].exceeded = told.append
+    made._states["c1"].exceeded = told.append
     kernel_kills(tree, version, 1)
-    assert made._look("c1", True) == 0.5
-    assert made._look("c1", False) == 0.5
+    assert made._check_oom("c1", True) == 0.5
+    assert made._check_oom("c1", False) == 0.5
     assert not told
     assert made.end("c1") is not None
 
@@ -241,10 +241,10 @@ def test_to_count_in_vain_ends_and_begins_anew_when_the_kernel_tells_again(tree,
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
-    made._held["c1"].exceeded = lambda _: None
-    pauses = [made._look("c1", True)]
+    made._states["c1"].exceeded = lambda _: None
+    pauses = [made._check_oom("c1", True)]
     while pauses[-1] is not None:
-        pauses.append(made._look("c1", False))
+        pauses.append(made._check_oom("c1", False))
     assert pauses == [0.005, 0.02, 0.1, 0.5, 2.0, 10.0, None]
-    assert made._look("c1", True) == 0.005
-    assert made._look("unknown", True) is None
+    assert made._check_oom("c1", True) == 0.005
+    assert made._check_oom("unknown", True) is None

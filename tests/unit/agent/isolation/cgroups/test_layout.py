@@ -22,7 +22,7 @@ def tree(tmp_path: Path) -> FakeTree:
 def where(tree: FakeTree, layout) -> dict[str, str]:
     return {
         name: str(Path(place.agent.path).relative_to(tree.root))
-        for name, place in layout.places.items()
+        for name, place in layout.hierarchies.items()
     }
 
 
@@ -30,17 +30,17 @@ def test_v1_has_a_group_with_the_full_agent_id_in_each_hierarchy(tree):
     layout = tree.v1()
     assert where(tree, layout)["memory"] == "memory/mesos_py/agent-S0"
     assert where(tree, layout)["io"] == "blkio/mesos_py/agent-S0"
-    assert layout.kill == layout.places["freezer"]
+    assert layout.kill == layout.hierarchies["freezer"]
     layout.make()
-    assert layout.places["cpu"].agent.exists()
+    assert layout.hierarchies["cpu"].agent.exists()
 
 
 def test_v2_hands_controllers_down_to_containers(tree):
     layout = tree.v2()
     layout.make()
-    assert set(layout.places) == {"cpu", "memory", "pids", "cpuset", "io"}
+    assert set(layout.hierarchies) == {"cpu", "memory", "pids", "cpuset", "io"}
     assert where(tree, layout)["cpu"] == "unified/mesos_py/agent-S0"
-    made = layout.places["cpu"].agent.child("c1")
+    made = layout.hierarchies["cpu"].agent.child("c1")
     made.make()
     assert made.has("memory.max")
     assert made.has("io.max")
@@ -49,7 +49,7 @@ def test_v2_hands_controllers_down_to_containers(tree):
 def test_hybrid_takes_each_controller_from_where_it_is(tree):
     tree.v2_controllers = ("memory", "pids")
     layout = tree.hybrid(("cpu", "cpuacct", "freezer"))
-    assert {name: place.version for name, place in layout.places.items()} == {
+    assert {name: place.version for name, place in layout.hierarchies.items()} == {
         "cpu": 1,
         "cpuacct": 1,
         "freezer": 1,
@@ -170,14 +170,14 @@ def test_what_other_agents_have_stays(tree):
     mine.make()
     others.make()
     mine.remove()
-    assert not mine.places["cpu"].agent.exists()
-    assert others.places["cpu"].agent.exists()
+    assert not mine.hierarchies["cpu"].agent.exists()
+    assert others.hierarchies["cpu"].agent.exists()
 
 
 def test_containers_that_go_on_keep_their_groups(tree):
     layout = tree.v1()
     layout.make()
-    running = layout.places["cpu"].agent.child("c1")
+    running = layout.hierarchies["cpu"].agent.child("c1")
     running.make()
     layout.remove()
     assert running.exists()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.isolation.cgroups.mounts import Mount, best, mounts_of, own_groups
+from agent.isolation.cgroups.mounts import Mount, choose_mounts, mounts_of, own_groups
 
 HYBRID = """\
 22 27 0:21 / /proc rw,relatime - proc proc rw
@@ -34,19 +34,19 @@ def test_the_group_of_a_process_is_found_by_controller():
 
 
 def test_a_mount_that_can_be_written_is_preferred_and_blanks_are_read_right():
-    chosen = best(mounts_of(DOCKER_V1), {"memory": "/docker/abc"})
+    chosen = choose_mounts(mounts_of(DOCKER_V1), {"memory": "/docker/abc"})
     assert chosen["memory"].point == "/opt/my groups/memory"
 
 
 def test_a_mount_at_the_usual_place_is_preferred():
     other = HYBRID.replace("/sys/fs/cgroup/", "/host/")
     for text in (HYBRID + other, other + HYBRID):
-        assert best(mounts_of(text), {})["memory"].point == "/sys/fs/cgroup/memory"
+        assert choose_mounts(mounts_of(text), {})["memory"].point == "/sys/fs/cgroup/memory"
 
 
 def test_a_mount_over_another_one_is_the_one_that_counts():
     text = V2 + V2.replace(" / /sys", " /below /sys")
-    assert best(mounts_of(text), {"": "/elsewhere"})[""].root == "/below"
+    assert choose_mounts(mounts_of(text), {"": "/elsewhere"})[""].root == "/below"
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import select
 
 import pytest
 
-from agent.isolation.cgroups.files import Notice
+from agent.isolation.cgroups.files import EventSource
 from agent.isolation.cgroups.oom import OomWatch
 
 WITHIN_S = 10
@@ -44,9 +44,9 @@ def watch(looks):
     made.close()
 
 
-def notice() -> tuple[Notice, int]:
+def notice() -> tuple[EventSource, int]:
     fd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
-    return Notice(fd, select.EPOLLIN, counter=True), fd
+    return EventSource(fd, select.EPOLLIN, counter=True), fd
 
 
 def test_what_the_kernel_tells_is_looked_at_once(watch, looks):
@@ -71,7 +71,7 @@ def test_it_is_looked_at_again_when_that_is_wanted(watch, looks):
 
 def test_one_can_ask_for_a_look(watch, looks):
     watch.add("c1", notice()[0])
-    watch.look_soon("c1")
+    watch.check_soon("c1")
     assert looks.next() == ("c1", True)
 
 
@@ -97,7 +97,7 @@ def test_what_is_removed_is_closed_and_may_be_removed_again(watch, looks):
 def test_a_group_that_is_gone_is_watched_no_more(watch, looks):
     # A pipe whose other end is closed shows for ever; as the counter it is none, reading fails.
     reading, writing = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-    watch.add("c1", Notice(reading, select.EPOLLIN, counter=False))
+    watch.add("c1", EventSource(reading, select.EPOLLIN, counter=False))
     os.write(writing, b"x")
     assert looks.next() == ("c1", True)
     os.close(writing)

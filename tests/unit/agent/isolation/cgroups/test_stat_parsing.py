@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from agent.isolation.cgroups.stat_parsing import blkio, cpu_list, cpu_text, io_stat, keyed, number
+from agent.isolation.cgroups.stat_parsing import (
+    blkio,
+    cpu_list,
+    cpu_text,
+    io_stat,
+    number,
+    parse_keyed,
+)
 
 
 @pytest.mark.parametrize(
@@ -27,8 +34,8 @@ def test_one_number(text, value):
 
 
 def test_lines_that_are_odd_are_left_out():
-    assert keyed("a 1\nb\n\nc x\n d  2 \n") == {"a": 1, "d": 2}
-    assert keyed(None) == {}
+    assert parse_keyed("a 1\nb\n\nc x\n d  2 \n") == {"a": 1, "d": 2}
+    assert parse_keyed(None) == {}
     assert io_stat("8:0 rbytes=1 odd wbytes=x\n8:1 rbytes=2\nalone\n") == {"rbytes": 3}
     assert blkio("8:0 Read 1\n8:1 Read 2\nTotal 3\nx y z\n") == {"Read": 3}
 

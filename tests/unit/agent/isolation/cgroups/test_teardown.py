@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.isolation.cgroups.teardown import Ending, remove
+from agent.isolation.cgroups.teardown import CgroupKiller, remove
 from mesos_py.errors import Unavailable
 from tests.kit.agent.cgroup_tree import FakeTree
 
@@ -28,8 +28,8 @@ def group_of(tree, *pids: int):
     return group
 
 
-def ending(tree, within_s: float = 1) -> Ending:
-    return Ending(tree.version, tree.kill, within_s)
+def ending(tree, within_s: float = 1) -> CgroupKiller:
+    return CgroupKiller(tree.version, tree.kill, within_s)
 
 
 def test_all_that_is_in_it_and_beneath_it_is_killed(tree):
@@ -72,7 +72,7 @@ def test_what_does_not_die_is_an_error_that_names_it(tree):
     group = group_of(tree, 7)
     tree.immortal.add(7)
     with pytest.raises(Unavailable, match=r"1 processes of .*/c1 did not exit: 7"):
-        ending(tree, within_s=0).end(group)
+        ending(tree, timeout_s=0).end(group)
 
 
 def test_pause_and_resume(tree):
@@ -95,9 +95,9 @@ def test_a_group_in_use_for_a_moment_is_removed_after_it(tree):
 def test_a_group_that_stays_in_use_is_an_error_and_the_next_try_succeeds(tree):
     group = group_of(tree, 7)
     with pytest.raises(Unavailable, match=r"/c1 is in use"):
-        remove(group, within_s=0)
+        remove(group, timeout_s=0)
     tree.kill(7, 9)
-    remove(group, within_s=0)
+    remove(group, timeout_s=0)
     assert not group.exists()
 
 

@@ -7,8 +7,8 @@ import pytest
 
 from agent.api import output
 from agent.api.files import FileService
-from agent.core.state.records import Place
-from agent.sandboxes.logfile import Cuts
+from agent.core.state.records import SandboxLocation
+from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.cli.running import multiplexer
 from mesos_py.cli.running.copies import Gap
@@ -23,7 +23,7 @@ class World:
         self.live = set()
         self.calls = 0
         self.errors = iter([None])
-        self.cuts = Cuts()
+        self.cuts = RotationState()
         self.warnings = list[str]()
         removals = Removals(directory / "removed")
         files = FileService(str(directory), str, self.find, removals, lambda *_: self.cuts)
@@ -31,7 +31,7 @@ class World:
         self.logs = Multiplexer(self, self, self.warnings.append)
 
     def find(self, key):
-        return Place((key[1],), started=True, ended=key[1] not in self.live)
+        return SandboxLocation((key[1],), started=True, ended=key[1] not in self.live)
 
     def agent_of(self, task_id):
         return "A"
