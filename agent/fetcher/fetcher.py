@@ -22,7 +22,7 @@ from agent.containers.os_level import sandbox
 from agent.containers.os_level.users import User
 from agent.core.state.effects import ContainerSpec
 from agent.fetcher.cache import Cache, Key, Lease, NotCacheable, Reservation
-from agent.fetcher.job import Item, Job
+from agent.fetcher.job import FORMAT, Item, Job
 from agent.fetcher.uris import parse_item
 from agent.fetcher.watch import FetchFailed, JobMonitor, size_text
 from mesos_py.config.types import duration_text
@@ -288,7 +288,14 @@ def _key(user: User, item: Item) -> Key:
 
 
 def _job(items: Sequence[Item], user: User, max_bytes: int) -> Job:
-    return Job(items=list(items), user=user.switch, sandbox=None, sink=None, max_bytes=max_bytes)
+    return Job(
+        format=FORMAT,
+        items=list(items),
+        user=user.switch,
+        sandbox=None,
+        sink=None,
+        max_bytes=max_bytes,
+    )
 
 
 async def _spawn(job: Job, user: User, errors: IO[bytes]) -> asyncio.subprocess.Process:

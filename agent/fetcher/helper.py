@@ -21,7 +21,7 @@ from typing import BinaryIO, Final
 
 from agent.fetcher import archives, sources
 from agent.fetcher.archives import CHUNK_BYTES, BadArchive, write_all
-from agent.fetcher.job import Item, Job, Message
+from agent.fetcher.job import FORMAT, Item, Job, Message
 from agent.fetcher.tree import LimitExceeded, Tree, UnsafeEntry
 
 # Minimum interval between progress messages.
@@ -90,6 +90,10 @@ def main() -> None:
 
 def run(job: Job, reporter: _Reporter) -> None:
     """Switch to the task's user and fetch each item. Raises _Failure."""
+    version = job.get("format", 1)
+    if version != FORMAT:
+        reason = f"job format {version!r} is not supported by the installed fetcher ({FORMAT})"
+        raise _Failure("other", f"{reason}; restart the agent or upgrade mesos-py")
     fetched = [item["uri"] for item in job["items"] if item["source"] is None]
     try:
         sources.prepare(fetched)

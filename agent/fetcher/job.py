@@ -8,7 +8,10 @@ The fetcher subprocess imports this module, so it must not import mesos_py or gr
 
 from __future__ import annotations
 
-from typing import Literal, TypedDict
+from typing import Final, Literal, NotRequired, TypedDict
+
+# A running agent may start the fetcher of a different release after a package change.
+FORMAT: Final = 1
 
 
 class Item(TypedDict):
@@ -31,6 +34,8 @@ class Item(TypedDict):
 class Job(TypedDict):
     """The work for one fetcher subprocess."""
 
+    # Absent means 1.
+    format: NotRequired[int]
     items: list[Item]
     # uid, gid and groups to switch to, or None to keep the current user.
     user: tuple[int, int, list[int]] | None

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections import OrderedDict
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from mesos_py.base.atomic_files import write_atomically
+from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.sandboxes")
 
 LIMIT: Final = 20_000
+FORMAT: Final = 1
+# The first line of the file. Without it, the version is 1.
+_HEADER: Final = json.dumps({FORMAT_KEY: FORMAT}) + "\n"
 
 
 class Removal(NamedTuple):
@@ -23,7 +28,10 @@ class Removal(NamedTuple):
 
 
 class Removals:
-    """The most recent sandbox removals, stored as one JSON line each."""
+    """The most recent sandbox removals, stored as one JSON line each.
+
+    Raises UnsupportedFormat, leaving the file unchanged, if its format is too new.
+    """
 
     def __init__(self, path: Path, limit: int = LIMIT) -> None:
         self._path = path
@@ -62,6 +70,9 @@ class Removals:
             return
         self._path.parent.mkdir(parents=True, exist_ok=True)
         with self._path.open("a") as file:
+            if not file.tell():
+                file.write(_HEADER)
+                self._lines = 1
             file.write(_line(removal))
         self._lines += 1
 
@@ -79,6 +90,11 @@ class Removals:
             lines = self._path.read_bytes().splitlines()
         except FileNotFoundError:
             return
+        self._lines = len(lines)
+        if lines and lines[0].startswith(b"{"):
+            with contextlib.suppress(ValueError):  # a torn header counts as a damaged line
+                pop_format(self._path, json.loads(lines[0]), FORMAT)
+                del lines[0]
         damaged = 0
         for line in lines:
             try:
@@ -87,15 +103,14 @@ class Removals:
                 self._index(made._replace(at_wall_s=float(at_wall_s)))
             except (ValueError, TypeError):
                 damaged += 1
-        self._lines = len(lines)
         if damaged:
             # Rewrite the file, so that the next line is not appended to a partial one.
             log.warning("skipped corrupt sandbox removal records", path=self._path, lines=damaged)
             self._write()
 
     def _write(self) -> None:
-        write_atomically(self._path, "".join(map(_line, self._by_container.values())))
-        self._lines = len(self._by_container)
+        write_atomically(self._path, _HEADER + "".join(map(_line, self._by_container.values())))
+        self._lines = 1 + len(self._by_container)
 
 
 def _line(removal: Removal) -> str:

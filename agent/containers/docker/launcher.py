@@ -28,7 +28,7 @@ from agent.containers.docker.execs import ExecResult, ExecRunner
 from agent.containers.docker.exit_status import ContainerState
 from agent.containers.docker.limits import limits_of
 from agent.containers.docker.log_copier import LogCopier
-from agent.containers.docker.logs import OutputFiles
+from agent.containers.docker.logs import OutputFiles, check_positions_format
 from agent.containers.docker.records import Container, NotStarted, Phase
 from agent.containers.docker.retries import Attempts, ContainerRemover, retry_forever
 from agent.containers.docker.settings import DockerSettings, cgroup_parent
@@ -121,12 +121,14 @@ class DockerLauncher:
         return container_id in self._containers or container_id in self._exited
 
     async def start(self, *, required: bool = True) -> None:
-        """Create the state directories and connect to dockerd. Raises OSError.
+        """Create the state directories and connect to dockerd. Raises OSError, UnsupportedFormat.
 
         If dockerd is unreachable, raise Unavailable when `required` is set. Otherwise keep trying
         in the background, and delay container operations until it responds.
         """
         self._make_directories()
+        # Check now, because an error during recovery would remove the container.
+        check_positions_format(self._positions_dir)
         try:
             await self._engine.connect()
         except Unavailable as error:

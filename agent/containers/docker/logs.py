@@ -13,9 +13,11 @@ import re
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from datetime import datetime
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.containers.os_level import sandbox
+from mesos_py.formats import pop_format
 
 STREAMS: Final = (sandbox.STDOUT, sandbox.STDERR)
 # Timestamps are fixed-width UTC, so they sort as strings.
@@ -28,6 +30,9 @@ _MAX_FRAME: Final = 1 << 24
 RECENT: Final = 512
 # stdout and stderr entries can be stored out of timestamp order.
 _SKEW_S: Final = 1
+# Version 1 is a bare JSON array, the only form that older agents can read after a rollback.
+# Later versions must be objects with a "format" key.
+POSITIONS_FORMAT: Final = 1
 
 
 class Entry(NamedTuple):
@@ -205,6 +210,14 @@ class Positions:
             # A smaller file was rotated, so its growth is unknown.
             position.skip_later = max(0, size - int(before))
         return found
+
+
+def check_positions_format(directory: Path) -> None:
+    """Raise UnsupportedFormat if a position file in `directory` has a newer format."""
+    for path in directory.iterdir():
+        # Copying can resume without a readable position.
+        with contextlib.suppress(OSError, ValueError):
+            pop_format(path, json.loads(path.read_bytes()), POSITIONS_FORMAT)
 
 
 class OutputFiles:

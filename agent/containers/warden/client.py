@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 from agent.containers.os_level import sandbox
 from agent.containers.warden import protocol
 from agent.containers.warden.server import OnAgentLoss
+from mesos_py.formats import check_format
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.warden")
@@ -108,7 +109,12 @@ def read_results(work_dir: str) -> list[list[Any]]:
         except FileNotFoundError:
             return []
         with os.fdopen(fd, "rb") as file:
-            return protocol.Unpacker().feed(file.read())
+            messages = protocol.Unpacker().feed(file.read())
+    match messages:
+        case [["format", version, *_], *results]:
+            check_format(Path(work_dir, protocol.ENDS_NAME), version, protocol.ENDS_FORMAT)
+            return results
+    return messages
 
 
 def remove_results(work_dir: str) -> None:

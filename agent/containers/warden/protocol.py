@@ -48,6 +48,8 @@ RELAY_SINCE: Final = 3
 # saves if it exits while no agent is connected.
 SOCKET_NAME: Final = "warden.sock"
 ENDS_NAME: Final = "warden.ends"
+# The file is one frame that starts with ["format", version]. Without that, the version is 1.
+ENDS_FORMAT: Final = 1
 
 
 def pack(messages: Iterable[list[Any]]) -> bytes:

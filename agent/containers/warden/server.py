@@ -229,7 +229,8 @@ class Warden:
             name = f"{protocol.ENDS_NAME}.new"
             fd = os.open(name, flags, 0o600, dir_fd=root)
             with os.fdopen(fd, "wb") as file:
-                file.write(protocol.pack(self._results.values()))
+                header = ["format", protocol.ENDS_FORMAT]
+                file.write(protocol.pack([header, *self._results.values()]))
             os.rename(name, protocol.ENDS_NAME, src_dir_fd=root, dst_dir_fd=root)
 
     def _on_link_ready(self, mask: int) -> None:

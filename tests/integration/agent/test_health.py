@@ -193,7 +193,9 @@ async def test_a_command_check_that_cannot_be_run_says_so(master, agent):
     check = health_command(["/no/such/probe"], failures=1, **SOON)
     master.run(command("t", "exec sleep 1000", health_check=check))
     ended = await master.status("t", pb.TASK_KILLED)
-    assert "the command could not be run: cannot run '/no/such/probe': No such file" in ended.message
+    assert (
+        "the command could not be run: cannot run '/no/such/probe': No such file" in ended.message
+    )
 
 
 @pytest.mark.needs("root")

@@ -76,9 +76,13 @@ class Host:
         """As the warden does, a little later."""
         loop = asyncio.get_running_loop()
         if self.refusal is not None:
-            loop.call_soon(self.nested_processes.on_warden_message, "probed", mark, [None, "", self.refusal])
+            loop.call_soon(
+                self.nested_processes.on_warden_message, "probed", mark, [None, "", self.refusal]
+            )
         else:
-            loop.call_soon(self.nested_processes.on_warden_message, "probing", mark, next(self._pids))
+            loop.call_soon(
+                self.nested_processes.on_warden_message, "probing", mark, next(self._pids)
+            )
 
     def signals(self) -> list[tuple[str, int]]:
         return [(each[1], each[2]) for each in self.sent if each[0] == "signal"]
