@@ -35,6 +35,7 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
         10.0,
         kind=flags.duration_s,
         check=between(1, 120),
+        group="Master connection",
         help="ZooKeeper session timeout for following the leader",
     )
     work_dir: Path = flag(
@@ -46,67 +47,88 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
         "127.0.0.1",
         kind=flags.text,
         check=flags.not_empty,
+        group="Network",
         help="Address to listen on; the master must be able to reach it",
     )
     port: int = flag(
         5061,
         kind=flags.port_number,
+        group="Network",
         help="gRPC port that the master connects to; 0 picks a free port",
     )
     advertise_ip: str | None = flag(
         None,
         kind=flags.text,
+        group="Network",
         help=(
             "IP address to advertise to the master, for use behind NAT or when ip is 0.0.0.0 "
             "(default: ip)"
         ),
     )
     advertise_port: int | None = flag(
-        None, kind=flags.port_number, help="gRPC port to advertise to the master (default: port)"
+        None,
+        kind=flags.port_number,
+        group="Network",
+        help="gRPC port to advertise to the master (default: port)",
     )
     hostname: str | None = flag(
-        None, kind=flags.text, help="Hostname to advertise (default: the system hostname)"
+        None,
+        kind=flags.text,
+        group="Network",
+        help="Hostname to advertise (default: the system hostname)",
     )
     port_file: Path | None = flag(
-        None, kind=flags.path, help="File to write the gRPC port to once the agent has registered"
+        None,
+        kind=flags.path,
+        group="Network",
+        help="File to write the gRPC port to once the agent has registered",
     )
     resources: str = flag(
         "",
         kind=flags.text,
+        group="Resources",
         help=(
             "Resources to offer, as cpus:4;cpus(role):2;ports:[31000-31099] or JSON; "
             "standard resources that are omitted are detected"
         ),
     )
     attributes: str = flag(
-        "", kind=flags.text, help="Attributes to include in offers, as rack:r1;zones:{a,b}"
+        "",
+        kind=flags.text,
+        group="Resources",
+        help="Attributes to include in offers, as rack:r1;zones:{a,b}",
     )
     default_role: str = flag(
         "*",
         kind=flags.text,
         check=flags.not_empty,
+        group="Resources",
         help="Role that detected resources, and resources given without a role, are reserved for",
     )
     domain: str | None = flag(
         None,
         kind=flags.text,
+        group="Resources",
         help="Fault domain for offers and offer constraints, as JSON:"
         ' {"fault_domain":{"region":{"name":"r"},"zone":{"name":"z"}}}',
     )
     switch_user: bool = flag(
         True,
         kind=flags.boolean,
+        group="Tasks and executors",
         help="Run tasks as the user set by the task or framework; if false, as the agent's user",
     )
     isolation: tuple[str, ...] = flag(
         ("posix",),
         kind=flags.text_list,
+        group="Isolation",
         help="Comma-separated isolators that enforce resource limits on tasks",
     )
     cgroups_root: str = flag(
         "mesos_py",
         kind=flags.text,
         check=flags.not_empty,
+        group="Isolation",
         help=(
             "Parent cgroup of the agent's cgroups, relative to each hierarchy's root; on "
             "cgroup v2, relative to the agent's delegated cgroup unless it starts with a "
@@ -116,15 +138,20 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     cgroups_enable_cfs: bool = flag(
         False,
         kind=flags.boolean,
+        group="Isolation",
         help="Enforce hard CPU limits (CFS quota) in addition to shares (cgroups, docker)",
     )
     cgroups_limit_swap: bool = flag(
-        False, kind=flags.boolean, help="Count swap towards the memory limit (cgroups)"
+        False,
+        kind=flags.boolean,
+        group="Isolation",
+        help="Count swap towards the memory limit (cgroups)",
     )
     cgroups_pids_limit: int = flag(
         0,
         kind=flags.integer,
         check=at_least(0),
+        group="Isolation",
         help=(
             "Maximum number of processes and threads per container; 0 is unlimited (cgroups, "
             "docker)"
@@ -133,6 +160,7 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     cgroups_io_max: str = flag(
         "",
         kind=flags.text,
+        group="Isolation",
         help=(
             "Disk I/O limits per container, as '8:0 rbps=1048576 wiops=100; * wbps=2097152', "
             "where * is the work directory's disk (cgroups)"
@@ -142,6 +170,7 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
         15.0,
         kind=flags.duration_s,
         check=between(0.01, 86400),
+        group="Isolation",
         help=(
             "Interval between disk usage checks with --isolation disk; a container near its "
             "quota is checked ten times as often"
@@ -151,6 +180,7 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
         "10.213.0.0/16",
         kind=flags.text,
         check=check_range,
+        group="Isolation",
         help=(
             "IP range (CIDR) for containers with --isolation network; agents on the same "
             "host need different ranges"
@@ -159,11 +189,13 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     enforce_container_disk_quota: bool = flag(
         False,
         kind=flags.boolean,
+        group="Isolation",
         help="Kill containers that use more than their allocated disk space",
     )
     nested_containers: str = flag(
         "own-user",
         kind=flags.choice("off", "own-user", "any-user"),
+        group="Tasks and executors",
         help=(
             "Nested containers that API clients may launch: none, only as the parent "
             "container's user, or as any user including root"
@@ -173,17 +205,20 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
         60.0,
         kind=flags.duration_s,
         check=at_least(0.01),
+        group="Tasks and executors",
         help="Time for a custom executor to register before it is killed",
     )
     executor_shutdown_grace_period_s: float = flag(
         5.0,
         kind=flags.duration_s,
         check=at_least(0),
+        group="Tasks and executors",
         help="Time for tasks and executors to shut down before they are killed",
     )
     tasks_on_exit: str = flag(
         "keep",
         kind=flags.choice("keep", "end"),
+        group="Recovery",
         help=(
             "Whether tasks keep running for the next agent to recover (keep) or are killed "
             "(end) when the agent gets SIGTERM or crashes; SIGINT and SIGUSR1 always kill "
@@ -193,6 +228,7 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
     recover: str = flag(
         "reconnect",
         kind=flags.choice("reconnect", "cleanup", "forget"),
+        group="Recovery",
         help=(
             "How to handle tasks from a previous run: reconnect recovers them; cleanup kills "
             "them, discards the agent id and exits; forget also discards reservations"
@@ -202,27 +238,36 @@ class AgentFlags(DockerFlags, SandboxFlags, HttpFlags):
         900.0,
         kind=flags.duration_s,
         check=at_least(0),
+        group="Recovery",
         help="How long tasks keep running without an agent before they are killed",
     )
     executor_reregistration_timeout_s: float = flag(
         10.0,
         kind=flags.duration_s,
         check=at_least(0.01),
+        group="Recovery",
         help="Time for an executor to re-register after an agent restart before it is killed",
     )
     registration_backoff_s: float = flag(
         1.0,
         kind=flags.duration_s,
         check=between(0.01, 3600),
+        group="Master connection",
         help="Initial delay between registration attempts; doubles after each failure",
     )
     max_completed_executors: int = flag(
         1000,
         kind=flags.integer,
         check=at_least(0),
+        group="Tasks and executors",
         help="Maximum number of completed tasks to keep in memory; does not affect their sandboxes",
     )
     log_level: str = flag(
-        "info", kind=flags.choice(*logs.LEVELS), help="Minimum level of log messages"
+        "info",
+        kind=flags.choice(*logs.LEVELS),
+        group="Logging",
+        help="Minimum level of log messages",
     )
-    log_format: str = flag("text", kind=flags.choice(*logs.FORMATS), help="Format of log messages")
+    log_format: str = flag(
+        "text", kind=flags.choice(*logs.FORMATS), group="Logging", help="Format of log messages"
+    )

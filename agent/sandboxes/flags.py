@@ -18,41 +18,48 @@ class SandboxFlags:
     fetcher_cache_size_bytes: int = flag(
         2 << 30,
         kind=flags.size_bytes,
+        group="Fetcher",
         help="Size of the fetcher cache; 0 disables it",
     )
     fetcher_stall_timeout_s: float = flag(
         60.0,
         kind=flags.duration_s,
         check=at_least(0.01),
+        group="Fetcher",
         help="Time without receiving data after which a download fails",
     )
     fetcher_timeout_s: float = flag(
         1800.0,
         kind=flags.duration_s,
         check=at_least(0.01),
+        group="Fetcher",
         help="Timeout for fetching and extracting all URIs of a task",
     )
     fetcher_max_size_bytes: int = flag(
         10 << 30,
         kind=flags.size_bytes,
         check=at_least(1),
+        group="Fetcher",
         help="Maximum total size of the data fetched and extracted for a task",
     )
     frameworks_home: str | None = flag(
         None,
         kind=flags.text,
+        group="Fetcher",
         help="Base directory for URIs that are relative paths",
     )
     gc_delay_s: float = flag(
         604_800.0,
         kind=flags.duration_s,
         check=at_least(0),
+        group="Sandboxes and task logs",
         help="Maximum time to keep a completed task's sandbox; shrinks as the disk fills",
     )
     gc_disk_headroom: float = flag(
         0.1,
         kind=flags.number,
         check=between(0, 1),
+        group="Sandboxes and task logs",
         help=(
             "Fraction of the disk to keep free; with less, completed sandboxes are removed at once"
         ),
@@ -61,22 +68,26 @@ class SandboxFlags:
         60.0,
         kind=flags.duration_s,
         check=at_least(0.01),
+        group="Sandboxes and task logs",
         help="Interval between checks for disk usage and expired sandboxes",
     )
     max_log_size_bytes: int = flag(
         100 << 20,
         kind=flags.size_bytes,
+        group="Sandboxes and task logs",
         help="Size at which a running task's stdout or stderr is rotated; 0 disables rotation",
     )
     max_log_files: int = flag(
         3,
         kind=flags.integer,
         check=between(1, MAX_PARTS),
+        group="Sandboxes and task logs",
         help="Number of rotated files to keep per log",
     )
     max_log_backlog_bytes: int = flag(
         2 << 30,
         kind=flags.size_bytes,
+        group="Sandboxes and task logs",
         help="Output that `mesos-py run` has not read yet is exempt from rotation "
         "up to this size per log",
     )

@@ -17,6 +17,7 @@ class HttpFlags:
     http_port: int = flag(
         5051,
         kind=flags.port_number,
+        group="Network",
         help=(
             "HTTP port for the Mesos APIs, sandbox files and metrics; 0 picks a free port "
             "and reuses it after a restart if possible"
@@ -25,23 +26,27 @@ class HttpFlags:
     advertise_http_port: int | None = flag(
         None,
         kind=flags.port_number,
+        group="Network",
         help="HTTP port to advertise to other hosts (default: http-port)",
     )
     http_max_body_bytes: int = flag(
         32 * 1024 * 1024,
         kind=flags.size_bytes,
         check=at_least(1024),
+        group="HTTP API",
         help="Maximum size of an HTTP request body",
     )
     http_max_connections: int = flag(
         10_000,
         kind=flags.integer,
         check=at_least(1),
+        group="HTTP API",
         help="Maximum number of HTTP connections; at the limit, the longest-idle one is closed",
     )
     http_heartbeat_after_event: bool = flag(
         False,
         kind=flags.boolean,
+        group="HTTP API",
         help=(
             "Send HTTP executors a heartbeat after every event, for clients that only "
             "process a record when the next one arrives"
@@ -51,12 +56,14 @@ class HttpFlags:
         30.0,
         kind=flags.duration_s,
         check=at_least(0.01),
+        group="HTTP API",
         help="Interval between heartbeats on container output streams",
     )
     executor_heartbeat_interval_s: float = flag(
         1800.0,
         kind=flags.duration_s,
         check=at_least(0.01),
+        group="HTTP API",
         help="Interval between heartbeats sent to HTTP executors",
     )
 
