@@ -128,7 +128,7 @@ async def test_what_cannot_be_had_fails_the_task_with_uri_and_cause(master, agen
         "missing": (f"file://{tmp_path}/no", f"file://{tmp_path}/no: does not exist"),
         "not-found": (web.uri("/none"), "/none: the server returned 404 Not Found"),
         "forbidden": (web.uri("/auth"), "/auth: the server returned 403 Forbidden"),
-        "broken": (web.uri("/f"), "/f: broke off: "),
+        "broken": (web.uri("/f"), "/f: transfer failed: "),
         "directory": (f"file://{tmp_path}", f"file://{tmp_path}: is a directory"),
         "refused": ("http://127.0.0.1:1/x", "http://127.0.0.1:1/x: "),
         "checksum": (
@@ -228,7 +228,7 @@ async def test_an_agent_that_goes_while_it_fetches_settles_the_task_when_it_is_b
         await agent.ended()
         await eventually(lambda: not helper.exists())
     async with running_agent(master, tmp_path / "agent"):
-        assert "before it was started" in (await failed(master, "t")).message
+        assert "before the container was started" in (await failed(master, "t")).message
 
 
 async def test_cached_files_are_fetched_once_also_at_the_same_time(master, agent, web):

@@ -43,7 +43,7 @@ def test_a_task_is_said_to_be_healthy_then_not_then_is_killed(cluster, framework
     (row,) = json.loads(cluster.cli("tasks", "--json").out)
     assert (row["healthy"], row["reason"]) == (True, "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED")
     assert b" healthy " in cluster.cli("tasks").out
-    assert b"by its health check it is healthy" in cluster.cli("explain", task_id).out
+    assert b"its health check reports healthy" in cluster.cli("explain", task_id).out
     # What its health check has told since does not hide when it began to run.
     assert row["started"] == framework.status(task_id, TASK_RUNNING).timestamp
     framework.driver.reconcile_tasks([task_id])

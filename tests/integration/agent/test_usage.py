@@ -159,7 +159,7 @@ def http_port(cluster: Cluster, name: str) -> int:
 
 
 def metrics_port(daemon: Daemon) -> int:
-    (port,) = set(re.findall(r"metrics served ip=127.0.0.1 port=(\d+)", daemon.log))
+    (port,) = set(re.findall(r"serving metrics ip=127.0.0.1 port=(\d+)", daemon.log))
     return int(port)
 
 

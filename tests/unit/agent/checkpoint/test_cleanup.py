@@ -71,7 +71,9 @@ def test_nothing_is_left_where_nothing_was_reserved(tmp_path):
 def test_a_checkpoint_of_which_nothing_is_readable_stays_and_the_way_out_is_named(tmp_path):
     """Who knows what was reserved there?"""
     (tmp_path / store.NAME).write_bytes(b"rubbish " * 1000)
-    with pytest.raises(InvalidValue, match=r"cannot be kept.*not a database.*--recover forget"):
+    with pytest.raises(
+        InvalidValue, match=r"cannot preserve reservations.*not a database.*--recover forget"
+    ):
         cleanup._forget(tmp_path, keep_reserved=True)
     assert (tmp_path / store.NAME).read_bytes() == b"rubbish " * 1000
     cleanup._forget(tmp_path, keep_reserved=False)

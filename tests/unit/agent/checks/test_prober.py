@@ -99,7 +99,7 @@ async def test_http_is_good_from_200_to_399(scene, listening, code, good):
     serving = asyncio.create_task(answer(listening, status(code)))
     outcome = await scene.outcome(HttpProbe(port_of(listening), "/up?a=%20b"))
     assert (outcome.good, outcome.value) == (good, code)
-    assert outcome.text.endswith(f"was answered {code}")
+    assert outcome.text.endswith(f"returned {code}")
     assert await serving == ["GET /up?a=%20b HTTP/1.1"]
 
 

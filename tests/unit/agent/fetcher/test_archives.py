@@ -175,7 +175,7 @@ def test_links_that_lead_out_are_refused(sandbox, target):
     links = (tarfile.SYMTYPE, tarfile.LNKTYPE)
     for kind in links:
         info = member("link", kind, linkname=target)
-        sandbox.refused(tar(info, member("link/x")), "a.tar", "link|absolute|upwards")
+        sandbox.refused(tar(info, member("link/x")), "a.tar", "link|absolute|contains '[.][.]'")
     sandbox.refused(zipped("link", target.encode(), stat.S_IFLNK), "a.zip", "leads out")
 
 

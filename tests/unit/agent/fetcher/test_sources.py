@@ -66,7 +66,7 @@ def test_what_is_not_installed_is_named_with_its_extra(monkeypatch):
         raise ImportError("Install s3fs to access S3")
 
     monkeypatch.setattr(fsspec, "get_filesystem_class", missing)
-    with pytest.raises(SourceError, match=r"reads no s3a: URIs: Install s3fs.*mesos-py\[s3\]"):
+    with pytest.raises(SourceError, match=r"cannot read s3a: URIs: Install s3fs.*mesos-py\[s3\]"):
         prepare(["s3a://bucket/key", "file:///etc/hosts"])
 
 

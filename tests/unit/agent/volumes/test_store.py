@@ -55,7 +55,7 @@ def test_what_an_agent_left_empty_when_it_died_is_taken_anew(store, place):
 def test_what_is_there_of_somebody_is_neither_taken_nor_lost(store, tmp_path, place):
     place.mkdir(parents=True)
     (place / "kept").write_text("x")
-    with pytest.raises(Conflict, match=r"volumes/roles/ads/v1 is there.*remove it"):
+    with pytest.raises(Conflict, match=r"volumes/roles/ads/v1 already exists.*remove it"):
         store.create([BELOW, KEY])
     assert (place / "kept").read_text() == "x"
     # All or nothing.
@@ -66,7 +66,7 @@ def test_what_is_there_of_somebody_is_neither_taken_nor_lost(store, tmp_path, pl
 
 def test_a_place_that_cannot_be_made_is_said(store, tmp_path):
     (tmp_path / "volumes").write_text("")
-    with pytest.raises(Unavailable, match=r"'v1' of the role 'ads' cannot be made: Not a dir"):
+    with pytest.raises(Unavailable, match=r"'v1' of the role 'ads' cannot be created: Not a dir"):
         store.create([KEY])
 
 
@@ -139,7 +139,7 @@ def test_of_what_is_not_brought_to_the_platter_nothing_is_left(store, place, mon
 
     with monkeypatch.context() as patched:
         patched.setattr(os, "fsync", first_alone)
-        with pytest.raises(Unavailable, match=r"cannot be made: Input/output error"):
+        with pytest.raises(Unavailable, match=r"cannot be created: Input/output error"):
             store.create([KEY, BELOW])
     assert not place.exists()
     store.create([KEY])
@@ -350,7 +350,7 @@ def test_what_root_does_not_let_be_moved_is_moved_nevertheless(store, place, mon
         rename(*args, **places)
 
     monkeypatch.setattr(os, "rename", guarded)
-    monkeypatch.setattr(volume_store, "soften", lambda _parent, name: softened.append(name))
+    monkeypatch.setattr(volume_store, "make_removable", lambda _parent, name: softened.append(name))
     store.destroy([KEY], 1)
     assert softened == ["v1"]
     assert not place.exists()
@@ -363,7 +363,7 @@ def test_a_disk_that_is_read_only_is_not_said_to_be_in_the_way(store, place, mon
         raise OSError(errno.EROFS, "Read-only file system")
 
     monkeypatch.setattr(os, "rmdir", read_only)
-    with pytest.raises(Unavailable, match="cannot be made: Read-only file system"):
+    with pytest.raises(Unavailable, match="cannot be created: Read-only file system"):
         store.create([KEY])
 
 

@@ -184,7 +184,7 @@ async def test_a_client_that_does_not_take_the_end_is_cut_off(scene, client, mon
     monkeypatch.setattr(sessions, "MAX_STALL_S", 0.1)
     monkeypatch.setattr(web.StreamResponse, "write_eof", never)
     await scene.open(client)
-    scene.mark_exited()
+    scene.over()
     async with asyncio.timeout(WITHIN_S):
         assert await client.ended()
 
@@ -212,7 +212,7 @@ async def test_nothing_goes_out_behind_the_end_for_which_no_other_waits(scene, c
     # When that has come, heartbeats have begun.
     scene.process()[1].write(b"x")
     assert await record(client) == said("STDOUT", b"x")
-    scene.mark_exited()
+    scene.over()
     async with asyncio.timeout(WITHIN_S):
         assert await client.chunk() == b""
     # (aiohttp ends it once more.)
@@ -225,7 +225,7 @@ async def test_others_look_on_until_the_end(scene, client, other):
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
     scene.process()[1].write(b"x")
     assert await record(other) == await record(client) == said("STDOUT", b"x")
-    scene.mark_exited()
+    scene.over()
     assert await other.chunk() == await client.chunk() == b""
 
 
@@ -412,7 +412,7 @@ async def test_the_end_of_the_session_answers_who_has_nothing_to_say(scene, clie
     stream = await sending(other)
     await stream.data(b"a")
     assert await read(scene.process()[0], 1) == b"a"
-    scene.mark_exited()
+    scene.over()
     assert (await other.head()).status == 200
 
 

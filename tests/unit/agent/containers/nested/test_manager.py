@@ -182,7 +182,7 @@ async def test_nothing_is_launched_within_what_has_ended_and_waits_for_the_other
     await scene.launch("m")
     await scene.launch("m", "z")
     scene.ended("m", status=9)
-    with pytest.raises(InvalidValue, match=r"^container_id.parent: 'c1.m': is ending"):
+    with pytest.raises(InvalidValue, match=r"^container_id.parent: 'c1.m': is terminating"):
         await scene.launch("m", "y")
     scene.ended("m", "z", status=9)
     assert await over(scene, "m") == Exit(9)

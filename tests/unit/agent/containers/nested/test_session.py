@@ -155,7 +155,10 @@ async def test_not_any_number_looks_on(scene):
     with contextlib.ExitStack() as stack:
         for _ in range(MAX_LISTENERS):
             stack.enter_context(scene.session.subscribe(Listener()))
-        with pytest.raises(Conflict, match="16 others"), scene.session.subscribe(Listener()):
+        with (
+            pytest.raises(Conflict, match="16 attached clients"),
+            scene.session.subscribe(Listener()),
+        ):
             pass
     with scene.session.subscribe(Listener()):
         pass

@@ -56,9 +56,12 @@ def test_output_is_appended_to(root, tmp_path):
 
 @pytest.mark.parametrize("part", ["", ".", "..", "a/b", "/etc", "a\0b"])
 def test_a_name_that_leads_elsewhere_is_refused(root, part):
-    with pytest.raises(ValueError, match="no name"):
+    with pytest.raises(ValueError, match="not a valid path component"):
         make(root, "agents", part)
-    with sandbox.closing(make(root)) as fd, pytest.raises(ValueError, match="no name"):
+    with (
+        sandbox.closing(make(root)) as fd,
+        pytest.raises(ValueError, match="not a valid path component"),
+    ):
         sandbox.open_file(fd, [part])
 
 

@@ -142,7 +142,7 @@ def test_a_source_that_is_there_is_not_looked_into(opened, place, outside, kind)
 
 
 def test_a_name_that_no_file_can_have_is_refused_in_words(opened):
-    with pytest.raises(InvalidValue, match="cannot be made: File name too long"):
+    with pytest.raises(InvalidValue, match="cannot be created: File name too long"):
         volume_links.link_volume(opened, "x" * 300, "/v", *ME)
 
 
@@ -165,7 +165,7 @@ def test_volumes_lead_into_the_own_sandbox_or_the_parents(opened, place, tmp_pat
 
 def test_a_volume_that_is_what_it_leads_to_is_refused(opened, place):
     own = volume_links.SandboxDir(opened, str(place), *ME)
-    with pytest.raises(InvalidValue, match=r"volumes\[3\]\.container_path: 'data': something"):
+    with pytest.raises(InvalidValue, match=r"volumes\[3\]\.container_path: 'data': already exists"):
         volume_links.link_all([volume("data", "data")], own)
 
 

@@ -183,8 +183,8 @@ def test_only_the_last_ones_are_remembered(world):
 @pytest.mark.parametrize(
     ("operation", "why"),
     [
-        (reserve(amount(ADS, cpus=9), "op"), "9 wanted, 8 there"),
-        (unreserve(TWO), "2 wanted, 0 there"),
+        (reserve(amount(ADS, cpus=9), "op"), "9 requested, 8 available"),
+        (unreserve(TWO), "2 requested, 0 available"),
         (pb.Offer.Operation(type=pb.Offer.Operation.CREATE_DISK), "is not supported"),
     ],
 )
@@ -250,7 +250,7 @@ def test_the_agent_does_not_start_with_less_than_is_reserved(world, monkeypatch)
     apply(world, reserve(amount(ADS, cpus=7)))
     less = pb.AgentInfo(hostname="host", resources=amount(cpus=6, mem=1024).to_proto())
     monkeypatch.setattr(core, "agent_info", lambda: less)
-    with pytest.raises(InvalidValue, match=r"7 wanted, 6 there.*--recover forget"):
+    with pytest.raises(InvalidValue, match=r"7 requested, 6 available.*--recover forget"):
         world.restart()
 
 

@@ -101,7 +101,7 @@ def test_a_volume_that_cannot_be_put_aside_stays(world, directories):
 def test_one_id_is_had_once_by_a_role(world, directories):
     world.apply(create(made()))
     (said,) = world.apply(create(made(disk_mb=20)))
-    assert "has a volume of that id there already" in said.message
+    assert "already has a volume with this id" in said.message
     assert directories.done == ["create ads v1"]
 
 
@@ -197,7 +197,7 @@ def test_no_task_uses_what_was_to_be_another_volume(world, directories, whose, o
     told = world.last("t1")
     assert told.state == pb.TASK_LOST
     assert told.reason == pb.TaskStatus.REASON_RESOURCES_UNKNOWN
-    why = "an operation on the volume 'v1' of the role 'ads' was not done: "
+    why = "an operation on the volume 'v1' of the role 'ads' failed: "
     assert told.message == why + said.message
     world.run(using(command("t2"), made("v2")))
     assert len(world.specs()) == 1

@@ -79,7 +79,7 @@ def test_an_executor_that_does_not_end_a_task_out_of_time_is_ended_with_all_it_h
     assert world.last("a").reason == REASON.REASON_MAX_COMPLETION_TIME_REACHED
     last = world.last("first")
     assert (last.state, last.reason) == (pb.TASK_FAILED, REASON.REASON_EXECUTOR_TERMINATED)
-    assert last.message == "Executor did not end task 'a', whose time was over"
+    assert last.message == "Executor did not end task 'a' after its max_completion_time"
 
 
 def test_a_kill_that_came_before_stands_and_is_not_waited_for_without_end():

@@ -44,7 +44,7 @@ def test_what_would_be_another_name_or_a_path_is_no_id(name):
 def test_they_are_not_in_one_another_without_end():
     most = ["n"] * nested.MAX_DEPTH
     assert len(container_path("id", chain(*most))) == nested.MAX_DEPTH
-    with pytest.raises(InvalidValue, match=r"^id: 'n': is in more than 7 others"):
+    with pytest.raises(InvalidValue, match=r"^id: 'n': is nested more than 7 levels deep"):
         container_path("id", chain("n", *most))
 
 

@@ -20,13 +20,13 @@ def task(container: str, *, executor: bool = False) -> pb.TaskInfo:
     [
         (
             '{"type":"MESOS","mesos":{"image":{"type":"DOCKER","docker":{"name":"b"}}}}',
-            "by dockerd",
+            "container of type DOCKER",
         ),
         ('{"type":"MESOS","linux_info":{"share_pid_namespace":true}}', "linux_info"),
         (
             '{"type":"DOCKER","docker":{"image":"b"},"volumes":[{"container_path":"/v","mode":"RW",'
             '"source":{"type":"CSI_VOLUME"}}]}',
-            "no source (asked for at '/v')",
+            "source is not supported (requested at '/v')",
         ),
         (
             '{"type":"MESOS","volumes":[{"container_path":"/v","mode":"RW",'

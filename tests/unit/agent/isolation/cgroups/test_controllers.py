@@ -346,7 +346,7 @@ def test_an_agent_that_was_started_again_knows_whose_cores_are_taken(tree, versi
     second = made(tree, Cpuset, version)
     second.recover("c1", Resources.of(cpus=2))
     second.recover("c2", Resources.of(cpus=1))
-    with pytest.raises(InsufficientResources, match="1 there"):
+    with pytest.raises(InsufficientResources, match="1 available"):
         second.prepare(container("c3", "cpus:2", whole_cores="true"))
     second.forget("c1")
     shared = second.group("c2")
@@ -375,7 +375,9 @@ def test_a_weight_is_written_where_the_kernel_has_them(tree):
     io = made(tree, Io, 2)
     assert io.prepare(container(io_weight="500")).read("io.weight").strip() == "500"
     without = made(tree, Io, 1)
-    with pytest.raises(InvalidValue, match=r"labels.mesos_py.io_weight.*has no weights"):
+    with pytest.raises(
+        InvalidValue, match=r"labels.mesos_py.io_weight.*does not support I/O weights"
+    ):
         without.prepare(container(io_weight="500"))
 
 

@@ -33,7 +33,7 @@ def test_a_write_never_makes_a_file(tmp_path):
 
 def test_a_group_that_cannot_be_made_or_read_is_said_so(tmp_path):
     above = Group(str(tmp_path)).child("a")
-    with pytest.raises(CgroupError, match=r"cannot make .*/a/b: No such file"):
+    with pytest.raises(CgroupError, match=r"cannot create .*/a/b: No such file"):
         above.child("b").make()
     with pytest.raises(CgroupError, match=r"cannot read .*/a/cpu.stat: No such file"):
         above.read("cpu.stat")

@@ -60,7 +60,7 @@ def test_hybrid_takes_each_controller_from_where_it_is(tree):
 
 def test_a_v2_without_the_needed_controllers_is_refused_in_words(tree):
     tree.v2_controllers = ("hugetlb",)
-    with pytest.raises(InvalidValue, match=r"needs the cpu controller.*v2 at .*unified has not"):
+    with pytest.raises(InvalidValue, match=r"needs the cpu controller.*v2 at .*unified lacks it"):
         tree.v2()
 
 

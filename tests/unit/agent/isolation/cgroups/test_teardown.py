@@ -28,8 +28,8 @@ def group_of(tree, *pids: int):
     return group
 
 
-def ending(tree, within_s: float = 1) -> CgroupKiller:
-    return CgroupKiller(tree.version, tree.kill, within_s)
+def ending(tree, timeout_s: float = 1) -> CgroupKiller:
+    return CgroupKiller(tree.version, tree.kill, timeout_s)
 
 
 def test_all_that_is_in_it_and_beneath_it_is_killed(tree):
