@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.isolation.network.requests import Asked, Kind, PortMapping, parse
+from agent.isolation.network.requests import Kind, NetworkRequest, PortMapping, parse
 from mesos_py.builders.containers import parse_rlimit, plain_container, rlimit_info
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import ContainerInfo, RLimitInfo
@@ -70,10 +70,10 @@ def test_any_text_is_a_limit_or_refused(text):
 
 def test_what_is_asked_of_the_network_is_what_the_agent_understands():
     made = plain_container(ports={80: 31000}, egress="10mbit", ingress="2gbit")
-    assert parse(made) == Asked(
+    assert parse(made) == NetworkRequest(
         Kind.BRIDGED, (PortMapping("tcp", 31000, 80),), 10_000_000, 2_000_000_000
     )
-    assert parse(plain_container(network="mesos-py")) == Asked(Kind.BRIDGED)
+    assert parse(plain_container(network="mesos-py")) == NetworkRequest(Kind.BRIDGED)
     assert parse(plain_container(network="none")).kind is Kind.NONE
     assert parse(plain_container(rlimits={"core": 0})).kind is Kind.HOST
 
