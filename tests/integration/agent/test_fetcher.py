@@ -135,7 +135,7 @@ async def test_what_cannot_be_had_fails_the_task_with_uri_and_cause(master, agen
             web.uri("/sum") + f"#sha256={digits}",
             f"/sum: wrong checksum: sha256 is {right}, not {digits}",
         ),
-        "scheme": ("gopher://x/y", "cannot fetch gopher://x/y: has unknown scheme"),
+        "scheme": ("gopher://x/y", "cannot fetch gopher://x/y: has an unknown scheme"),
         "secret": (
             web.uri("/none", "joe:hunter2") + "?sig=hunter3",
             f"cannot fetch {web.uri('/none')}?...: the server returned 404",

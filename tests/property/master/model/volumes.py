@@ -222,7 +222,7 @@ class UnwillingModel(VolumesModel):
         super().say(party, effects)
         if not party.number:
             # As an agent of an earlier version, which runs tasks on what is there all the same.
-            party.agent.core.state.doubtful.clear()
+            party.agent.core.state.blocked_volumes.clear()
         self.seen["not done"] += sum(
             isinstance(effect, SendMaster)
             and effect.call.type == Call.UPDATE_OPERATION

@@ -181,7 +181,7 @@ async def test_input_waits_for_the_process_and_has_an_end(scene):
     assert not await scene.session.write(b"x")
 
 
-@pytest.mark.parametrize("what", ["close", "over", "reader"])
+@pytest.mark.parametrize("what", ["close", "mark_exited", "reader"])
 async def test_input_that_nobody_takes_any_more_ends(scene, what):
     size = fcntl.fcntl(scene.input, fcntl.F_GETPIPE_SZ)
     writing = asyncio.create_task(scene.session.write(b"x" * (size + 1)))
