@@ -185,7 +185,9 @@ class PrivateDockerd:
     def _end_namespaces(self, holder: subprocess.Popen[bytes]) -> None:
         """All that is left in them, containerd and its shims, then the holder itself."""
         mine = _namespace(holder.pid)
-        left = [pid for pid in _processes() if pid != holder.pid and _namespace(pid) == mine]
+        # A dead holder has no namespace, and "" would match every unreadable process.
+        candidates = _processes() if mine else []
+        left = [pid for pid in candidates if pid != holder.pid and _namespace(pid) == mine]
         left += [pid for group in self.groups() for pid in _members(group)]
         for pid in left:
             with contextlib.suppress(ProcessLookupError):
