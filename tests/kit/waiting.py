@@ -1,4 +1,4 @@
-"""Waiting for what has no event: a file that appears, a process that is gone."""
+"""Polling helpers for conditions that have no event, such as a file that appears."""
 
 import time
 from collections.abc import Callable
@@ -9,11 +9,15 @@ LIMIT_S: Final = 90.0
 
 
 def until(done: Callable[[], object], limit_s: float = LIMIT_S) -> None:
-    """Look often, give up late: on a busy machine all takes longer."""
-    end = time.monotonic() + limit_s
+    """Poll until `done()` is true. The timeout is generous, for busy machines."""
+    started = time.monotonic()
+    end = started + limit_s
     while not done():
-        assert time.monotonic() < end, f"not within {limit_s:g} s"
-        time.sleep(0.01)
+        now = time.monotonic()
+        assert now < end, f"not within {limit_s:g} s"
+        # Poll an expensive condition less often: other workers need the CPU.
+        time.sleep(min(max(0.01, 10 * (now - started)), 0.05))
+        started = time.monotonic()
 
 
 def gone(pid: int) -> bool:

@@ -222,6 +222,7 @@ def test_a_master_that_is_killed_costs_nothing(cluster):
     cluster.settled()
 
 
+@pytest.mark.extended
 def test_three_hundred_jobs_of_ten_clients_all_end(tmp_path):
     """Nothing waits for ever beside free agents; agents and workers are pretended."""
     specs = [

@@ -146,7 +146,7 @@ def test_executors_give_one_another_what_they_have(two):
     ("secret", "first", "code"),
     [
         ("x" * 32, [], "UNAUTHENTICATED"),
-        (SECRET, [Leave("no Hello")], "PERMISSION_DENIED"),
+        pytest.param(SECRET, [Leave("no Hello")], "PERMISSION_DENIED", id="no-hello"),
     ],
 )
 async def test_strangers_are_refused(ends, secret, first, code):
