@@ -26,7 +26,13 @@ MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
 DEFAULT_TIMEOUT: Final = "10s"
 
 
-class KindType(click.ParamType[Any]):
+if TYPE_CHECKING:
+    _ParamType = click.ParamType[Any]
+else:  # Not generic in older versions of click.
+    _ParamType = click.ParamType
+
+
+class KindType(_ParamType):
     """A kind of value of the daemons' flags as a type of click."""
 
     def __init__(self, kind: Kind[Any]) -> None:

@@ -268,7 +268,8 @@ def from_rpc_error(error: grpc.aio.AioRpcError, peer: str | Address) -> errors.M
     Rebuilds the original exception if a mesos-py peer sent one, and otherwise maps the status code.
     Use it as `raise from_rpc_error(error, peer) from error`.
     """
-    metadata = dict(error.trailing_metadata() or ())
+    # iter(): in older grpcio versions, Metadata.keys() yields pairs, which breaks dict().
+    metadata = dict(iter(error.trailing_metadata() or ()))
     code, details = error.code(), error.details() or ""
     if code is grpc.StatusCode.FAILED_PRECONDITION and LEADER_KEY in metadata:
         return errors.NotLeader(_leader(metadata[LEADER_KEY]))

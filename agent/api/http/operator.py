@@ -14,6 +14,7 @@ from agent.api.http.sessions import STREAMED, Records, Sessions, first_record_ti
 from agent.api.operator import AgentOperator
 from agent.core.tasks.nested import check_name
 from agent.usage.statistics import as_mesos
+from mesos_py.base.descriptors import is_repeated
 from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import InvalidValue, Unavailable
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
@@ -200,7 +201,7 @@ async def _json_with_empty_lists(message: Message, slice_s: float) -> str:
         if field.number >= OURS:
             continue
         value: Any = getattr(message, field.name)
-        if field.is_repeated:
+        if is_repeated(field):
             entries = await sliced(lambda each: text(as_object(each)), value, slice_s)
             members.append(f'"{field.name}":[{",".join(entries)}]')
         else:

@@ -8,6 +8,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
+from mesos_py.base.descriptors import is_repeated
 from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.http.fields import OURS
 from mesos_py.http.json_models import agent_pid, http_port
@@ -161,7 +162,7 @@ async def _members(message: Message, slice_s: float) -> list[str]:
     for field in message.DESCRIPTOR.fields:
         if field.message_type is None or field.number >= OURS:
             continue
-        if field.is_repeated:
+        if is_repeated(field):
             entries = await sliced(text_of, getattr(message, field.name), slice_s)
             found.append(f'"{field.name}":[{",".join(entries)}]')
         elif message.HasField(field.name):

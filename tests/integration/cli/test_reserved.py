@@ -31,7 +31,7 @@ def test_an_operator_reserves_a_part_of_an_agent_and_gives_it_back(cluster):
     assert row["reserved"] == row["unused"] == {"cpus": 1.0, "disk": 100.0}
     refused = cluster.cli("reserve", host, "cpus:2", "--role", "web")
     assert (refused.code, refused.out) == (1, b"")
-    assert "cpus: 2 wanted, 1 there that nobody uses" in refused.err
+    assert "cpus: 2 wanted, 1 available" in refused.err
     done(cluster, "unreserve", host, "cpus:1", "--role", "db", "--label", "for=orders")
     (row,) = cluster.json("reservations")
     assert row["reserved"] == {"disk": 100.0}
@@ -39,7 +39,7 @@ def test_an_operator_reserves_a_part_of_an_agent_and_gives_it_back(cluster):
     done(cluster, *make, "--disk", "60")
     refused = cluster.cli(*make, "--disk", "10")
     assert refused.code == 2
-    assert "'orders': the role db has a volume of that id there already" in refused.err
+    assert "'orders': role db already has a volume with this id on the agent" in refused.err
     kept = cluster.work_dir / "agent-1" / "volumes" / "roles" / "db" / "orders"
     until(kept.is_dir)
     done(cluster, "volume", "grow", host, "orders", "--by", "20")

@@ -398,7 +398,7 @@ def test_a_link_does_not_lead_out_of_a_sandbox(cluster, framework):
             else []
         )
     )
-    with pytest.raises(Refused, match="'link' is or passes a symbolic link"):
+    with pytest.raises(Refused, match="'link' contains a symbolic link"):
         list(cluster.operator.read_log(framework.id, task_id, "link"))
 
 

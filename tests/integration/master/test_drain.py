@@ -209,7 +209,7 @@ def test_an_agent_that_is_marked_as_gone_ends_and_is_refused_until_it_is_a_new_o
     cluster.restart_master()
     assert cluster.agent_row("a").state == "gone"
     assert agent.launch().wait() == 1
-    assert agent.log.count("the master has sent this agent away; its tasks end") == 2
+    assert agent.log.count("the master shut down this agent; killing its tasks") == 2
     cleanup = {**agent.flags, "recover": "cleanup"}
     agent.flags, flags = cleanup, agent.flags
     assert agent.launch().wait() == 0

@@ -54,7 +54,7 @@ def test_the_logs_of_a_task_whose_fetch_failed_are_there_and_say_so(cluster):
     with Framework(cluster.address) as framework:
         task_id = framework.launch("true", uris=["file:///no/such/file"])
         failed = framework.status(task_id, TASK_FAILED)
-        assert failed.message == "cannot fetch file:///no/such/file: is not there"
+        assert failed.message == "cannot fetch file:///no/such/file: does not exist"
         text = f"fetcher: {failed.message}\n".encode()
         for follow in (False, True):
             assert log(cluster, framework, task_id, follow=follow) == b""

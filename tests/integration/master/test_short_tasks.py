@@ -41,9 +41,7 @@ def test_half_of_an_agent_is_for_tasks_that_end_in_time(cluster):
         framework.status("long", TASK_RUNNING)
         ended = framework.status("short", TASK_FAILED)
         assert ended.reason == TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
-        assert ended.message == (
-            "Task ran on room for short tasks of at most 1 s; its time is over"
-        )
+        assert ended.message == ("Task exceeded the limit of 1 s for short tasks")
         assert framework.states("long")[-1] == "RUNNING"
 
 

@@ -120,4 +120,4 @@ def test_a_task_fails_whose_volume_cannot_be_where_it_says(world: World) -> None
     taken = volume_at(VOLUME, "fetched/data")
     task = command_task("t", "t", offer, "true", uris=[str(source)], resources=PART + taken)
     framework.driver.launch_tasks(offer, task)
-    assert "leads over a link or a file" in framework.status("t", TASK_FAILED).message
+    assert "traverses a link or a file" in framework.status("t", TASK_FAILED).message

@@ -13,6 +13,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
+from mesos_py.base.descriptors import is_repeated
+
 M = TypeVar("M", bound=Message)
 # The stubs know two kinds of descriptors, of which no field is always there.
 Field: TypeAlias = Any
@@ -58,7 +60,7 @@ class Fuzz:
                 part
                 for field, value in _present(message)
                 if field.message_type is not None and not _is_map(field)
-                for part in (value if field.is_repeated else [value])
+                for part in (value if is_repeated(field) else [value])
             ]
             if not inner or dice.random() < 0.25:
                 break
@@ -90,7 +92,7 @@ class Fuzz:
             return
         if _is_map(field):
             self._set_map(message, field, depth)
-        elif field.is_repeated:
+        elif is_repeated(field):
             items = getattr(message, field.name)
             for _ in range(self._dice.choice((1, 1, 2, 3))):
                 if field.message_type is not None:
