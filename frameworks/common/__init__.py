@@ -1,1 +1,1 @@
-"""What frameworks share: attempts, blame, locality, commits.  Pure; imports the SDK only."""
+"""I/O-free scheduling components shared by the frameworks; they import only the SDK."""

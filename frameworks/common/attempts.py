@@ -1,22 +1,26 @@
-"""The attempts of one task: their numbers, which run, and what counts against the limit."""
+"""Bookkeeping for the attempts of one task."""
 
 from __future__ import annotations
 
 from typing import Final, Literal
 
-# How an attempt ends without a result.  Only "failed" is the task's own fault: "lost" is its
-# agent's or the network's, "preempted" and "killed" were decided by others.
+# Why an attempt ended without a result. Only "failed" counts against the task: "lost" is an agent
+# or network failure, and "preempted" and "killed" are external decisions.
 How = Literal["failed", "lost", "preempted", "killed"]
 
 NOBODY: Final[frozenset[str]] = frozenset()
 
 
 class Attempts:
-    """Numbers are given once, also over restarts (`seen`), since names and files have them.
+    """The running attempts and failure count of one task.
 
-    running: number -> agent of those that have not ended.
-    failures: how many count against a limit.
-    failed_on: agents on which one has failed: the next one is better tried elsewhere.
+    Attempt numbers appear in task and file names, so they are never reused, even after a restart
+    (see `seen`).
+
+    Attributes:
+        running: Agent ID of each running attempt, by attempt number.
+        failures: Number of failures that count towards the retry limit.
+        failed_on: Agents where an attempt failed, which later attempts should avoid.
     """
 
     __slots__ = ("failed_on", "failures", "next", "running")
@@ -28,20 +32,21 @@ class Attempts:
         self.failed_on: frozenset[str] = NOBODY
 
     def begin(self, agent_id: str) -> int:
-        """Another attempt; its number."""
+        """Start a new attempt and return its number."""
         number = self.next
         self.seen(number, agent_id)
         return number
 
     def seen(self, number: int, agent_id: str) -> None:
-        """That attempt was begun, by a predecessor perhaps."""
+        """Record a running attempt, which a previous scheduler instance may have started."""
         self.running[number] = agent_id
         self.next = max(self.next, number + 1)
 
     def ended(self, number: int, how: How | None, counts: bool = True) -> None:
-        """`how` is None for one with a result.  Nothing if it is not running.
+        """Record the end of an attempt; do nothing if it is not running.
 
-        counts: whether a failure is the task's own; if not it only makes it avoid the agent.
+        `how` is None for a successful attempt. If `counts` is false, a failure makes the task avoid
+        the agent but does not count towards the retry limit.
         """
         agent_id = self.running.pop(number, None)
         if agent_id is None or how != "failed":

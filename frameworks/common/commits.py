@@ -1,13 +1,8 @@
-"""The arbiter: of each task one attempt is the one whose result counts, whatever happens.
+"""Output commit coordination: at most one attempt of each task commits its result.
 
-::
-
-    nothing --choose--> chosen --confirm--> confirmed
-       ^------void--------+--------------------+
-
-Twins, attempts that were taken for lost and finish after all, and status updates that come
-twice all end here: who is not chosen has no result.  Its decisions are kept by whoever keeps
-the caller's journal, and told again in the same order to a new arbiter.
+`choose` selects an attempt, `confirm` records that its output is in place, and `void` undoes either
+step. This filters out speculative duplicates, lost attempts that finish late and repeated status
+updates. The caller journals the decisions and replays them in order after a restart.
 """
 
 from __future__ import annotations
@@ -23,13 +18,13 @@ class Commits:
         self._confirmed: set[int] = set()
 
     def choose(self, task: int, attempt: int) -> bool:
-        """Whether this attempt is the one: the first that asks is, and stays it."""
+        """Return whether this attempt may commit; the first attempt to ask wins."""
         return self._chosen.setdefault(task, attempt) == attempt
 
     def confirm(self, task: int, attempt: int) -> bool:
-        """Its result is in place.  False if that was said before.
+        """Record that the attempt's output is in place; return False if already recorded.
 
-        Raises InternalError for an attempt that is not the chosen one.
+        Raises InternalError if the attempt is not the chosen one.
         """
         if self._chosen.get(task) != attempt:
             raise InternalError("not the chosen attempt", task=task, attempt=attempt)
@@ -39,8 +34,10 @@ class Commits:
         return True
 
     def void(self, task: int, attempt: int) -> bool:
-        """Its result is gone, or never came about: another one may be chosen.  False, and
-        nothing happens, if it is not the chosen one."""
+        """Discard the chosen attempt, whose output is missing, so that another can commit.
+
+        Returns False and changes nothing if the attempt is not the chosen one.
+        """
         if self._chosen.get(task) != attempt:
             return False
         del self._chosen[task]
@@ -55,7 +52,7 @@ class Commits:
 
     @property
     def chosen_count(self) -> int:
-        """Of those chosen, confirmed or not."""
+        """The number of tasks with a chosen attempt, confirmed or not."""
         return len(self._chosen)
 
     @property
@@ -63,5 +60,5 @@ class Commits:
         return len(self._confirmed)
 
     def unconfirmed(self) -> list[tuple[int, int]]:
-        """(task, attempt) of those chosen and not confirmed, in the order of tasks."""
+        """Return the chosen but unconfirmed (task, attempt) pairs in task order."""
         return sorted(pair for pair in self._chosen.items() if pair[0] not in self._confirmed)

@@ -1,9 +1,9 @@
-"""Delay scheduling: a job that has no input on the host that is offered lets it pass, for a
-while, and mostly a better one comes (Zaharia et al., EuroSys 2010).
+"""Delay scheduling for data locality (Zaharia et al., EuroSys 2010).
 
-The clock begins with the first offer that a job lets pass, and stops when something of it is
-launched.  Who had to settle for less keeps that level until it gets a better one, so that a
-job whose input is nowhere near does not wait before each of its tasks.
+A job briefly skips offers from hosts that do not hold its input. The wait starts at the first
+skipped offer and ends at the next launch. A job that fell back to a worse locality level stays
+there until it launches at a better one, so a job with no nearby input does not wait before every
+task.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ LEVELS: Final[tuple[Level, ...]] = ("host", "rack", "any")
 
 
 class Delay:
-    """Of one job.  host_s: it waits so long for the host, then rack_s for the rack."""
+    """One job's locality wait: `host_s` for a local host, then `rack_s` for a local rack."""
 
     __slots__ = ("_host_s", "_level", "_rack_s", "_since_s")
 
@@ -26,8 +26,10 @@ class Delay:
         self._since_s: float | None = None
 
     def allowed(self, now_s: float, racks: bool = True) -> Level:
-        """The farthest level at which to launch now.  racks: whether the offer's rack is
-        known; if not there is nothing to wait for between host and any."""
+        """Return the worst locality level at which the job may launch now.
+
+        If `racks` is false, the offer's rack is unknown and the rack level is skipped.
+        """
         waited_s = 0.0 if self._since_s is None else now_s - self._since_s
         if waited_s >= self._until(2, racks):
             return "any"
@@ -36,7 +38,7 @@ class Delay:
         return "host"
 
     def skipped(self, now_s: float, racks: bool = True) -> float:
-        """It has let an offer pass.  Returns the seconds until it is less choosy."""
+        """Record a skipped offer and return the seconds until the next level is allowed."""
         if self._since_s is None:
             self._since_s = now_s
         waited_s = now_s - self._since_s
@@ -48,7 +50,7 @@ class Delay:
         self._since_s = None
 
     def _until(self, level: int, racks: bool) -> float:
-        """Seconds of waiting until this level is allowed, as levels go: 1 rack, 2 any."""
+        """Return the wait in seconds before `level` (1 is rack, 2 is any) is allowed."""
         if self._level >= level:
             return 0.0
         if level == 1:

@@ -1,4 +1,4 @@
-"""Agents on which too much fails are left alone for a while."""
+"""Temporary exclusion of agents on which tasks keep failing."""
 
 from __future__ import annotations
 
@@ -6,14 +6,17 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
-# Failures so close to each other have one cause.
+# Failures within this interval are assumed to have the same cause.
 TOGETHER_S: Final = 1.0
 
 
 class Blame:
-    """Failures per agent, of one job or of all: with `limit` of them within `window_s` the
-    agent is excluded for `window_s`.  Those within a second are one: a worker that ends takes
-    all that ran in it along, and each is told by itself."""
+    """Failure counts and exclusions per agent, for one job or for all jobs.
+
+    An agent with `limit` failures within `window_s` is excluded for `window_s`. Failures within one
+    second count once, because a crashed worker fails all of its tasks and each is reported
+    separately.
+    """
 
     def __init__(self, limit: int, window_s: float) -> None:
         self._limit = limit
@@ -22,13 +25,13 @@ class Blame:
         self._until_s: dict[str, float] = {}
 
     def failed(self, agent_id: str, at_s: float) -> bool:
-        """Whether the agent is excluded because of this failure."""
+        """Record a failure and return whether it causes the agent to be excluded."""
         times = self._failures.setdefault(agent_id, deque(maxlen=self._limit))
         if not times or at_s - times[-1] >= TOGETHER_S:
             times.append(at_s)
         if len(times) < self._limit or at_s - times[0] > self._window_s:
             return False
-        # It begins anew afterwards: one more failure alone does not exclude it again.
+        # Reset the count so that a single later failure does not exclude the agent again.
         del self._failures[agent_id]
         self._until_s[agent_id] = max(at_s + self._window_s, self._until_s.get(agent_id, at_s))
         return True
@@ -38,34 +41,34 @@ class Blame:
         return until_s is not None and now_s < until_s
 
     def __bool__(self) -> bool:
-        """Whether there may be any exclusion."""
+        """Return whether any exclusion is recorded, including expired ones not yet removed."""
         return bool(self._until_s)
 
     def until_s(self, agent_id: str) -> float:
-        """When its exclusion ends; 0.0 if there is none."""
+        """Return the time at which the agent's exclusion ends, or 0.0 if it has none."""
         return self._until_s.get(agent_id, 0.0)
 
     def failures(self, agent_id: str) -> int:
-        """Those that count towards the next exclusion."""
+        """Return the number of failures that count towards the agent's next exclusion."""
         return len(self._failures.get(agent_id, ()))
 
     def agents(self) -> set[str]:
-        """Those with failures or an exclusion."""
+        """Return the agents that have failures or an exclusion."""
         return {*self._failures, *self._until_s}
 
     def expire(self, now_s: float) -> bool:
-        """Drop what is over.  Whether any exclusion has ended."""
+        """Remove expired exclusions and return whether there were any."""
         over = [agent for agent, until_s in self._until_s.items() if until_s <= now_s]
         for agent in over:
             del self._until_s[agent]
         return bool(over)
 
     def forget(self, agent_id: str) -> None:
-        """It will not be there again."""
+        """Drop all records of an agent that was permanently removed."""
         self._failures.pop(agent_id, None)
         self._until_s.pop(agent_id, None)
 
     def lift(self, agents: Iterable[str]) -> None:
-        """End the exclusions of these: there is nobody else."""
+        """End the exclusion of `agents` early, for use when no other agent is available."""
         for agent in agents:
             self._until_s.pop(agent, None)

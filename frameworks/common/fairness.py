@@ -1,4 +1,4 @@
-"""Whose turn it is, of several jobs that want the same room."""
+"""Scheduling order of jobs that compete for the same resources."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 Order = Literal["fair", "fifo", "priority"]
 
-# From the first to be served to the last, each with its weight in a fair order.
+# Priorities from highest to lowest, with their weights under fair scheduling.
 PRIORITIES: Final[dict[str, float]] = {
     "very_high": 4.0,
     "high": 2.0,
@@ -18,15 +18,15 @@ PRIORITIES: Final[dict[str, float]] = {
 }
 _RANKS: Final = {name: rank for rank, name in enumerate(PRIORITIES)}
 
-# (rank or share, what is held within the share, number of the job)
+# (priority rank or weighted share, tie-breaker, job number)
 _Key = tuple[float, float, int]
 
 
 class Turns:
-    """Jobs by their number (the order of submission) in the order of their turns.
+    """Job numbers, which are assigned at submission, sorted in scheduling order.
 
-    fair: who holds least for its weight.  fifo: the oldest.  priority: the highest, then the
-    oldest; a lower one gets what higher ones cannot use.
+    "fair" puts the smallest weighted allocation first and "fifo" the oldest job. "priority" sorts
+    by priority and then age; lower priorities get the resources that higher ones cannot use.
     """
 
     def __init__(self, order: Order) -> None:
@@ -35,8 +35,11 @@ class Turns:
         self._key_of: dict[int, _Key] = {}
 
     def add(self, number: int, priority: str, held: float, within: float = 0.0) -> None:
-        """held: what it has now, in any unit that is the same for all.  within: decides, in a
-        fair order, between those of the same share."""
+        """Insert a job into the queue.
+
+        `held` is its current allocation, in any unit common to all jobs. `within` breaks ties
+        between equal shares under fair scheduling.
+        """
         key = self._key(number, priority, held, within)
         self._key_of[number] = key
         insort(self._keys, key)
@@ -46,7 +49,7 @@ class Turns:
         del self._keys[bisect_left(self._keys, key)]
 
     def __iter__(self) -> Iterator[int]:
-        """Numbers, whose turn it is first.  Begin anew after `add` and `remove`."""
+        """Yield job numbers in scheduling order; `add` and `remove` invalidate the iterator."""
         return (number for _share, _within, number in self._keys)
 
     def __contains__(self, number: object) -> bool:

@@ -1,9 +1,7 @@
-"""All or nothing: offers are held until the whole of something fits on them.  Pure.
+"""Gang scheduling: hold offers until all slots of a job fit at once.
 
-A gang is some number of equal slots.  It takes nothing before there is room for all of
-them; what it holds of too little it gives back after a while, so that of two gangs that
-each hold a part one gets all.  How long that is must differ from gang to gang and from
-time to time: the caller draws it.
+A gang is a number of equal slots. A partial set of offers is released after a timeout so that two
+gangs cannot deadlock. The caller must randomize that timeout for each attempt.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from mesos_py.resources.vector import EMPTY, milli_text
 
 
 class Placement(Enum):
-    """Which agents are taken when there is a choice."""
+    """The strategy for distributing slots over agents."""
 
     PACK = "pack"
     SPREAD = "spread"
@@ -27,9 +25,10 @@ class Placement(Enum):
 
 @dataclass(frozen=True)
 class Ask:
-    """What the gang needs: `slots` times `each`, a slot whole on one agent.
+    """A request for `slots` slots of size `each`; a slot cannot span agents.
 
-    per_agent: the most slots of one agent (None: any number).  Raises InvalidValue.
+    `per_agent` limits the slots on one agent (None for no limit). Invalid arguments raise
+    InvalidValue.
     """
 
     slots: int
@@ -43,29 +42,31 @@ class Ask:
             if value is not None and value < 1:
                 raise InvalidValue(name, value, "must be at least 1")
         if not self.each.scalars or self.each.ranges or self.each.sets:
-            raise InvalidValue("each", str(self.each), "must be amounts, such as cpus and mem")
+            raise InvalidValue(
+                "each", str(self.each), "must be scalar resources, such as cpus and mem"
+            )
 
     @property
     def most(self) -> int:
-        """How many slots of one agent can be used."""
+        """The maximum number of slots to place on one agent."""
         if self.placement is Placement.ONE_PER_AGENT:
             return 1
         return self.slots if self.per_agent is None else min(self.per_agent, self.slots)
 
     @property
     def whole(self) -> Resources:
-        """All slots together."""
+        """The combined resources of all slots."""
         return times(self.each, self.slots)
 
     def slots_in(self, room: Resources) -> int:
-        """How many slots an agent with that much can have."""
+        """Return the number of slots to place at most on an agent with these resources."""
         fit = min(room.scalars.get(name, 0) // milli for name, milli in self.each.scalars.items())
         return min(fit, self.most)
 
 
 @dataclass(frozen=True)
 class Piece:
-    """An offer: some room on one agent."""
+    """The fields of an offer that gang scheduling needs."""
 
     offer_id: str
     agent_id: str
@@ -74,7 +75,7 @@ class Piece:
 
 @dataclass(frozen=True)
 class Share:
-    """What one agent contributes: so many slots, on these offers."""
+    """The number of slots placed on one agent, and the offers that provide them."""
 
     agent_id: str
     offer_ids: tuple[str, ...]
@@ -83,12 +84,11 @@ class Share:
 
 @dataclass
 class Gang:
-    """The offers that are held for an ask.
+    """The offers held for a gang request.
 
-    Never longer than the time that came with the first of them: when `due` says so the
-    caller takes all with `give_back`, declines them, and refuses what it is offered for
-    a time that it draws.  So at any time either all are held that are needed, and are to be
-    used at once, or they go soon.
+    The first offer starts the hold timeout. Once `due` returns true, the caller calls `release`,
+    declines the offers and backs off for a random time. Offers are therefore either used as soon as
+    the gang fits or returned within the timeout.
     """
 
     ask: Ask
@@ -97,12 +97,14 @@ class Gang:
 
     @property
     def held(self) -> int:
-        """How many slots there is room for now; may be more than are asked for."""
+        """The number of slots that fit in the held offers, possibly more than requested."""
         return sum(self.ask.slots_in(room) for room in self._rooms().values())
 
     def offered(self, piece: Piece, now_s: float, hold_s: float) -> bool:
-        """Whether the piece is of use, and held from now on; one that is not is to be
-        declined.  With the first piece the time begins: `hold_s` seconds for all."""
+        """Hold the offer if it adds a slot; return False if the caller should decline it.
+
+        The first held offer starts a timeout of `hold_s` seconds for the whole set.
+        """
         rooms = self._rooms()
         before = rooms.get(piece.agent_id, EMPTY)
         gain = self.ask.slots_in(before + Resources(piece.room.scalars)) - self.ask.slots_in(before)
@@ -114,31 +116,31 @@ class Gang:
         return True
 
     def gone(self, offer_id: str) -> bool:
-        """The offer is dead; whether it was held."""
+        """Drop an offer that is no longer valid and return whether it was held."""
         held = self._held.pop(offer_id, None) is not None
         if not self._held:
             self._until_s = None
         return held
 
     def due(self, now_s: float) -> bool:
-        """Whether it is time to give everything back."""
+        """Return whether the hold timeout has expired."""
         return self._until_s is not None and now_s >= self._until_s
 
     @property
     def due_s(self) -> float | None:
-        """When that is; None: nothing is held."""
+        """The time at which the hold timeout expires, or None if no offer is held."""
         return self._until_s
 
     def give_back(self) -> list[str]:
-        """Hold nothing any more; the ids of the offers that were held."""
+        """Drop all held offers and return their IDs."""
         held, self._held, self._until_s = list(self._held), {}, None
         return held
 
     def complete(self) -> tuple[Share, ...] | None:
-        """Where the slots go, agent by agent, if there is room for all.
+        """Return the slots to place on each agent, or None if the gang does not fit yet.
 
-        `pack` takes as few agents as it can, `spread` as many; either takes what there is.
-        Held offers that are in no share are to be declined.
+        `pack` uses as few of the offered agents as possible and `spread` as many. The caller
+        declines held offers that the result does not use.
         """
         fits = {agent: self.ask.slots_in(room) for agent, room in self._rooms().items()}
         if sum(fits.values()) < self.ask.slots:
@@ -158,7 +160,7 @@ class Gang:
 
 
 def packed(fits: Mapping[str, int], slots: int) -> dict[str, int]:
-    """The largest first; the last is the smallest that has room for the rest."""
+    """Fill the largest agents first and put the remainder on the smallest agent that fits it."""
     taken: dict[str, int] = {}
     left = sorted(fits, key=lambda agent: -fits[agent])
     while slots and left:
@@ -171,7 +173,7 @@ def packed(fits: Mapping[str, int], slots: int) -> dict[str, int]:
 
 
 def spread(fits: Mapping[str, int], slots: int) -> dict[str, int]:
-    """In turn, on all that have room."""
+    """Assign slots round-robin to all agents that have capacity."""
     taken = dict.fromkeys(fits, 0)
     while slots:
         usable = [agent for agent in fits if taken[agent] < fits[agent]]
@@ -184,7 +186,7 @@ def spread(fits: Mapping[str, int], slots: int) -> dict[str, int]:
 
 
 def never_fits(ask: Ask, agents: Iterable[Resources]) -> str:
-    """Why the ask cannot be met by agents of these sizes, were they empty; "" if it can."""
+    """Explain why the request cannot fit even on idle agents; return "" if it can."""
     sizes = list(agents)
     fits = sum(ask.slots_in(size) for size in sizes)
     if fits >= ask.slots:
@@ -195,8 +197,10 @@ def never_fits(ask: Ask, agents: Iterable[Resources]) -> str:
 
 
 def over(ask: Ask, limit: Resources, whose: str) -> str:
-    """Why the ask is more than the limit, "" if it is not.  What the limit does not name
-    is not limited."""
+    """Explain how the request exceeds `limit`; return "" if it does not.
+
+    Resources that are absent from `limit` are unlimited.
+    """
     whole = ask.whole.scalars
     for name, milli in limit.scalars.items():
         if whole.get(name, 0) > milli:
@@ -205,19 +209,5 @@ def over(ask: Ask, limit: Resources, whose: str) -> str:
 
 
 def times(each: Resources, count: int) -> Resources:
-    """So many of them together; amounts only."""
+    """Multiply the scalar resources in `each` by `count`."""
     return Resources({name: milli * count for name, milli in each.scalars.items()})
-
-
-__all__ = [
-    "Ask",
-    "Gang",
-    "Piece",
-    "Placement",
-    "Share",
-    "never_fits",
-    "over",
-    "packed",
-    "spread",
-    "times",
-]

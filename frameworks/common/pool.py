@@ -1,8 +1,8 @@
-"""An elastic set of daemons that run as tasks: who is there, who may be started, who goes.
+"""Lifecycle tracking for an elastic pool of daemons that run as tasks.
 
-It decides nothing about how many are wanted; whoever knows that asks `missing` and `surplus`.
-A member goes STARTING, SERVING, DRAINING, ENDING and is gone; what comes late or twice changes
-nothing, and from DRAINING it may be taken back.
+The caller picks the target size and calls `missing` and `surplus` to learn what to start or stop. A
+member passes through STARTING, SERVING, DRAINING and ENDING and is then removed; a draining member
+can resume serving. Late and duplicate events are ignored.
 """
 
 from __future__ import annotations
@@ -15,20 +15,25 @@ from mesos_py import InvalidValue, Resources
 
 
 class Phase(IntEnum):
-    """In their order."""
+    """The lifecycle phases of a pool member, in order."""
 
     STARTING = 0
     SERVING = 1
-    # Gets no new work.
+    # Receives no new work.
     DRAINING = 2
-    # Was told to end, and has not.
+    # Was asked to stop and has not exited yet.
     ENDING = 3
 
 
 @dataclass(slots=True)
 class Member:
-    """since_s: when its phase began.  served_s: when it first served; None: not yet.
-    idle_since_s: since when it serves and has nothing to do; None: it has."""
+    """One daemon in the pool.
+
+    Attributes:
+        since_s: Start time of the current phase.
+        served_s: Time at which the member became ready, or None if it has not.
+        idle_since_s: Time at which the member became idle, or None if it is busy.
+    """
 
     task_id: str
     agent_id: str
@@ -42,13 +47,17 @@ class Member:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PoolRules:
-    """
-    least, most: of members; those that are ending count towards `most`, they hold room.
-    start_s: a member that does not serve so long after its start has failed.
-    idle_s: a member without work for so long is not needed.
-    one_per_agent: never two on an agent.
-    backoff_first_s, backoff_cap_s: pause after a failure, doubled with each one that follows.
-    settled_s: a member that served so long was no failed start, however it ends.
+    """The size limits and timeouts of a pool.
+
+    Attributes:
+        min_size: Minimum number of members.
+        max_size: Maximum number, including stopping members, which still hold resources.
+        start_s: Time within which a new member must become ready.
+        idle_s: Idle time after which a member may be removed.
+        one_per_agent: Whether to allow only one member on each agent.
+        backoff_first_s: Delay after a failed start; doubles with each further failure.
+        backoff_cap_s: Upper bound of that delay.
+        settled_s: Serving time after which an exit no longer counts as a failed start.
     """
 
     least: int = 0
@@ -61,16 +70,16 @@ class PoolRules:
     settled_s: float = 30.0
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
+        """Raise InvalidValue if a limit or timeout is out of range."""
         if not 0 <= self.least <= self.most:
-            raise InvalidValue("least", self.least, f"must be from 0 to {self.most} (most)")
+            raise InvalidValue("least", self.least, f"must be from 0 to {self.most} (max_size)")
         for name in ("start_s", "idle_s", "backoff_first_s", "backoff_cap_s", "settled_s"):
             if not 0 <= getattr(self, name) < 2**33:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")
 
 
 class Backoff:
-    """Failures in a row, and the pause after them."""
+    """Exponential backoff after consecutive failures."""
 
     __slots__ = ("_cap_s", "_first_s", "failures", "until_s")
 
@@ -81,17 +90,20 @@ class Backoff:
         self.until_s = 0.0
 
     def failed(self, now_s: float) -> None:
-        """One that comes long after the last pause begins a new row."""
+        """Record a failure, resetting the count first if the last backoff ended long ago."""
         if now_s > self.until_s + self._cap_s:
             self.failures = 0
-        # Beyond that many the cap has been reached, and floats have an end.
+        # Bound the exponent to avoid float overflow; the cap applies long before that.
         pause_s = min(self._first_s * 2 ** min(self.failures, 60), self._cap_s)
         self.failures += 1
         self.until_s = now_s + pause_s
 
 
 class Pool:
-    """Times are seconds of any clock that does not go back, the same in all calls."""
+    """The members of a pool and their launch backoff.
+
+    All times are seconds on one monotonic clock.
+    """
 
     def __init__(self, rules: PoolRules) -> None:
         self.rules = rules
@@ -99,13 +111,13 @@ class Pool:
         self._agents: dict[str, Backoff] = {}
         self._all = Backoff(rules.backoff_first_s, rules.backoff_cap_s)
 
-    # ---- Who is there ----------------------------------------------------------
+    # --- Membership ------------------------------------------------------------------------------
 
     def __len__(self) -> int:
         return len(self._members)
 
     def __iter__(self) -> Iterator[Member]:
-        """In the order of their starts; members may be changed and ended meanwhile."""
+        """Iterate in launch order over a snapshot, so the caller may modify the pool."""
         return iter(list(self._members.values()))
 
     def __contains__(self, task_id: object) -> bool:
@@ -117,26 +129,29 @@ class Pool:
     def count(self, *phases: Phase) -> int:
         return sum(member.phase in phases for member in self._members.values())
 
-    # ---- What happens to them ----------------------------------------------------
+    # --- State transitions -----------------------------------------------------------------------
 
     def begin(
         self, task_id: str, agent_id: str, hostname: str, size: Resources, now_s: float
     ) -> Member:
-        """It is being launched.  Raises InvalidValue for an id that is there."""
+        """Add a member that is being launched; raise InvalidValue for a duplicate task ID."""
         return self.adopt(
             Member(task_id, agent_id, hostname, size, phase=Phase.STARTING, since_s=now_s)
         )
 
     def adopt(self, member: Member) -> Member:
-        """It was begun by a predecessor of ours, whatever the rules say now: times in it are
-        of this clock, so one that is STARTING has its whole time again."""
+        """Add a member launched by a previous scheduler instance, ignoring the size limits.
+
+        Its timestamps must use the current clock, so a STARTING member gets a full start timeout
+        again.
+        """
         if member.task_id in self._members:
-            raise InvalidValue("task_id", member.task_id, "is in the pool")
+            raise InvalidValue("task_id", member.task_id, "is already in the pool")
         self._members[member.task_id] = member
         return member
 
     def serves(self, task_id: str, now_s: float) -> bool:
-        """It is ready.  Whether that is news."""
+        """Mark a starting member as ready and return whether its phase changed."""
         member = self._members.get(task_id)
         if member is None or member.phase != Phase.STARTING:
             return False
@@ -146,7 +161,7 @@ class Pool:
         return True
 
     def works(self, task_id: str, busy: bool, now_s: float) -> None:
-        """Whether it has something to do at this moment."""
+        """Record whether a member currently has work."""
         member = self._members.get(task_id)
         if member is None or member.phase == Phase.STARTING:
             return
@@ -156,12 +171,14 @@ class Pool:
             member.idle_since_s = now_s
 
     def drain(self, task_id: str, now_s: float) -> bool:
-        """It is to get no new work.  Whether that is news; one that has not served yet has
-        nothing to finish: `ending` is for it."""
+        """Stop giving a member new work and return whether its phase changed.
+
+        A starting member has no work to finish; use `ending` for it.
+        """
         return self._step(task_id, (Phase.SERVING,), Phase.DRAINING, now_s)
 
     def resume(self, task_id: str, now_s: float) -> bool:
-        """One that was drained is needed after all.  Whether that is news."""
+        """Return a draining member to service and report whether its phase changed."""
         if not self._step(task_id, (Phase.DRAINING,), Phase.SERVING, now_s):
             return False
         member = self._members[task_id]
@@ -170,15 +187,15 @@ class Pool:
         return True
 
     def ending(self, task_id: str, now_s: float) -> bool:
-        """It was told to end.  Whether that is news."""
+        """Record that a member was asked to stop and return whether its phase changed."""
         before = (Phase.STARTING, Phase.SERVING, Phase.DRAINING)
         return self._step(task_id, before, Phase.ENDING, now_s)
 
     def ended(self, task_id: str, now_s: float, fault: bool = True) -> Member | None:
-        """It is gone: who it was, as it was; None if it is not in the pool.
+        """Remove and return a member that exited, or return None if it is unknown.
 
-        fault: whether an end that nobody asked for may be its own doing or its agent's; not
-        with an agent that was lost, or room that was taken back.
+        `fault` says whether an unexpected exit may trigger backoff. Pass False for a lost agent or
+        revoked resources.
         """
         member = self._members.pop(task_id, None)
         if member is not None and fault and member.phase < Phase.ENDING:
@@ -186,8 +203,7 @@ class Pool:
         return member
 
     def overdue(self, now_s: float) -> list[Member]:
-        """Those that should serve by now: they are to be ended, and count as failed
-        (`give_up`)."""
+        """Return the members that missed the start timeout; pass each to `give_up`."""
         return [
             member
             for member in self._members.values()
@@ -195,36 +211,38 @@ class Pool:
         ]
 
     def give_up(self, task_id: str, now_s: float) -> bool:
-        """As `ending`, for one that has failed without ending."""
+        """Mark a member as stopping, like `ending`, and count it as failed."""
         member = self._members.get(task_id)
         if member is None or not self.ending(task_id, now_s):
             return False
         self._blame(member, now_s)
         return True
 
-    # ---- How many ----------------------------------------------------------------
+    # --- Sizing ----------------------------------------------------------------------------------
 
     def wanted(self, count: int) -> int:
-        """Within the rules."""
+        """Clamp `count` to the pool's size limits."""
         return max(self.rules.least, min(count, self.rules.most))
 
     def missing(self, count: int, now_s: float) -> int:
-        """How many may be begun now for `count` that serve or are about to."""
+        """Return how many members may be launched now to reach `count` active members."""
         if self.paused_until_s(now_s) > now_s:
             return 0
         there = self.count(Phase.STARTING, Phase.SERVING)
         return max(0, min(self.wanted(count) - there, self.rules.most - len(self)))
 
     def surplus(self, count: int) -> list[Member]:
-        """Who is to go so that `count` serve or are about to, first things first: what has not
-        served, the youngest first; what has been idle, longest first; the youngest."""
+        """Return the members to stop so that `count` active members remain.
+
+        Starting members come first (newest first), then idle ones (longest idle first), then busy
+        ones (newest first).
+        """
         there = [m for m in self._members.values() if m.phase <= Phase.SERVING]
         over = len(there) - self.wanted(count)
         return sorted(there, key=_how_needed)[: max(0, over)]
 
     def unneeded(self, now_s: float) -> list[Member]:
-        """Those that have been idle for the time of the rules, longest first, as long as the
-        least number remains."""
+        """Return the members past the idle timeout, longest idle first, sparing `min_size`."""
         until_s = now_s - self.rules.idle_s
         idle = [
             member
@@ -236,10 +254,10 @@ class Pool:
         spare = self.count(Phase.STARTING, Phase.SERVING) - self.rules.least
         return sorted(idle, key=_how_needed)[: max(0, spare)]
 
-    # ---- Where and when ------------------------------------------------------------
+    # --- Placement and backoff -------------------------------------------------------------------
 
     def allows(self, agent_id: str, now_s: float) -> bool:
-        """Whether one may be begun on that agent now; `missing` says whether at all."""
+        """Return whether a member may launch on this agent now; `missing` checks pool size."""
         backoff = self._agents.get(agent_id)
         if backoff is not None and now_s < backoff.until_s:
             return False
@@ -248,9 +266,10 @@ class Pool:
         return all(member.agent_id != agent_id for member in self._members.values())
 
     def paused_until_s(self, now_s: float) -> float:
-        """Until when none is begun anywhere; not after `now_s`: there is no pause.
+        """Return the end of the pool-wide launch backoff, or `now_s` if there is none.
 
-        While one has served for a time, failures are their agents'.
+        While any member has served for `settled_s`, failures are attributed to individual agents
+        and do not pause the pool.
         """
         settled = any(
             member.served_s is not None and now_s - member.served_s >= self.rules.settled_s
@@ -259,12 +278,12 @@ class Pool:
         return now_s if settled else max(now_s, self._all.until_s)
 
     def failures(self, agent_id: str) -> int:
-        """In a row there."""
+        """Return the number of consecutive failed starts on an agent."""
         backoff = self._agents.get(agent_id)
         return backoff.failures if backoff is not None else 0
 
     def wake_s(self, now_s: float) -> float | None:
-        """When time alone changes an answer, next; None: never."""
+        """Return the time at which the next timeout or backoff expires, or None."""
         rules = self.rules
         times = [self._all.until_s, *(each.until_s for each in self._agents.values())]
         for member in self._members.values():
@@ -274,7 +293,7 @@ class Pool:
                 times.append(member.idle_since_s + rules.idle_s)
         return min((at_s for at_s in times if at_s > now_s), default=None)
 
-    # ---- Its own -------------------------------------------------------------------
+    # --- Internals -------------------------------------------------------------------------------
 
     def _step(self, task_id: str, before: tuple[Phase, ...], phase: Phase, now_s: float) -> bool:
         member = self._members.get(task_id)
@@ -298,7 +317,7 @@ class Pool:
             self._agents[member.agent_id] = backoff
         backoff.failed(now_s)
         self._all.failed(now_s)
-        # Agents come and go for ever; what is long over is of no more use.
+        # Drop long-expired entries so that agent churn does not grow the table without bound.
         over = [
             agent_id
             for agent_id, each in self._agents.items()
@@ -314,6 +333,3 @@ def _how_needed(member: Member) -> tuple[int, float]:
     if member.idle_since_s is not None:
         return 1, member.idle_since_s
     return 2, -member.since_s
-
-
-__all__ = ["Backoff", "Member", "Phase", "Pool", "PoolRules"]

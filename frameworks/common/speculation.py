@@ -1,9 +1,9 @@
-"""Which running attempts deserve a twin: those that will end last, if a new one is likely to
-be sooner (LATE: Zaharia et al., OSDI 2008).
+"""Straggler detection for speculative execution (LATE: Zaharia et al., OSDI 2008).
 
-LATE takes an attempt's rate for constant, and has nothing to say of one that has stopped: near
-its end it seems about to end for ever.  So one that shows no progress for as long as its siblings
-take in all, and has run for twice as long as they do, counts as stuck.
+LATE duplicates the attempts expected to finish last if a new attempt is likely to finish sooner. It
+assumes a constant progress rate, so it misses an attempt that hangs near its end. An attempt
+therefore also counts as stuck once it has made no progress for the median task duration and has run
+for twice that duration.
 """
 
 from __future__ import annotations
@@ -13,21 +13,19 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-# An attempt is slow if its rate is below that of so many of its siblings.
+# An attempt is slow if its progress rate is at or below this quantile of all rates.
 SLOW_QUANTILE: Final = 0.25
-# An agent is slow if what finished there took so many times as long as elsewhere.
+# An agent is slow if its median task duration exceeds that of other agents by this factor.
 SLOW_AGENT: Final = 2.0
-# What an attempt says of itself is mostly what it has read: one that has read all, and runs
-# on, is not done.
+# Progress mostly measures input read, so an attempt that reports 100% may still have work left.
 MOST_PROGRESS: Final = 0.9
-# Stuck is what has run so many times as long as usual, and shown nothing for as long as usual.
+# A stalled attempt counts as stuck after running for this multiple of the median duration.
 STUCK: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How an attempt gets on: `progress` (0 to 1) after `ran_s` seconds, of which it has shown
-    nothing new in the last `still_s`."""
+    """An attempt's `progress` (0 to 1) after `ran_s` seconds, unchanged for the last `still_s`."""
 
     task: int
     progress: float
@@ -40,24 +38,25 @@ class Pace:
 
     @property
     def left_s(self) -> float:
-        """Estimated seconds to its end.  One that shows nothing may take for ever."""
+        """The estimated seconds to completion; infinite if there has been no progress."""
         progress = min(self.progress, MOST_PROGRESS)
         return (1 - progress) / progress * self.ran_s if progress > 0 else math.inf
 
 
 def stragglers(paces: Sequence[Pace], finished_s: Sequence[float], after_s: float) -> list[int]:
-    """Tasks whose attempt deserves a twin, the most urgent first: those that are stuck.
+    """Return the tasks that should get a speculative attempt, stuck tasks first.
 
-    paces: of tasks with one attempt that runs.  finished_s: how long siblings took that are
-    done; without any there is nothing to compare with, and the answer is empty.  after_s: an
-    attempt is left alone for so long.
+    Args:
+        paces: Progress of the tasks that have exactly one running attempt.
+        finished_s: Durations of finished sibling tasks. If empty, no task is returned.
+        after_s: Minimum run time before an attempt is considered.
     """
     if not finished_s:
         return []
     typical_s = quantile(finished_s, 0.5)
     rates = [pace.rate for pace in paces] + [1 / max(took_s, 1e-3) for took_s in finished_s]
     slow = quantile(rates, SLOW_QUANTILE)
-    # Too early a rate says little.
+    # Progress rates are unreliable early in an attempt.
     early_s = max(after_s, typical_s / 2)
     stuck_s = max(after_s, typical_s)
     found: list[tuple[float, float, int]] = []
@@ -72,12 +71,12 @@ def stragglers(paces: Sequence[Pace], finished_s: Sequence[float], after_s: floa
 
 
 def most_twins(running: int, share: float) -> int:
-    """How many twins there may be beside `running` attempts: one is always allowed."""
+    """Return the limit on speculative attempts: `share` of `running`, and at least one."""
     return max(1, math.floor(running * share))
 
 
 def slow_agents(finished: Iterable[tuple[str, float]]) -> set[str]:
-    """Agents that are no good place for a twin, by (agent, seconds) of what has finished."""
+    """Return the agents too slow for speculation, given (agent, seconds) of finished tasks."""
     by_agent: dict[str, list[float]] = {}
     for agent_id, took_s in finished:
         by_agent.setdefault(agent_id, []).append(took_s)
@@ -89,6 +88,6 @@ def slow_agents(finished: Iterable[tuple[str, float]]) -> set[str]:
 
 
 def quantile(values: Sequence[float], share: float) -> float:
-    """The value below which `share` of them lie (the lower of two); `values` is not empty."""
+    """Return the `share` quantile of the non-empty `values`, without interpolation."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, math.floor(share * len(ordered)))]

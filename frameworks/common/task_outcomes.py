@@ -1,4 +1,4 @@
-"""What the last status of a task says of its end: whether it is one, whose fault, in what words."""
+"""Classification of the final status update of a task."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from mesos_py import (
 )
 from mesos_py.errors import Refused
 
-# The agent is away, with all that the task has left there.
+# States in which the agent, and any output that the task left on it, is unavailable.
 AGENT_LOST: Final = frozenset(
     {TASK_LOST, TASK_GONE, TASK_GONE_BY_OPERATOR, TASK_UNREACHABLE, TASK_UNKNOWN}
 )
-# Reasons that say nothing of the task, or of its place.
+# Reasons that indicate no problem with the task or its host.
 NO_FAULT: Final = frozenset(
     {
         TaskStatus.REASON_AGENT_RESTARTED,
@@ -40,22 +40,21 @@ def is_framework_removed(error: BaseException) -> bool:
 
 
 def has_ended(status: TaskStatus) -> bool:
-    """Whether the task is over for who waits for it: one on an agent that is cut off is, and
-    killed when it is seen again."""
+    """Return whether the framework should treat the task as ended.
+
+    Unreachable and unknown tasks count as ended; the framework kills them if they reappear.
+    """
     return is_terminal(status.state) or status.state in (TASK_UNREACHABLE, TASK_UNKNOWN)
 
 
 def is_fault(status: TaskStatus) -> bool:
-    """Whether an end that nobody asked for may be the task's own doing, or its agent's."""
+    """Return whether an unexpected exit may have been caused by the task or its host."""
     if status.state in AGENT_LOST or status.state == TASK_DROPPED or is_preempted(status):
         return False
     return not (status.HasField("reason") and status.reason in NO_FAULT)
 
 
 def words_of(status: TaskStatus) -> str:
-    """How it has ended, in one line."""
+    """Format the task's state and status message as one line."""
     message = " ".join(status.message.split())
     return f"{short_name(status.state).lower()}{': ' if message else ''}{message}"
-
-
-__all__ = ["AGENT_LOST", "NO_FAULT", "has_ended", "is_fault", "is_framework_removed", "words_of"]
