@@ -6,9 +6,9 @@ from typing import Final, Literal
 
 # Why an attempt ended without a result. Only "failed" counts against the task: "lost" is an agent
 # or network failure, and "preempted" and "killed" are external decisions.
-How = Literal["failed", "lost", "preempted", "killed"]
+EndReason = Literal["failed", "lost", "preempted", "killed"]
 
-NOBODY: Final[frozenset[str]] = frozenset()
+NO_AGENTS: Final[frozenset[str]] = frozenset()
 
 
 class Attempts:
@@ -29,7 +29,7 @@ class Attempts:
         self.next = 0
         self.running: dict[int, str] = {}
         self.failures = 0
-        self.failed_on: frozenset[str] = NOBODY
+        self.failed_on: frozenset[str] = NO_AGENTS
 
     def begin(self, agent_id: str) -> int:
         """Start a new attempt and return its number."""
@@ -42,7 +42,7 @@ class Attempts:
         self.running[number] = agent_id
         self.next = max(self.next, number + 1)
 
-    def ended(self, number: int, how: How | None, counts: bool = True) -> None:
+    def ended(self, number: int, how: EndReason | None, counts: bool = True) -> None:
         """Record the end of an attempt; do nothing if it is not running.
 
         `how` is None for a successful attempt. If `counts` is false, a failure makes the task avoid

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from typing import Final
 
 # Failures within this interval are assumed to have the same cause.
-TOGETHER_S: Final = 1.0
+SAME_CAUSE_S: Final = 1.0
 
 
-class Blame:
+class ExclusionList:
     """Failure counts and exclusions per agent, for one job or for all jobs.
 
     An agent with `limit` failures within `window_s` is excluded for `window_s`. Failures within one
@@ -27,7 +27,7 @@ class Blame:
     def failed(self, agent_id: str, at_s: float) -> bool:
         """Record a failure and return whether it causes the agent to be excluded."""
         times = self._failures.setdefault(agent_id, deque(maxlen=self._limit))
-        if not times or at_s - times[-1] >= TOGETHER_S:
+        if not times or at_s - times[-1] >= SAME_CAUSE_S:
             times.append(at_s)
         if len(times) < self._limit or at_s - times[0] > self._window_s:
             return False
@@ -58,10 +58,10 @@ class Blame:
 
     def expire(self, now_s: float) -> bool:
         """Remove expired exclusions and return whether there were any."""
-        over = [agent for agent, until_s in self._until_s.items() if until_s <= now_s]
-        for agent in over:
+        expired = [agent for agent, until_s in self._until_s.items() if until_s <= now_s]
+        for agent in expired:
             del self._until_s[agent]
-        return bool(over)
+        return bool(expired)
 
     def forget(self, agent_id: str) -> None:
         """Drop all records of an agent that was permanently removed."""

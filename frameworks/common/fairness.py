@@ -22,7 +22,7 @@ _RANKS: Final = {name: rank for rank, name in enumerate(PRIORITIES)}
 _Key = tuple[float, float, int]
 
 
-class Turns:
+class JobQueue:
     """Job numbers, which are assigned at submission, sorted in scheduling order.
 
     "fair" puts the smallest weighted allocation first and "fifo" the oldest job. "priority" sorts

@@ -24,7 +24,7 @@ class Placement(Enum):
 
 
 @dataclass(frozen=True)
-class Ask:
+class GangRequest:
     """A request for `slots` slots of size `each`; a slot cannot span agents.
 
     `per_agent` limits the slots on one agent (None for no limit). Invalid arguments raise
@@ -47,34 +47,36 @@ class Ask:
             )
 
     @property
-    def most(self) -> int:
+    def max_per_agent(self) -> int:
         """The maximum number of slots to place on one agent."""
         if self.placement is Placement.ONE_PER_AGENT:
             return 1
         return self.slots if self.per_agent is None else min(self.per_agent, self.slots)
 
     @property
-    def whole(self) -> Resources:
+    def total(self) -> Resources:
         """The combined resources of all slots."""
-        return times(self.each, self.slots)
+        return scale_resources(self.each, self.slots)
 
-    def slots_in(self, room: Resources) -> int:
+    def slots_in(self, resources: Resources) -> int:
         """Return the number of slots to place at most on an agent with these resources."""
-        fit = min(room.scalars.get(name, 0) // milli for name, milli in self.each.scalars.items())
-        return min(fit, self.most)
+        fit = min(
+            resources.scalars.get(name, 0) // milli for name, milli in self.each.scalars.items()
+        )
+        return min(fit, self.max_per_agent)
 
 
 @dataclass(frozen=True)
-class Piece:
+class GangOffer:
     """The fields of an offer that gang scheduling needs."""
 
     offer_id: str
     agent_id: str
-    room: Resources
+    resources: Resources
 
 
 @dataclass(frozen=True)
-class Share:
+class AgentSlots:
     """The number of slots placed on one agent, and the offers that provide them."""
 
     agent_id: str
@@ -91,28 +93,30 @@ class Gang:
     the gang fits or returned within the timeout.
     """
 
-    ask: Ask
-    _held: dict[str, Piece] = field(default_factory=dict)
+    ask: GangRequest
+    _held: dict[str, GangOffer] = field(default_factory=dict)
     _until_s: float | None = None
 
     @property
     def held(self) -> int:
         """The number of slots that fit in the held offers, possibly more than requested."""
-        return sum(self.ask.slots_in(room) for room in self._rooms().values())
+        return sum(self.ask.slots_in(resources) for resources in self._held_by_agent().values())
 
-    def offered(self, piece: Piece, now_s: float, hold_s: float) -> bool:
+    def offered(self, offer: GangOffer, now_s: float, hold_s: float) -> bool:
         """Hold the offer if it adds a slot; return False if the caller should decline it.
 
         The first held offer starts a timeout of `hold_s` seconds for the whole set.
         """
-        rooms = self._rooms()
-        before = rooms.get(piece.agent_id, EMPTY)
-        gain = self.ask.slots_in(before + Resources(piece.room.scalars)) - self.ask.slots_in(before)
+        by_agent = self._held_by_agent()
+        before = by_agent.get(offer.agent_id, EMPTY)
+        gain = self.ask.slots_in(before + Resources(offer.resources.scalars)) - self.ask.slots_in(
+            before
+        )
         if gain < 1:
             return False
         if self._until_s is None:
             self._until_s = now_s + hold_s
-        self._held[piece.offer_id] = piece
+        self._held[offer.offer_id] = offer
         return True
 
     def gone(self, offer_id: str) -> bool:
@@ -131,32 +135,37 @@ class Gang:
         """The time at which the hold timeout expires, or None if no offer is held."""
         return self._until_s
 
-    def give_back(self) -> list[str]:
+    def release(self) -> list[str]:
         """Drop all held offers and return their IDs."""
         held, self._held, self._until_s = list(self._held), {}, None
         return held
 
-    def complete(self) -> tuple[Share, ...] | None:
+    def complete(self) -> tuple[AgentSlots, ...] | None:
         """Return the slots to place on each agent, or None if the gang does not fit yet.
 
         `pack` uses as few of the offered agents as possible and `spread` as many. The caller
         declines held offers that the result does not use.
         """
-        fits = {agent: self.ask.slots_in(room) for agent, room in self._rooms().items()}
+        fits = {
+            agent: self.ask.slots_in(resources)
+            for agent, resources in self._held_by_agent().items()
+        }
         if sum(fits.values()) < self.ask.slots:
             return None
         pick = packed if self.ask.placement is Placement.PACK else spread
         return tuple(
-            Share(agent, tuple(p.offer_id for p in self._held.values() if p.agent_id == agent), n)
+            AgentSlots(
+                agent, tuple(p.offer_id for p in self._held.values() if p.agent_id == agent), n
+            )
             for agent, n in pick(fits, self.ask.slots).items()
         )
 
-    def _rooms(self) -> dict[str, Resources]:
-        rooms: dict[str, Resources] = {}
-        for piece in self._held.values():
-            before = rooms.get(piece.agent_id, EMPTY)
-            rooms[piece.agent_id] = before + Resources(piece.room.scalars)
-        return rooms
+    def _held_by_agent(self) -> dict[str, Resources]:
+        by_agent: dict[str, Resources] = {}
+        for offer in self._held.values():
+            before = by_agent.get(offer.agent_id, EMPTY)
+            by_agent[offer.agent_id] = before + Resources(offer.resources.scalars)
+        return by_agent
 
 
 def packed(fits: Mapping[str, int], slots: int) -> dict[str, int]:
@@ -185,29 +194,33 @@ def spread(fits: Mapping[str, int], slots: int) -> dict[str, int]:
     return {agent: number for agent, number in taken.items() if number}
 
 
-def never_fits(ask: Ask, agents: Iterable[Resources]) -> str:
+def never_fits(ask: GangRequest, agents: Iterable[Resources]) -> str:
     """Explain why the request cannot fit even on idle agents; return "" if it can."""
     sizes = list(agents)
     fits = sum(ask.slots_in(size) for size in sizes)
     if fits >= ask.slots:
         return ""
-    most = "" if ask.most >= ask.slots else f", at most {ask.most} on an agent"
+    per_agent = (
+        "" if ask.max_per_agent >= ask.slots else f", at most {ask.max_per_agent} on an agent"
+    )
     has = "1 agent has" if len(sizes) == 1 else f"{len(sizes)} agents have"
-    return f"needs {ask.slots} x ({ask.each}){most}; {has} room for {fits} when empty"
+    return f"needs {ask.slots} x ({ask.each}){per_agent}; {has} room for {fits} when empty"
 
 
-def over(ask: Ask, limit: Resources, whose: str) -> str:
+def exceeds_limit(ask: GangRequest, limit: Resources, limit_label: str) -> str:
     """Explain how the request exceeds `limit`; return "" if it does not.
 
     Resources that are absent from `limit` are unlimited.
     """
-    whole = ask.whole.scalars
+    total = ask.total.scalars
     for name, milli in limit.scalars.items():
-        if whole.get(name, 0) > milli:
-            return f"needs {milli_text(whole[name])} {name} in all; {whose} {milli_text(milli)}"
+        if total.get(name, 0) > milli:
+            return (
+                f"needs {milli_text(total[name])} {name} in all; {limit_label} {milli_text(milli)}"
+            )
     return ""
 
 
-def times(each: Resources, count: int) -> Resources:
+def scale_resources(each: Resources, count: int) -> Resources:
     """Multiply the scalar resources in `each` by `count`."""
     return Resources({name: milli * count for name, milli in each.scalars.items()})

@@ -60,8 +60,8 @@ class PoolRules:
         settled_s: Serving time after which an exit no longer counts as a failed start.
     """
 
-    least: int = 0
-    most: int
+    min_size: int = 0
+    max_size: int
     start_s: float = 60.0
     idle_s: float = 60.0
     one_per_agent: bool = False
@@ -71,8 +71,10 @@ class PoolRules:
 
     def __post_init__(self) -> None:
         """Raise InvalidValue if a limit or timeout is out of range."""
-        if not 0 <= self.least <= self.most:
-            raise InvalidValue("least", self.least, f"must be from 0 to {self.most} (max_size)")
+        if not 0 <= self.min_size <= self.max_size:
+            raise InvalidValue(
+                "min_size", self.min_size, f"must be from 0 to {self.max_size} (max_size)"
+            )
         for name in ("start_s", "idle_s", "backoff_first_s", "backoff_cap_s", "settled_s"):
             if not 0 <= getattr(self, name) < 2**33:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")
@@ -108,8 +110,8 @@ class Pool:
     def __init__(self, rules: PoolRules) -> None:
         self.rules = rules
         self._members: dict[str, Member] = {}
-        self._agents: dict[str, Backoff] = {}
-        self._all = Backoff(rules.backoff_first_s, rules.backoff_cap_s)
+        self._agent_backoffs: dict[str, Backoff] = {}
+        self._pool_backoff = Backoff(rules.backoff_first_s, rules.backoff_cap_s)
 
     # --- Membership ------------------------------------------------------------------------------
 
@@ -150,17 +152,17 @@ class Pool:
         self._members[member.task_id] = member
         return member
 
-    def serves(self, task_id: str, now_s: float) -> bool:
+    def mark_serving(self, task_id: str, now_s: float) -> bool:
         """Mark a starting member as ready and return whether its phase changed."""
         member = self._members.get(task_id)
         if member is None or member.phase != Phase.STARTING:
             return False
         member.served_s = now_s
         member.idle_since_s = now_s
-        self._to(member, Phase.SERVING, now_s)
+        self._set_phase(member, Phase.SERVING, now_s)
         return True
 
-    def works(self, task_id: str, busy: bool, now_s: float) -> None:
+    def set_busy(self, task_id: str, busy: bool, now_s: float) -> None:
         """Record whether a member currently has work."""
         member = self._members.get(task_id)
         if member is None or member.phase == Phase.STARTING:
@@ -175,11 +177,11 @@ class Pool:
 
         A starting member has no work to finish; use `ending` for it.
         """
-        return self._step(task_id, (Phase.SERVING,), Phase.DRAINING, now_s)
+        return self._transition(task_id, (Phase.SERVING,), Phase.DRAINING, now_s)
 
     def resume(self, task_id: str, now_s: float) -> bool:
         """Return a draining member to service and report whether its phase changed."""
-        if not self._step(task_id, (Phase.DRAINING,), Phase.SERVING, now_s):
+        if not self._transition(task_id, (Phase.DRAINING,), Phase.SERVING, now_s):
             return False
         member = self._members[task_id]
         if member.idle_since_s is not None:
@@ -189,7 +191,7 @@ class Pool:
     def ending(self, task_id: str, now_s: float) -> bool:
         """Record that a member was asked to stop and return whether its phase changed."""
         before = (Phase.STARTING, Phase.SERVING, Phase.DRAINING)
-        return self._step(task_id, before, Phase.ENDING, now_s)
+        return self._transition(task_id, before, Phase.ENDING, now_s)
 
     def ended(self, task_id: str, now_s: float, fault: bool = True) -> Member | None:
         """Remove and return a member that exited, or return None if it is unknown.
@@ -199,7 +201,7 @@ class Pool:
         """
         member = self._members.pop(task_id, None)
         if member is not None and fault and member.phase < Phase.ENDING:
-            self._blame(member, now_s)
+            self._record_failure(member, now_s)
         return member
 
     def overdue(self, now_s: float) -> list[Member]:
@@ -215,21 +217,21 @@ class Pool:
         member = self._members.get(task_id)
         if member is None or not self.ending(task_id, now_s):
             return False
-        self._blame(member, now_s)
+        self._record_failure(member, now_s)
         return True
 
     # --- Sizing ----------------------------------------------------------------------------------
 
     def wanted(self, count: int) -> int:
         """Clamp `count` to the pool's size limits."""
-        return max(self.rules.least, min(count, self.rules.most))
+        return max(self.rules.min_size, min(count, self.rules.max_size))
 
     def missing(self, count: int, now_s: float) -> int:
         """Return how many members may be launched now to reach `count` active members."""
         if self.paused_until_s(now_s) > now_s:
             return 0
-        there = self.count(Phase.STARTING, Phase.SERVING)
-        return max(0, min(self.wanted(count) - there, self.rules.most - len(self)))
+        active = self.count(Phase.STARTING, Phase.SERVING)
+        return max(0, min(self.wanted(count) - active, self.rules.max_size - len(self)))
 
     def surplus(self, count: int) -> list[Member]:
         """Return the members to stop so that `count` active members remain.
@@ -237,9 +239,9 @@ class Pool:
         Starting members come first (newest first), then idle ones (longest idle first), then busy
         ones (newest first).
         """
-        there = [m for m in self._members.values() if m.phase <= Phase.SERVING]
-        over = len(there) - self.wanted(count)
-        return sorted(there, key=_how_needed)[: max(0, over)]
+        active = [m for m in self._members.values() if m.phase <= Phase.SERVING]
+        excess = len(active) - self.wanted(count)
+        return sorted(active, key=_removal_order)[: max(0, excess)]
 
     def unneeded(self, now_s: float) -> list[Member]:
         """Return the members past the idle timeout, longest idle first, sparing `min_size`."""
@@ -251,14 +253,14 @@ class Pool:
             and member.idle_since_s is not None
             and member.idle_since_s <= until_s
         ]
-        spare = self.count(Phase.STARTING, Phase.SERVING) - self.rules.least
-        return sorted(idle, key=_how_needed)[: max(0, spare)]
+        spare = self.count(Phase.STARTING, Phase.SERVING) - self.rules.min_size
+        return sorted(idle, key=_removal_order)[: max(0, spare)]
 
     # --- Placement and backoff -------------------------------------------------------------------
 
     def allows(self, agent_id: str, now_s: float) -> bool:
         """Return whether a member may launch on this agent now; `missing` checks pool size."""
-        backoff = self._agents.get(agent_id)
+        backoff = self._agent_backoffs.get(agent_id)
         if backoff is not None and now_s < backoff.until_s:
             return False
         if not self.rules.one_per_agent:
@@ -275,17 +277,20 @@ class Pool:
             member.served_s is not None and now_s - member.served_s >= self.rules.settled_s
             for member in self._members.values()
         )
-        return now_s if settled else max(now_s, self._all.until_s)
+        return now_s if settled else max(now_s, self._pool_backoff.until_s)
 
     def failures(self, agent_id: str) -> int:
         """Return the number of consecutive failed starts on an agent."""
-        backoff = self._agents.get(agent_id)
+        backoff = self._agent_backoffs.get(agent_id)
         return backoff.failures if backoff is not None else 0
 
     def wake_s(self, now_s: float) -> float | None:
         """Return the time at which the next timeout or backoff expires, or None."""
         rules = self.rules
-        times = [self._all.until_s, *(each.until_s for each in self._agents.values())]
+        times = [
+            self._pool_backoff.until_s,
+            *(each.until_s for each in self._agent_backoffs.values()),
+        ]
         for member in self._members.values():
             if member.phase == Phase.STARTING:
                 times.append(member.since_s + rules.start_s)
@@ -295,39 +300,41 @@ class Pool:
 
     # --- Internals -------------------------------------------------------------------------------
 
-    def _step(self, task_id: str, before: tuple[Phase, ...], phase: Phase, now_s: float) -> bool:
+    def _transition(
+        self, task_id: str, before: tuple[Phase, ...], phase: Phase, now_s: float
+    ) -> bool:
         member = self._members.get(task_id)
         if member is None or member.phase not in before:
             return False
-        self._to(member, phase, now_s)
+        self._set_phase(member, phase, now_s)
         return True
 
     @staticmethod
-    def _to(member: Member, phase: Phase, now_s: float) -> None:
+    def _set_phase(member: Member, phase: Phase, now_s: float) -> None:
         member.phase = phase
         member.since_s = now_s
 
-    def _blame(self, member: Member, now_s: float) -> None:
+    def _record_failure(self, member: Member, now_s: float) -> None:
         rules = self.rules
         if member.served_s is not None and now_s - member.served_s >= rules.settled_s:
             return
-        backoff = self._agents.get(member.agent_id)
+        backoff = self._agent_backoffs.get(member.agent_id)
         if backoff is None:
             backoff = Backoff(rules.backoff_first_s, rules.backoff_cap_s)
-            self._agents[member.agent_id] = backoff
+            self._agent_backoffs[member.agent_id] = backoff
         backoff.failed(now_s)
-        self._all.failed(now_s)
+        self._pool_backoff.failed(now_s)
         # Drop long-expired entries so that agent churn does not grow the table without bound.
-        over = [
+        expired = [
             agent_id
-            for agent_id, each in self._agents.items()
+            for agent_id, each in self._agent_backoffs.items()
             if now_s > each.until_s + rules.backoff_cap_s
         ]
-        for agent_id in over:
-            del self._agents[agent_id]
+        for agent_id in expired:
+            del self._agent_backoffs[agent_id]
 
 
-def _how_needed(member: Member) -> tuple[int, float]:
+def _removal_order(member: Member) -> tuple[int, float]:
     if member.phase == Phase.STARTING:
         return 0, -member.since_s
     if member.idle_since_s is not None:

@@ -16,15 +16,15 @@ from typing import Final
 # An attempt is slow if its progress rate is at or below this quantile of all rates.
 SLOW_QUANTILE: Final = 0.25
 # An agent is slow if its median task duration exceeds that of other agents by this factor.
-SLOW_AGENT: Final = 2.0
+SLOW_AGENT_FACTOR: Final = 2.0
 # Progress mostly measures input read, so an attempt that reports 100% may still have work left.
-MOST_PROGRESS: Final = 0.9
+MAX_PROGRESS: Final = 0.9
 # A stalled attempt counts as stuck after running for this multiple of the median duration.
-STUCK: Final = 2.0
+STUCK_FACTOR: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class AttemptProgress:
     """An attempt's `progress` (0 to 1) after `ran_s` seconds, unchanged for the last `still_s`."""
 
     task: int
@@ -39,38 +39,42 @@ class Pace:
     @property
     def left_s(self) -> float:
         """The estimated seconds to completion; infinite if there has been no progress."""
-        progress = min(self.progress, MOST_PROGRESS)
+        progress = min(self.progress, MAX_PROGRESS)
         return (1 - progress) / progress * self.ran_s if progress > 0 else math.inf
 
 
-def stragglers(paces: Sequence[Pace], finished_s: Sequence[float], after_s: float) -> list[int]:
+def stragglers(
+    attempts: Sequence[AttemptProgress], finished_s: Sequence[float], after_s: float
+) -> list[int]:
     """Return the tasks that should get a speculative attempt, stuck tasks first.
 
     Args:
-        paces: Progress of the tasks that have exactly one running attempt.
+        attempts: Progress of the tasks that have exactly one running attempt.
         finished_s: Durations of finished sibling tasks. If empty, no task is returned.
         after_s: Minimum run time before an attempt is considered.
     """
     if not finished_s:
         return []
     typical_s = quantile(finished_s, 0.5)
-    rates = [pace.rate for pace in paces] + [1 / max(took_s, 1e-3) for took_s in finished_s]
+    rates = [attempt.rate for attempt in attempts] + [
+        1 / max(took_s, 1e-3) for took_s in finished_s
+    ]
     slow = quantile(rates, SLOW_QUANTILE)
     # Progress rates are unreliable early in an attempt.
     early_s = max(after_s, typical_s / 2)
     stuck_s = max(after_s, typical_s)
     found: list[tuple[float, float, int]] = []
-    for pace in paces:
-        if pace.still_s >= stuck_s and pace.ran_s >= STUCK * typical_s:
-            found.append((-math.inf, -pace.still_s, pace.task))
-        elif pace.progress == 0 or pace.ran_s < early_s:
+    for attempt in attempts:
+        if attempt.still_s >= stuck_s and attempt.ran_s >= STUCK_FACTOR * typical_s:
+            found.append((-math.inf, -attempt.still_s, attempt.task))
+        elif attempt.progress == 0 or attempt.ran_s < early_s:
             continue
-        elif pace.rate <= slow and pace.left_s > typical_s:
-            found.append((-pace.left_s, -pace.ran_s, pace.task))
+        elif attempt.rate <= slow and attempt.left_s > typical_s:
+            found.append((-attempt.left_s, -attempt.ran_s, attempt.task))
     return [task for _left_s, _time_s, task in sorted(found)]
 
 
-def most_twins(running: int, share: float) -> int:
+def max_speculative(running: int, share: float) -> int:
     """Return the limit on speculative attempts: `share` of `running`, and at least one."""
     return max(1, math.floor(running * share))
 
@@ -84,7 +88,7 @@ def slow_agents(finished: Iterable[tuple[str, float]]) -> set[str]:
         return set()
     typical = {agent_id: quantile(times, 0.5) for agent_id, times in by_agent.items()}
     middle = quantile(list(typical.values()), 0.5)
-    return {agent_id for agent_id, took_s in typical.items() if took_s > SLOW_AGENT * middle}
+    return {agent_id for agent_id, took_s in typical.items() if took_s > SLOW_AGENT_FACTOR * middle}
 
 
 def quantile(values: Sequence[float], share: float) -> float:

@@ -54,7 +54,7 @@ def is_fault(status: TaskStatus) -> bool:
     return not (status.HasField("reason") and status.reason in NO_FAULT)
 
 
-def words_of(status: TaskStatus) -> str:
+def describe_status(status: TaskStatus) -> str:
     """Format the task's state and status message as one line."""
     message = " ".join(status.message.split())
     return f"{short_name(status.state).lower()}{': ' if message else ''}{message}"

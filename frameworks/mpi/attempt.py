@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from frameworks.common.gang import Share, times
+from frameworks.common.gang import AgentSlots, scale_resources
 from frameworks.mpi.backends.base import Host, Launch
 from frameworks.mpi.cluster import Agent, answers
 from frameworks.mpi.core import job
@@ -38,7 +38,7 @@ class Attempt:
     def __init__(
         self,
         settings: Settings,
-        shares: Sequence[Share],
+        shares: Sequence[AgentSlots],
         agents: Mapping[str, Agent],
         output: Output,
         now_s: Callable[[], float],
@@ -72,7 +72,7 @@ class Attempt:
             self._asked = await self._ask()
         return self._asked
 
-    def is_for(self, shares: Sequence[Share]) -> bool:
+    def is_for(self, shares: Sequence[AgentSlots]) -> bool:
         """Whether it is for as many slots of the same agents, on whatever offers."""
         return [(each.agent_id, each.slots) for each in shares] == [
             (each.agent_id, each.slots) for each in self.shares
@@ -159,7 +159,7 @@ class Attempt:
             f"mpi-{self._word[:8]}-{number}",
             share.agent_id,
             watched(command.strip()),
-            resources=times(settings.ask.each, share.slots),
+            resources=scale_resources(settings.ask.each, share.slots),
             env={**self.mismatch.env, **settings.env},
             user=settings.user or None,
             uris=[*settings.uris, *self._uris],

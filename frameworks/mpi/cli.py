@@ -165,7 +165,7 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
     """What to run, checked.  Raises InvalidValue naming the option."""
     import ipaddress
 
-    from frameworks.common.gang import Ask, Placement
+    from frameworks.common.gang import GangRequest, Placement
     from frameworks.mpi.backends.named import BACKENDS
     from frameworks.mpi.files import checked
     from frameworks.mpi.settings import Settings
@@ -198,7 +198,7 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
         master=master,
         name=options["name"] or PurePath(program[0]).name or "mpi",
         backend=BACKENDS[options["backend"]](),
-        ask=Ask(options["ranks"], each, options["ppn"], Placement(options["placement"])),
+        ask=GangRequest(options["ranks"], each, options["ppn"], Placement(options["placement"])),
         program=program,
         role=check_role("--role", options["role"]),
         user=options["user"] or "",

@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from frameworks.common.gang import Ask, never_fits, over
+from frameworks.common.gang import GangRequest, exceeds_limit, never_fits
 from frameworks.runtime import failover
 from frameworks.runtime.addresses import address_of
 from mesos_py import MesosPyError, Resources
@@ -119,15 +119,15 @@ async def _in_background(call: Callable[[], T]) -> T:
 
 
 def refusal(
-    ask: Ask, agents: Mapping[str, Agent], limits: Sequence[Limits], *, beyond: bool
+    ask: GangRequest, agents: Mapping[str, Agent], limits: Sequence[Limits], *, beyond: bool
 ) -> str:
     """Why the job can never run on this cluster as it is, with numbers; "" if it can."""
     found = never_fits(ask, [agent.size for agent in agents.values()])
     for each in limits:
-        found = found or over(ask, each.limit, f"role {each.role!r} is limited to")
+        found = found or exceeds_limit(ask, each.limit, f"role {each.role!r} is limited to")
         if not beyond:
             words = f"role {each.role!r} is guaranteed (--beyond-guarantee takes more)"
-            found = found or over(ask, each.guarantee, words)
+            found = found or exceeds_limit(ask, each.guarantee, words)
     return found
 
 

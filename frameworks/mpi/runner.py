@@ -10,7 +10,7 @@ import sys
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final, cast
 
-from frameworks.common.gang import Gang, Piece, Share
+from frameworks.common.gang import AgentSlots, Gang, GangOffer
 from frameworks.mpi.attempt import Attempt
 from frameworks.mpi.cluster import Agent, Master, refusal
 from frameworks.mpi.core.contention import Contest, Turn
@@ -176,7 +176,7 @@ class Runner:
             if not self._gathering:
                 self._client.decline_offers(offer, REFUSE_S)
                 continue
-            piece = Piece(
+            piece = GangOffer(
                 offer.id.value, offer.agent_id.value, Resources.from_proto("offer", offer.resources)
             )
             hold_s = self._settings.hold_s * (1 + random.random())
@@ -193,7 +193,7 @@ class Runner:
         self._gang.gone(offer_id)
 
     def _disconnected(self, why: str) -> None:
-        for offer_id in self._gang.give_back():
+        for offer_id in self._gang.release():
             self._gang.gone(offer_id)
         self._say(f"lost the master ({why}); trying again")
 
@@ -220,7 +220,7 @@ class Runner:
         self._client.set_needs_offers(True)
 
     def _rest(self) -> None:
-        if held := self._gang.give_back():
+        if held := self._gang.release():
             self._client.decline_offers(held, 0.0)
         self._client.set_needs_offers(False)
         self._client.request_resources([])
@@ -258,7 +258,7 @@ class Runner:
 
     # ---- One launch ------------------------------------------------------
 
-    def _launch(self, shares: Sequence[Share]) -> None:
+    def _launch(self, shares: Sequence[AgentSlots]) -> None:
         self._attempts += 1
         # Ranks are numbered by host name, not by who happened to be offered first.
         shares = sorted(shares, key=lambda share: agent_name(self._agents[share.agent_id].hostname))
@@ -282,7 +282,7 @@ class Runner:
             return
         # All are there still, or none is taken.
         wanted = [offer for share in attempt.shares for offer in share.offer_ids]
-        held = set(self._gang.give_back())
+        held = set(self._gang.release())
         if not held.issuperset(wanted):
             if held:
                 self._client.decline_offers(sorted(held), 0.0)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from frameworks.common.gang import Ask
+from frameworks.common.gang import GangRequest
 from frameworks.mpi.backends.base import Backend
 from mesos_py import CommandInfo, ContainerInfo
 
@@ -25,7 +25,7 @@ class Settings:
     master: str
     name: str
     backend: Backend
-    ask: Ask
+    ask: GangRequest
     program: Sequence[str]
     role: str = "*"
     user: str = ""

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from frameworks.common.pool import Backoff, Member, Phase, Pool
-from frameworks.common.task_outcomes import has_ended, is_fault, words_of
+from frameworks.common.task_outcomes import describe_status, has_ended, is_fault
 from frameworks.torque.backend import Backend, BatchError
 from frameworks.torque.cluster import (
     NO_LIMIT,
@@ -148,7 +148,7 @@ class Engine:
             return
         asked = member.phase == Phase.ENDING
         told = log.info if asked else log.warning
-        told("node has ended", node=task_id, host=member.hostname, how=words_of(status))
+        told("node has ended", node=task_id, host=member.hostname, how=describe_status(status))
         self._gone_since_s.pop(task_id, None)
         del self._book.nodes[task_id]
         self._book.save()
@@ -201,9 +201,9 @@ class Engine:
                 self._not_there(member, now_s)
                 continue
             self._gone_since_s.pop(member.task_id, None)
-            if self._pool.serves(member.task_id, now_s):
+            if self._pool.mark_serving(member.task_id, now_s):
                 log.info("node serves", node=member.task_id, host=member.hostname)
-            self._pool.works(member.task_id, seen.busy, now_s)
+            self._pool.set_busy(member.task_id, seen.busy, now_s)
             if seen.state == "draining":
                 self._pool.drain(member.task_id, now_s)
                 if not seen.busy:

@@ -66,8 +66,8 @@ class TorqueOptions:
 
     def rules(self, one_per_agent: bool) -> PoolRules:
         return PoolRules(
-            least=self.min_nodes,
-            most=self.max_nodes,
+            min_size=self.min_nodes,
+            max_size=self.max_nodes,
             start_s=self.start_s,
             idle_s=self.idle_s,
             one_per_agent=one_per_agent,

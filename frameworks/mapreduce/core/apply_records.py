@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from functools import singledispatch
 
-from frameworks.common.exclusion import Blame
+from frameworks.common.exclusion import ExclusionList
 from frameworks.mapreduce.core.cluster import Cluster
 from frameworks.mapreduce.core.job_options import rules_of
 from frameworks.mapreduce.core.jobs import Job, Phase
@@ -40,7 +40,7 @@ class Facts:
     """What records make.  jobs: by id, in the order of submission.  current: those that
     have not ended, by number."""
 
-    def __init__(self, cluster: Cluster, blame: Blame, options: Options) -> None:
+    def __init__(self, cluster: Cluster, blame: ExclusionList, options: Options) -> None:
         self.cluster = cluster
         self.blame = blame
         self.options = options

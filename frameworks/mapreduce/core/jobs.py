@@ -8,7 +8,7 @@ from typing import Final
 
 from frameworks.common.commits import Commits
 from frameworks.common.delay import Delay
-from frameworks.common.exclusion import Blame
+from frameworks.common.exclusion import ExclusionList
 from frameworks.mapreduce.core.job_options import JobRules, PhaseRules
 from frameworks.mapreduce.core.outputs import Outputs
 from frameworks.mapreduce.core.pending import Waiting
@@ -95,7 +95,7 @@ class Job:
         self.outputs = Outputs(spec.reduces)
         self.missing: set[int] = set()
         self.delay = Delay(rules.wait_host_s, rules.wait_rack_s)
-        self.blame = Blame(rules.failures_per_agent, window_s)
+        self.blame = ExclusionList(rules.failures_per_agent, window_s)
         self.state: JobState = "waiting"
         self.submitted_s = 0.0
         self.started_s = 0.0

@@ -71,7 +71,7 @@ def _speculate(state: State, job: Job) -> None:
 def _stragglers(state: State, phase: Phase) -> list[int]:
     if not phase.rules.speculative or phase.waiting.count or not phase.live:
         return []
-    alone: list[speculation.Pace] = []
+    alone: list[speculation.AttemptProgress] = []
     twins = 0
     for attempt in phase.live.values():
         if len(phase.tasks[attempt.task].attempts.running) > 1:
@@ -79,8 +79,8 @@ def _stragglers(state: State, phase: Phase) -> list[int]:
         elif not attempt.kill_why and attempt.started_s:
             now_s, progress = state.now_s, attempt.progress
             ran_s, still_s = attempt.ran_s(now_s), attempt.still_s(now_s)
-            alone.append(speculation.Pace(attempt.task, progress, ran_s, still_s))
-    most = speculation.most_twins(len(phase.live) - twins, state.options.twin_share) - twins
+            alone.append(speculation.AttemptProgress(attempt.task, progress, ran_s, still_s))
+    most = speculation.max_speculative(len(phase.live) - twins, state.options.twin_share) - twins
     if most <= 0:
         return []
     times = [took_s for _agent, took_s in phase.durations]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from frameworks.common.delay import Level
-from frameworks.common.fairness import Turns
+from frameworks.common.fairness import JobQueue
 from frameworks.mapreduce.core import agent_hold
 from frameworks.mapreduce.core.effects import Room, Start
 from frameworks.mapreduce.core.jobs import Job, Phase
@@ -70,9 +70,9 @@ class Round:
     def __init__(self, state: State, places: list[Place]) -> None:
         self.state = state
         self.places = places
-        self.ready = Turns(state.options.order)
-        self.early = Turns(state.options.order)
-        self.twins = Turns(state.options.order)
+        self.ready = JobQueue(state.options.order)
+        self.early = JobQueue(state.options.order)
+        self.twins = JobQueue(state.options.order)
         self.near: dict[int, set[str]] = {}
         self.least = _least(job for job in state.current.values() if has_work(job))
         agent_of = {name: one.agent.agent_id for one in places for name in one.agent.names}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from frameworks.common.attempts import How
+from frameworks.common.attempts import EndReason
 from frameworks.mapreduce.core import fetching, job_completion
 from frameworks.mapreduce.core.effects import (
     Commit,
@@ -96,7 +96,7 @@ def ended(state: State, name: str, end: End) -> None:
     elif isinstance(end, Failed):
         failed(state, attempt, end.failure)
     else:
-        how: How = (
+        how: EndReason = (
             "lost"
             if isinstance(end, Lost)
             else "preempted"
@@ -201,7 +201,7 @@ def _is_nowhere(state: State, job: Job, phase: Phase, attempt: Attempt, program:
 
 
 def _without_result(
-    state: State, attempt: Attempt, how: How, why: str, failure: Failure | None
+    state: State, attempt: Attempt, how: EndReason, why: str, failure: Failure | None
 ) -> None:
     state.write(AttemptEnded(attempt.name, how, why, failure, state.now_s))
     state.revive = True

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from frameworks.common.exclusion import Blame
+from frameworks.common.exclusion import ExclusionList
 from frameworks.mapreduce.core import apply_records
 from frameworks.mapreduce.core.cluster import Cluster
 from frameworks.mapreduce.core.effects import AnyOrder, Journal, KillAttempt
@@ -31,7 +31,9 @@ class State(apply_records.Facts):
     asked: offers are asked for.  linked: there is a link to the master."""
 
     def __init__(self, options: Options) -> None:
-        super().__init__(Cluster(), Blame(options.agent_failures, options.exclude_s), options)
+        super().__init__(
+            Cluster(), ExclusionList(options.agent_failures, options.exclude_s), options
+        )
         self.now_s = 0.0
         self.restored_s = 0.0
         self._orders: list[AnyOrder] = []

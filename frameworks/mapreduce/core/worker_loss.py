@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from frameworks.common.attempts import How
+from frameworks.common.attempts import EndReason
 from frameworks.mapreduce.core import fetching, job_completion, results
 from frameworks.mapreduce.core.cluster import Worker
 from frameworks.mapreduce.core.journal import AttemptEnded, WorkerGone
@@ -17,7 +17,7 @@ def agent_lost(state: State, agent_id: str) -> None:
     for job in list(state.jobs.values()):
         mine = [attempt for attempt in job.live() if attempt.agent_id == agent_id]
         for attempt in mine:
-            how: How = "killed" if attempt.kill_why else "lost"
+            how: EndReason = "killed" if attempt.kill_why else "lost"
             state.write(AttemptEnded(attempt.name, how, why, None, state.now_s))
             state.revive = True
         gone = [output.attempt for output in job.outputs.on_agent(agent_id)] if job.active else []

@@ -15,7 +15,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final
 
-from frameworks.common.gang import Ask, over
+from frameworks.common.gang import GangRequest, exceeds_limit
 from mesos_py import Resources
 
 # Guarantees are told about once a second.
@@ -35,7 +35,7 @@ class Turn(Enum):
 class Contest:
     """Takes turns for one job; begins by competing."""
 
-    def __init__(self, ask: Ask, *, beyond: bool) -> None:
+    def __init__(self, ask: GangRequest, *, beyond: bool) -> None:
         """beyond: the guaranteed share does not matter."""
         self._ask = ask
         self._beyond = beyond
@@ -48,8 +48,8 @@ class Contest:
         if self._beyond:
             return ""
         if not share:
-            return f"needs {self._ask.whole}; is guaranteed nothing at the moment"
-        return over(self._ask, share, "is guaranteed at the moment")
+            return f"needs {self._ask.total}; is guaranteed nothing at the moment"
+        return exceeds_limit(self._ask, share, "is guaranteed at the moment")
 
     def collided(self, now_s: float, hold_s: float, draw: float) -> None:
         """What was held was not enough, and is given back: withdraw, which `look` ends.

@@ -80,8 +80,8 @@ def rules_of(conf: Mapping[str, str]) -> PoolRules:
     if cores := properties.MAX_CORES.of(conf):
         most = min(most, max(1, cores // properties.EXECUTOR_CORES.of(conf)))
     return PoolRules(
-        least=min(properties.MIN_EXECUTORS.of(conf), most),
-        most=most,
+        min_size=min(properties.MIN_EXECUTORS.of(conf), most),
+        max_size=most,
         start_s=properties.START_S.of(conf),
         backoff_first_s=1.0,
         backoff_cap_s=60.0,

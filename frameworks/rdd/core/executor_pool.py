@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from frameworks.common.pool import Member, Phase, Pool, PoolRules
-from frameworks.common.task_outcomes import AGENT_LOST, has_ended, is_fault, words_of
+from frameworks.common.task_outcomes import AGENT_LOST, describe_status, has_ended, is_fault
 from mesos_py import (
     AskedBack,
     InvalidResources,
@@ -89,7 +89,7 @@ class Fleet:
         self._name = name
         self._pool = Pool(rules)
         self._last = 0
-        self._wanted = rules.least
+        self._wanted = rules.min_size
         self._needs_offers: bool | None = None
         self._offers: dict[str, Offer] = {}
         self._failed_starts = 0
@@ -133,7 +133,7 @@ class Fleet:
         self._joined = True
         self._failed_starts = 0
         self._begun_after.pop(executor_id, None)
-        self._pool.serves(executor_id, now_s)
+        self._pool.mark_serving(executor_id, now_s)
         return True
 
     def status(self, status: TaskStatus, now_s: float) -> Orders:
@@ -152,7 +152,7 @@ class Fleet:
             return orders
         self._leaving.discard(task_id)
         asked = member.phase == Phase.ENDING
-        reason = f"{task_id} on {member.hostname}: {words_of(status)}"
+        reason = f"{task_id} on {member.hostname}: {describe_status(status)}"
         if asked:
             reason = "was told to leave"
         lost = status.state in AGENT_LOST

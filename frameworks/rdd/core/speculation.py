@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from frameworks.common.speculation import Pace, most_twins, quantile, stragglers
+from frameworks.common.speculation import AttemptProgress, max_speculative, quantile, stragglers
 from frameworks.rdd.core.state import Attempt, Stage, State
 
 
@@ -34,7 +34,7 @@ class Twins:
             return
         running = sum(map(len, stage.running.values()))
         twins = running - len(stage.running) + len(stage.twins)
-        room = most_twins(running, rules.twin_share) - twins
+        room = max_speculative(running, rules.twin_share) - twins
         alone = [each[0] for each in stage.running.values() if len(each) == 1]
         paces = [
             _pace(each, stage, now_s)
@@ -48,11 +48,13 @@ class Twins:
             self._state.queue(stage)
 
 
-def _pace(attempt: Attempt, stage: Stage, now_s: float) -> Pace:
+def _pace(attempt: Attempt, stage: Stage, now_s: float) -> AttemptProgress:
     """A task is taken to have as many elements as its siblings had."""
     usual = quantile(stage.records, 0.5) if stage.records else 0
     progress = min(1.0, attempt.elements / usual) if usual else 0.0
-    return Pace(attempt.index, progress, now_s - attempt.began_s, now_s - max(attempt.moved_s, 0.0))
+    return AttemptProgress(
+        attempt.index, progress, now_s - attempt.began_s, now_s - max(attempt.moved_s, 0.0)
+    )
 
 
 __all__ = ["Twins"]

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from frameworks.common.delay import Delay
-from frameworks.common.exclusion import Blame
-from frameworks.common.fairness import Turns
+from frameworks.common.exclusion import ExclusionList
+from frameworks.common.fairness import JobQueue
 from frameworks.rdd.compute.lineage import ShuffleDependency
 from frameworks.rdd.core.cache_locations import Kept
 from frameworks.rdd.core.effects import Effect, Failure, Send
@@ -201,11 +201,11 @@ class State:
         self.unfetched: deque[int] = deque()
         # Also those whose jobs have ended meanwhile.
         self.under_way: set[int] = set()
-        self.turns = Turns("fair" if rules.fair else "fifo")
+        self.turns = JobQueue("fair" if rules.fair else "fifo")
         self.by_turn: dict[int, Stage] = {}
         self.held: dict[str, int] = {}
         self._pools = {pool_key(name): pool for name, pool in rules.pools.items()}
-        self.blame = Blame(rules.exclude_failures, rules.exclude_s)
+        self.blame = ExclusionList(rules.exclude_failures, rules.exclude_s)
         self.effects: list[Effect] = []
         self.ended_jobs: deque[JobView] = deque(maxlen=REMEMBERED)
         self.ended_stages: deque[StageView] = deque(maxlen=REMEMBERED)

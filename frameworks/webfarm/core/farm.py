@@ -80,7 +80,7 @@ class Farm:
         # Two of one version are never on an agent; of two versions, while one replaces the other.
         self.pool = Pool(
             PoolRules(
-                most=rules.most + rules.batch,
+                max_size=rules.most + rules.batch,
                 start_s=rules.start_s,
                 backoff_first_s=rules.backoff_first_s,
             )
@@ -147,7 +147,7 @@ class Farm:
             room = max(room, self.pool.missing(wanted, now_s))
         if self.pool.paused_until_s(now_s) > now_s:
             return 0
-        return max(0, min(room, self.pool.rules.most - len(self.pool)))
+        return max(0, min(room, self.pool.rules.max_size - len(self.pool)))
 
     def refusal_s(self, agent_id: str, now_s: float) -> float | None:
         """None: an instance may be launched there; infinity: not while ours is there; else
@@ -269,10 +269,10 @@ class Farm:
             # One that gets sessions and is well serves, though the cluster may not know of it.
             if instance.task_id not in self._running and slot.mode is not Mode.OPEN:
                 continue
-            self.pool.works(instance.task_id, slot.sessions > 0, now_s)
+            self.pool.set_busy(instance.task_id, slot.sessions > 0, now_s)
             if slot.mode is Mode.HELD:
                 orders.append(Order("open", slot.name, instance))
-            if self.pool.serves(instance.task_id, now_s):
+            if self.pool.mark_serving(instance.task_id, now_s):
                 # New instances work.  Give the unhealthy ones time to recover as well.
                 self._replace_after_s = now_s + UNHEALTHY_S
         return orders
@@ -284,7 +284,7 @@ class Farm:
             slot = slots.get(self._instances[task_id].at)
             if slot is not None and slot.mode is Mode.OPEN:
                 # An adopted instance with an open slot is not a failed start.
-                self.pool.serves(task_id, now_s)
+                self.pool.mark_serving(task_id, now_s)
         if self.pool.count(Phase.STARTING) and not self._serving(slots):
             self._replace_after_s = retry_s
         for task_id, (since_s, why) in self._unhealthy.items():

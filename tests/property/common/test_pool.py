@@ -10,7 +10,7 @@ SIZE = Resources.of(cpus=1)
 AGENTS = st.sampled_from(["a", "b", "c"])
 WHO = st.integers(0, 30)
 RULES = PoolRules(
-    least=1, most=4, start_s=20.0, idle_s=10.0, one_per_agent=True, backoff_cap_s=30.0
+    min_size=1, max_size=4, start_s=20.0, idle_s=10.0, one_per_agent=True, backoff_cap_s=30.0
 )
 
 
@@ -38,12 +38,12 @@ class PoolMachine(RuleBasedStateMachine):
             self.begun += 1
 
     @rule(number=WHO)
-    def serves(self, number):
-        self.pool.serves(self.pick(number), self.now_s)
+    def mark_serving(self, number):
+        self.pool.mark_serving(self.pick(number), self.now_s)
 
     @rule(number=WHO, busy=st.booleans())
-    def works(self, number, busy):
-        self.pool.works(self.pick(number), busy, self.now_s)
+    def set_busy(self, number, busy):
+        self.pool.set_busy(self.pick(number), busy, self.now_s)
 
     @rule(number=WHO)
     def drain(self, number):
@@ -77,15 +77,15 @@ class PoolMachine(RuleBasedStateMachine):
 
     @invariant()
     def numbers_hold(self):
-        assert len(self.pool) <= RULES.most
+        assert len(self.pool) <= RULES.max_size
         for wanted in range(6):
             there = self.pool.count(Phase.STARTING, Phase.SERVING)
             missing = self.pool.missing(wanted, self.now_s)
             over = self.pool.surplus(wanted)
             assert not (missing and over)
             assert there + missing <= max(there, self.pool.wanted(wanted))
-            assert there - len(over) >= min(there, RULES.least)
-            assert len(self.pool) + missing <= RULES.most
+            assert there - len(over) >= min(there, RULES.min_size)
+            assert len(self.pool) + missing <= RULES.max_size
 
     @invariant()
     def who_is_not_needed_is_idle_and_serves(self):
@@ -95,7 +95,7 @@ class PoolMachine(RuleBasedStateMachine):
             assert member.idle_since_s is not None
             assert self.now_s - member.idle_since_s >= RULES.idle_s
         there = self.pool.count(Phase.STARTING, Phase.SERVING)
-        assert there - len(unneeded) >= min(there, RULES.least)
+        assert there - len(unneeded) >= min(there, RULES.min_size)
 
     @invariant()
     def time_alone_changes_answers_only_when_it_was_said(self):

@@ -1,8 +1,8 @@
-from frameworks.common.exclusion import Blame
+from frameworks.common.exclusion import ExclusionList
 
 
 def test_an_agent_is_excluded_for_a_while_after_so_many_failures():
-    blame = Blame(limit=2, window_s=60.0)
+    blame = ExclusionList(limit=2, window_s=60.0)
     assert not blame.failed("a", 0.0)
     assert not blame
     assert blame.failed("a", 10.0)
@@ -16,7 +16,7 @@ def test_an_agent_is_excluded_for_a_while_after_so_many_failures():
 
 
 def test_failures_of_long_ago_do_not_count():
-    blame = Blame(limit=2, window_s=60.0)
+    blame = ExclusionList(limit=2, window_s=60.0)
     blame.failed("a", 0.0)
     assert not blame.failed("a", 61.0)
     assert blame.failures("a") == 2
@@ -24,7 +24,7 @@ def test_failures_of_long_ago_do_not_count():
 
 
 def test_after_an_exclusion_it_begins_anew():
-    blame = Blame(limit=2, window_s=60.0)
+    blame = ExclusionList(limit=2, window_s=60.0)
     blame.failed("a", 0.0)
     blame.failed("a", 1.0)
     blame.expire(61.0)
@@ -32,7 +32,7 @@ def test_after_an_exclusion_it_begins_anew():
 
 
 def test_exclusions_can_be_lifted():
-    blame = Blame(limit=1, window_s=60.0)
+    blame = ExclusionList(limit=1, window_s=60.0)
     blame.failed("a", 0.0)
     blame.failed("b", 0.0)
     blame.lift(["a", "unknown"])
@@ -42,7 +42,7 @@ def test_exclusions_can_be_lifted():
 
 def test_failures_at_once_are_one():
     """A worker ends with all that ran in it; its agent says so of one after the other."""
-    blame = Blame(limit=2, window_s=60.0)
+    blame = ExclusionList(limit=2, window_s=60.0)
     for number in range(16):
         assert not blame.failed("a", 1.0 + number / 100)
     assert blame.failures("a") == 1

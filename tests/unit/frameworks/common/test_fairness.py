@@ -1,8 +1,8 @@
-from frameworks.common.fairness import Turns
+from frameworks.common.fairness import JobQueue
 
 
 def turns(order, *jobs):
-    made = Turns(order)
+    made = JobQueue(order)
     for job in jobs:
         made.add(*job)
     return made
@@ -16,7 +16,7 @@ def test_fair_is_who_holds_least_for_its_weight():
 
 
 def test_of_equal_shares_who_holds_least_within_them_is_first():
-    made = Turns("fair")
+    made = JobQueue("fair")
     made.add(1, "normal", 2.0, 2)
     made.add(2, "normal", 2.0, 1)
     made.add(3, "normal", 1.0, 9)

@@ -7,13 +7,13 @@ SIZE = Resources.of(cpus=1, mem=64)
 
 
 def pool_of(**rules) -> Pool:
-    return Pool(PoolRules(**{"most": 10, "start_s": 60.0, "idle_s": 30.0, **rules}))
+    return Pool(PoolRules(**{"max_size": 10, "start_s": 60.0, "idle_s": 30.0, **rules}))
 
 
 def serving(pool: Pool, *task_ids: str, at_s: float = 0.0) -> None:
     for task_id in task_ids:
         pool.begin(task_id, f"on-{task_id}", f"host-{task_id}", SIZE, at_s)
-        assert pool.serves(task_id, at_s)
+        assert pool.mark_serving(task_id, at_s)
 
 
 def ids(members: list[Member]) -> list[str]:
@@ -24,7 +24,7 @@ def test_a_member_goes_through_its_phases():
     pool = pool_of()
     member = pool.begin("t", "a", "h", SIZE, 1.0)
     assert (member.phase, member.since_s, member.served_s) == (Phase.STARTING, 1.0, None)
-    assert pool.serves("t", 2.0)
+    assert pool.mark_serving("t", 2.0)
     assert (member.phase, member.served_s, member.idle_since_s) == (Phase.SERVING, 2.0, 2.0)
     assert pool.drain("t", 3.0)
     assert pool.ending("t", 4.0)
@@ -38,19 +38,19 @@ def test_a_member_goes_through_its_phases():
 def test_what_comes_late_or_twice_changes_nothing():
     pool = pool_of()
     serving(pool, "t")
-    assert not pool.serves("t", 1.0)
+    assert not pool.mark_serving("t", 1.0)
     assert pool.drain("t", 2.0)
     assert not pool.drain("t", 3.0)
-    assert not pool.serves("t", 3.0)
+    assert not pool.mark_serving("t", 3.0)
     assert pool.ending("t", 4.0)
-    for late in (pool.serves, pool.drain, pool.resume, pool.ending, pool.give_up):
+    for late in (pool.mark_serving, pool.drain, pool.resume, pool.ending, pool.give_up):
         assert not late("t", 5.0)
     assert next(iter(pool)).since_s == 4.0
     pool.ended("t", 6.0)
     assert pool.ended("t", 7.0) is None
-    for unknown in (pool.serves, pool.drain, pool.resume, pool.ending, pool.give_up):
+    for unknown in (pool.mark_serving, pool.drain, pool.resume, pool.ending, pool.give_up):
         assert not unknown("t", 8.0)
-    pool.works("t", True, 8.0)
+    pool.set_busy("t", True, 8.0)
     assert pool.get("t") is None
 
 
@@ -62,7 +62,7 @@ def test_an_id_is_used_once():
 
 
 def test_how_many_are_missing():
-    pool = pool_of(least=1, most=4)
+    pool = pool_of(min_size=1, max_size=4)
     assert pool.missing(0, 0.0) == 1
     assert pool.missing(9, 0.0) == 4
     serving(pool, "s", "d", "e")
@@ -76,14 +76,14 @@ def test_how_many_are_missing():
 
 
 def test_who_goes_first():
-    pool = pool_of(least=1)
+    pool = pool_of(min_size=1)
     serving(pool, "old", "idle", "idler", at_s=0.0)
     serving(pool, "young", at_s=5.0)
     pool.begin("starts", "x", "h", SIZE, 6.0)
     pool.begin("starts-later", "x", "h", SIZE, 7.0)
     for task_id in ("old", "young", "idle"):
-        pool.works(task_id, True, 8.0)
-    pool.works("idle", False, 9.0)
+        pool.set_busy(task_id, True, 8.0)
+    pool.set_busy("idle", False, 9.0)
     expected = ["starts-later", "starts", "idler", "idle", "young", "old"]
     assert ids(pool.surplus(0)) == expected[:5]
     assert ids(pool.surplus(4)) == expected[:2]
@@ -93,10 +93,10 @@ def test_who_goes_first():
 def test_idle_members_are_not_needed_after_a_time():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a", "b", "c")
-    pool.works("b", True, 10.0)
-    pool.works("c", True, 10.0)
-    pool.works("c", False, 20.0)
-    pool.works("c", False, 25.0)
+    pool.set_busy("b", True, 10.0)
+    pool.set_busy("c", True, 10.0)
+    pool.set_busy("c", False, 20.0)
+    pool.set_busy("c", False, 25.0)
     assert pool.unneeded(29.9) == []
     assert ids(pool.unneeded(30.0)) == ["a"]
     assert ids(pool.unneeded(50.0)) == ["a", "c"]
@@ -105,7 +105,7 @@ def test_idle_members_are_not_needed_after_a_time():
 
 
 def test_the_least_number_stays_however_idle():
-    pool = pool_of(least=2, idle_s=0.0)
+    pool = pool_of(min_size=2, idle_s=0.0)
     serving(pool, "a", "b", "c")
     assert ids(pool.unneeded(1.0)) == ["a"]
 
@@ -123,7 +123,7 @@ def test_one_that_is_taken_back_has_its_idle_time_again():
 def test_a_busy_one_that_is_taken_back_is_busy():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a")
-    pool.works("a", True, 1.0)
+    pool.set_busy("a", True, 1.0)
     pool.drain("a", 2.0)
     pool.resume("a", 3.0)
     assert pool.unneeded(100.0) == []
@@ -149,7 +149,7 @@ def test_an_agent_where_members_die_at_once_is_left_alone_longer_and_longer():
     now_s, pauses = 100.0, []
     for number in range(5):
         pool.begin(f"t{number}", "bad", "h", SIZE, now_s)
-        pool.serves(f"t{number}", now_s)
+        pool.mark_serving(f"t{number}", now_s)
         pool.ended(f"t{number}", now_s)
         until_s = pool.wake_s(now_s)
         assert until_s is not None
@@ -223,7 +223,7 @@ def test_one_per_agent_also_while_it_ends():
 
 
 def test_members_of_a_predecessor_are_taken_over():
-    pool = pool_of(most=1)
+    pool = pool_of(max_size=1)
     for name, phase in (("s", Phase.SERVING), ("d", Phase.DRAINING)):
         pool.adopt(Member(name, "a", "h", SIZE, phase, 5.0, served_s=5.0, idle_since_s=5.0))
     assert pool.missing(3, 5.0) == 0
@@ -236,17 +236,17 @@ def test_when_to_look_again():
     assert pool.wake_s(0.0) is None
     pool.begin("t", "a", "h", SIZE, 0.0)
     assert pool.wake_s(0.0) == 60.0
-    pool.serves("t", 5.0)
+    pool.mark_serving("t", 5.0)
     assert pool.wake_s(5.0) == 35.0
-    pool.works("t", True, 6.0)
+    pool.set_busy("t", True, 6.0)
     assert pool.wake_s(6.0) is None
 
 
 @pytest.mark.parametrize(
     ("rules", "named"),
     [
-        ({"least": 3, "most": 2}, "least"),
-        ({"least": -1}, "least"),
+        ({"min_size": 3, "max_size": 2}, "min_size"),
+        ({"min_size": -1}, "min_size"),
         ({"start_s": -1.0}, "start_s"),
         ({"idle_s": float("nan")}, "idle_s"),
     ],

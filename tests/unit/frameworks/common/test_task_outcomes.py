@@ -1,6 +1,6 @@
 import pytest
 
-from frameworks.common.task_outcomes import has_ended, is_fault, words_of
+from frameworks.common.task_outcomes import describe_status, has_ended, is_fault
 from mesos_py import (
     TASK_DROPPED,
     TASK_FAILED,
@@ -44,4 +44,4 @@ def test_a_reason_of_the_clusters_is_no_fault_and_another_is():
 
 @pytest.mark.parametrize(("message", "words"), [("", "failed"), ("it is\n so", "failed: it is so")])
 def test_the_words_are_one_line(message, words):
-    assert words_of(TaskStatus(state=TASK_FAILED, message=message)) == words
+    assert describe_status(TaskStatus(state=TASK_FAILED, message=message)) == words

@@ -2,11 +2,11 @@
 
 import pytest
 
-from frameworks.common.gang import Ask
+from frameworks.common.gang import GangRequest
 from frameworks.mpi.core.contention import CONTEND_S, MOST_DOUBLINGS, Contest, Turn
 from mesos_py import Resources
 
-ASK = Ask(4, Resources.of(cpus=1))
+ASK = GangRequest(4, Resources.of(cpus=1))
 ENOUGH = Resources.of(cpus=4)
 HALF = Resources.of(cpus=2)
 

@@ -53,4 +53,4 @@ def test_the_python_that_runs_executors(image):
 )
 def test_executor_instances(more, bounds):
     rules = rules_of({"spark.executor.instances": "3", **more})
-    assert (rules.least, rules.most) == bounds
+    assert (rules.min_size, rules.max_size) == bounds

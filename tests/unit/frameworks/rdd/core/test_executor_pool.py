@@ -24,7 +24,7 @@ class Scene:
     """A fleet at a time, and offers for it."""
 
     def __init__(self, **rules: Any) -> None:
-        self.fleet = Fleet("job", SHAPE, PoolRules(**{"most": 100, **rules}))
+        self.fleet = Fleet("job", SHAPE, PoolRules(**{"max_size": 100, **rules}))
         self.now_s = 1000.0
         self.offers = 0
 
@@ -205,7 +205,7 @@ def test_what_is_waited_for_is_said_with_numbers(scene):
 
 
 def test_no_more_than_allowed_also_while_some_are_ending():
-    scene = Scene(most=1)
+    scene = Scene(max_size=1)
     scene.fleet.want(10)
     (executor_id,) = scene.started(cpus=8, mem=8000)
     scene.fleet.drop(executor_id, scene.now_s)
