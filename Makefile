@@ -1,5 +1,4 @@
-# Every target that needs the virtual environment prepares it first; when nothing has changed since the
-# last time that takes no time. `make help` lists the targets.
+# Targets set up .venv first, which is quick when nothing has changed. `make help` lists them.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -7,32 +6,24 @@ SHELL := /bin/bash
 .NOTPARALLEL:
 
 BIN := .venv/bin
-# What the linters and mypy look at; folders that are not there yet are left out.
-SOURCES := $(wildcard mesos_py master agent frameworks examples bench tests tools)
-FAST_TESTS := $(wildcard tests/unit tests/property)
-SLOW_TESTS := $(wildcard tests/integration tests/system)
-# What is run once more with the SDK's schedulers and executors over HTTP: where the way to master and agent matters.
-FACE_TESTS := $(addprefix tests/integration/test_,$(addsuffix .py,frameworks offers launch kill reconciliation needs roles \
-    executors standbys offer_timeouts field_cases_links field_cases_offers field_cases_tasks field_cases_sandboxes drain \
-    maintenance health short_tasks)) \
-    tests/system/master/test_masters.py::test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched
+SOURCES := mesos_py master agent frameworks examples bench tools
 # make test PYTEST_ARGS='-k offers -x'
 PYTEST_ARGS ?=
 # make bench NAME=launch
 NAME ?=
-# make chaos MINUTES=30 SEED=7; without a seed one is drawn
+# make chaos MINUTES=30 SEED=7; the seed is random by default
 MINUTES ?= 30
 SEED ?=
 
-.PHONY: help setup demo proto proto-check docs format lint types test test-vm test-fast chaos bench clean distclean
+.PHONY: help setup demo proto proto-check docs docs-check format lint types test test-all test-vm test-fast chaos bench clean distclean
 
-help: ## this list
+help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## prepare .venv with everything the other targets need
+setup: ## create .venv with the development tools
 	@tools/setup.sh
 
-demo: setup ## a master and three agents on this machine; a framework and a MapReduce that use them
+demo: setup ## run an example framework and a MapReduce job on a local cluster
 	@$(BIN)/mesos-py local --agents 3 -- sh -ec \
 	    '$(BIN)/python -m examples.stdlib_census && $(BIN)/python -m examples.mapreduce_demo'
 
@@ -42,43 +33,42 @@ proto: setup ## generate mesos_py/v1 from proto/
 proto-check: setup
 	@tools/proto.sh --check
 
-docs: setup ## write docs/configuration.md from the declared flags
-	@$(BIN)/python tools/flags_reference.py > docs/configuration.md
+docs: setup ## regenerate the flag reference and build the manual into build/site
+	@$(BIN)/python tools/flags_reference.py > docs/reference/configuration.md
+	@$(MAKE) --no-print-directory docs-check
 
-format: setup ## let ruff format the code and repair what it can
-	@$(BIN)/ruff check --quiet --fix-only $(SOURCES)
-	@$(BIN)/ruff format $(SOURCES)
+docs-check: setup
+	@$(BIN)/mkdocs build --strict --site-dir build/site
 
-lint: setup proto-check ## ruff, import rules, generated code up to date
-	@$(BIN)/ruff check --quiet $(SOURCES)
-	@$(BIN)/ruff format --quiet --check $(SOURCES) || { echo 'lint: not formatted; run: make format' >&2; exit 1; }
+format: setup ## format the code and apply ruff's fixes
+	@$(BIN)/ruff check --quiet --fix-only $(SOURCES) tests
+	@$(BIN)/ruff format $(SOURCES) tests
+
+lint: setup proto-check ## check style, import contracts and generated code
+	@$(BIN)/ruff check --quiet $(SOURCES) tests
+	@$(BIN)/ruff format --quiet --check $(SOURCES) tests || { echo 'lint: not formatted; run: make format' >&2; exit 1; }
 	@$(BIN)/lint-imports --no-logo
 
-types: setup ## mypy --strict
+types: setup ## run mypy --strict on the source
 	@$(BIN)/mypy $(SOURCES)
 
-# Unit and property tests side by side (those of a file in one process: some count what all of it has
-# met), then those with real daemons, which share ports, control groups and networks, one by one, and some of
-# these over HTTP.  All are run whatever the first finds; 5 is pytest's "none was chosen".
-test: setup-for-tests lint types ## lint, types and all tests: unit, property, integration, system
-	@fast=0; slow=0; http=0; worst=5; \
-	$(BIN)/python -m pytest -n auto --dist loadfile $(PYTEST_ARGS) $(FAST_TESTS) || fast=$$?; \
-	$(BIN)/python -m pytest $(PYTEST_ARGS) $(SLOW_TESTS) || slow=$$?; \
-	$(BIN)/python -m pytest --face http $(PYTEST_ARGS) $(FACE_TESTS) || http=$$?; \
-	for each in $$fast $$slow $$http; do \
-	    if [ $$each != 5 ]; then if [ $$worst = 5 ]; then worst=0; fi; worst=$$((worst | each)); fi; done; exit $$worst
+test: setup-for-tests ## run the checks and the unit, property, compatibility and real-process tests
+	@tools/test.sh default $(PYTEST_ARGS)
 
-test-vm: setup ## tests in a virtual machine with cgroup v2 (builds its disk first: a minute or two)
+test-all: setup-for-tests ## also run the soak tests and the repeats over HTTP
+	@tools/test.sh all $(PYTEST_ARGS)
+
+test-vm: setup ## run the cgroup v2 tests in a virtual machine
 	@tools/setup.sh --with-vm-packages
 	@$(BIN)/python -m pytest $(PYTEST_ARGS) tests/vm
 
-test-fast: setup ## lint, types, unit and property tests without the long ones, all side by side
-	@tools/test_fast.sh $(PYTEST_ARGS) $(FAST_TESTS)
+test-fast: setup ## run lint, types and the quick in-process tests
+	@tools/test.sh fast $(PYTEST_ARGS)
 
-chaos: setup-for-tests ## random faults against a cluster of network namespaces; MINUTES=30 SEED=7 (printed)
+chaos: setup-for-tests ## inject random faults into a cluster of network namespaces; MINUTES=30 SEED=7
 	@$(BIN)/python -m tests.kit.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
-bench: setup ## measure, print tables, save plots and JSON; NAME=launch for one of them
+bench: setup ## run the benchmarks and save plots and JSON; NAME=launch selects one
 	@$(BIN)/python -m bench $(NAME)
 
 clean: ## remove caches and build products

@@ -16,9 +16,15 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from mesos_py.telemetry import logs
-from tests.kit import transports
+from tests.kit import forkserver, transports
 
 CI = os.environ.get("CI") == "true"
+
+# Parallel runs start with these, so that no worker is left with a slow file at the end.
+SLOW_DIRECTORIES = (
+    "tests/system/",
+    *(f"tests/integration/{name}/" for name in ("mapreduce", "mpi", "rdd", "upgrade", "webfarm")),
+)
 
 # Tests send SIGINT and SIGHUP to what they start.  A shell that runs us in the background has
 # us ignore the one, nohup the other, and children inherit that.
@@ -57,6 +63,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--face", choices=transports.FACES, default="grpc", help="how frameworks come to masters"
     )
     parser.addoption(
+        "--exec-daemons", action="store_true", help="start daemons without the fork server"
+    )
+    parser.addoption(
         "--part", type=_part, metavar="K/N", help="of the test files every Nth only, from the Kth"
     )
 
@@ -66,7 +75,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """What only one face can do is not tried by another."""
+    """Run slow directories first, and deselect gRPC-only tests when running over HTTP."""
+    if hasattr(config, "workerinput"):
+        items.sort(key=lambda item: not item.nodeid.startswith(SLOW_DIRECTORIES))
     if transports.is_http():
         kept = [item for item in items if item.get_closest_marker("only_over_grpc") is None]
         config.hook.pytest_deselected(items=[item for item in items if item not in kept])
@@ -87,6 +98,15 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.collect()
         gc.freeze()
         gc.enable()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def daemon_fork_server(request: pytest.FixtureRequest) -> None:
+    """Start the fork server before any leak check, if real-process tests are selected."""
+    paths = {item.path for item in request.session.items}
+    needed = any({"integration", "system"} & set(path.parts) for path in paths)
+    if needed and not request.config.getoption("--exec-daemons"):
+        forkserver.start_server()
 
 
 # --- parts --------------------------------------------------------------------------------------

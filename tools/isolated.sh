@@ -5,8 +5,13 @@
 #   tools/isolated.sh COMMAND [ARGUMENT]...
 set -eu
 
-# Slurm and MPI need a local address outside 127.0.0.0/8. This one is reserved for documentation.
-configure='(PATH=$PATH:/usr/sbin:/sbin; ip link set lo up && ip address add 203.0.113.1/32 dev lo) && exec "$@"'
+# Slurm and Open MPI need an interface besides loopback. Both ends of this one stay in the namespace.
+configure='(
+    PATH=$PATH:/usr/sbin:/sbin
+    ip link add test0 type veth peer name test1 &&
+        ip address add 203.0.113.1/32 dev test0 &&
+        for link in lo test0 test1; do ip link set "$link" up; done
+) && exec "$@"'
 
 if [ "$(id -u)" -eq 0 ]; then
     exec unshare --net sh -c "$configure" sh "$@"

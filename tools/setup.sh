@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prepares the working copy: a Python >= 3.11 with venv, .venv, and the package in it (editable) with
-# the development tools at the versions of constraints.txt. Does nothing when nothing has changed.
+# Create .venv (Python 3.11 or newer) with an editable install of the package and the development
+# tools pinned in constraints.txt. Does nothing when .venv is up to date.
 #
 #   tools/setup.sh                        what `make setup` runs
 #   tools/setup.sh --with-test-packages   also the Debian packages that the tests use
@@ -9,20 +9,19 @@
 # PYTHON=/path/to/python chooses the interpreter.
 set -euo pipefail
 
-# Debian packages that tests need beyond Python: the one place where they are listed.
+# Debian packages that the tests need.
 TEST_PACKAGES=(
     apache2-bin busybox-static docker-compose docker.io e2fsprogs haproxy hpcc httperf iproute2
     libmpich-dev libopenmpi-dev mpich munge nftables openmpi-bin python3-http-parser runc slurm-wlm
     slurm-wlm-torque systemd wrk zookeeper
 )
-# What `make test-vm` needs besides.
+# Additional packages for `make test-vm`.
 VM_PACKAGES=(debootstrap qemu-system-x86)
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly VENV=.venv STAMP=.venv/.setup-stamp
-# Programs written for Apache Mesos, which the tests run against our HTTP API as they are: pymesos, and others
-# beside it. A part of pymesos is a Debian package (what PyPI has of that builds on no current Python), so they
-# get Debian's Python.
+# The tests run unmodified Apache Mesos clients such as pymesos against the HTTP API. They use Debian's
+# Python, because pymesos needs http-parser, whose PyPI release does not build on current Python.
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
 
 say() { printf 'setup: %s\n' "$*" >&2; }
@@ -30,7 +29,7 @@ die() { say "$@"; exit 1; }
 
 # --- Debian packages ---------------------------------------------------------------------------
 
-# How to become root, as words to put before a command; fails when there is no way.
+# Print the command prefix that gains root, or fail if there is none.
 root_prefix() {
     if [ "$(id -u)" -eq 0 ]; then
         return 0
@@ -64,7 +63,7 @@ install_test_packages() {
     command -v dpkg-query >/dev/null || { say "not a Debian system; tests use: $*"; return 0; }
     mapfile -t missing < <(missing_packages "$@")
     [ "${#missing[@]}" -gt 0 ] || return 0
-    # Without the packages the tests that need them skip, each naming its tool; only CI insists.
+    # Without the packages the tests that need them skip, each naming its tool; CI fails instead.
     apt_install "${missing[@]}" || [ "${CI:-}" != true ] || die "test packages are missing: ${missing[*]}"
 }
 
@@ -76,7 +75,7 @@ make_pymesos() {
             install -qq --no-deps --ignore-installed --requirement "$PYMESOS_PINS"
 }
 
-# The environment of tests/kit/pymesos. Without it its tests skip; only CI insists.
+# The environment of tests/kit/pymesos. Without it its tests skip; CI fails instead.
 install_pymesos() {
     local stamp=$PYMESOS/.setup-stamp
     "$DEBIAN_PYTHON" -c 'import http_parser' 2>/dev/null || return 0
@@ -131,7 +130,7 @@ find_python() {
 
 # --- The virtual environment -------------------------------------------------------------------
 
-# Everything that what is installed depends on; tool settings in pyproject.toml do not count.
+# Hash the inputs of the installation; tool settings in pyproject.toml do not count.
 fingerprint() {
     {
         pwd
@@ -161,11 +160,9 @@ install_package() {
     "${pip[@]}" --no-build-isolation --config-settings editable_mode=compat --editable '.[dev]'
 }
 
-# Where Python is told to write no bytecode (PYTHONDONTWRITEBYTECODE, which many container images set) each
-# process that starts would compile all of our code anew: a third of the time until an agent is ready. When
-# nothing has changed this looks at the files' times only. Code that cannot be compiled is for the linters
-# to report.
-compile_ours() {
+# Many container images set PYTHONDONTWRITEBYTECODE, which makes every process recompile its imports:
+# a third of agent start-up time. Syntax errors are left for the linters to report.
+compile_sources() {
     "$VENV/bin/python" -m compileall -q mesos_py master agent frameworks >/dev/null || true
 }
 
@@ -187,7 +184,7 @@ main() {
         fingerprint >"$STAMP"
         say "ready after $((SECONDS - started)) s"
     fi
-    compile_ours
+    compile_sources
     if [ "${#packages[@]}" -gt 0 ]; then
         install_test_packages "${packages[@]}"
         install_pymesos

@@ -29,6 +29,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit import transports
+from tests.kit.forkserver import start_daemon
 from tests.kit.local import LIMIT_S, MESOS_PY, Ended, environment
 from tests.kit.waiting import until
 
@@ -88,16 +89,7 @@ class Daemon:
         """Start it, and wait for nothing."""
         self._port_file.unlink(missing_ok=True)
         self._http_port_file.unlink(missing_ok=True)
-        argv = self.argv()
-        with self.log_file.open("ab") as log:
-            self._process = subprocess.Popen(
-                argv,
-                cwd=self._directory,
-                env=environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
+        self._process = start_daemon(self.argv(), self.log_file, self._directory, environment())
         return self
 
     def argv(self) -> list[str]:

@@ -249,6 +249,7 @@ async def test_cached_files_are_fetched_once_also_at_the_same_time(master, agent
     assert sum("is in the cache" in each for each in logs) == 3
 
 
+@pytest.mark.extended
 async def test_many_fetches_leave_nothing_open(master, agent, web):
     web.files["/f"] = b"x" * 100_000
     web.files["/bad.zip"] = b"no zip"

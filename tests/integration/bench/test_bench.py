@@ -15,35 +15,46 @@ from tests.kit.local import LIMIT_S
 APART = ("http", "isolation", "mapreduce", "mpi", "rdd", "torque", "webfarm")
 
 
+def test_the_launch_bench_runs_and_saves_its_result(tmp_path):
+    run_and_check(tmp_path, ["launch"])
+
+
+@pytest.mark.extended
 def test_every_bench_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, [name for name in BENCHES if name not in APART])
 
 
 @pytest.mark.parametrize("name", ["mapreduce", "rdd"])
+@pytest.mark.extended
 def test_the_bench_of_a_framework_runs_too(tmp_path, name):
     run_and_check(tmp_path, [name])
 
 
+@pytest.mark.extended
 def test_the_bench_of_the_http_api_runs_too(tmp_path):
     run_and_check(tmp_path, ["http"])
 
 
 @pytest.mark.needs("apache2", "httperf", "runc", "root")
+@pytest.mark.extended
 def test_the_bench_that_needs_other_programs_runs_too(tmp_path):
     run_and_check(tmp_path, ["isolation"])
 
 
 @pytest.mark.needs("apache2", "haproxy")
+@pytest.mark.extended
 def test_the_bench_of_the_web_farm_runs_too(tmp_path):
     run_and_check(tmp_path, ["webfarm"])
 
 
 @pytest.mark.needs("slurmctld", "slurmd", "munged", "qsub", "unshare", "root")
+@pytest.mark.extended
 def test_the_bench_of_the_batch_system_runs_too(tmp_path):
     run_and_check(tmp_path, ["torque"])
 
 
 @pytest.mark.needs("hpcc", "mpirun.openmpi", "orted")
+@pytest.mark.extended
 def test_the_bench_of_mpi_runs_too(tmp_path):
     run_and_check(tmp_path, ["mpi"])
 

@@ -354,6 +354,7 @@ CLIENTS = 5
 STALL_S = 60.0
 
 
+@pytest.mark.extended
 def test_jobs_that_come_and_are_killed_all_come_to_an_end(shared):
     """By several clients at once; half of them are killed at some moment."""
     seed = random.randrange(1 << 30)

@@ -56,6 +56,7 @@ def here(tmp_path):
     ],
     ids=lambda value: value if isinstance(value, str) else "-".join(value[-2:]),
 )
+@pytest.mark.extended
 def test_the_output_is_that_of_the_inline_runner(home, here, program, args):
     found = run(program, "hadoop", *args, directory=here, home=home)
     inline = lines(run(program, "inline", *args, directory=here))
@@ -96,6 +97,7 @@ def test_input_on_hdfs_and_output_kept_there(home, here):
     assert '"fox"\t4\n' in (kept / "part-00000").read_text()
 
 
+@pytest.mark.extended
 def test_the_user_is_shown_the_traceback_of_the_program(home, here):
     (here / "c.txt").write_text("good\nsome poison INFO here: too\n")
     done = run("failing", "hadoop", "c.txt", directory=here, home=home)

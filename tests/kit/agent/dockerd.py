@@ -186,7 +186,7 @@ class PrivateDockerd:
         """All that is left in them, containerd and its shims, then the holder itself."""
         mine = _namespace(holder.pid)
         # A dead holder has no namespace, and "" would match every unreadable process.
-        candidates = _processes() if mine else []
+        candidates = _processes() if mine not in ("", _namespace(os.getpid())) else []
         left = [pid for pid in candidates if pid != holder.pid and _namespace(pid) == mine]
         left += [pid for group in self.groups() for pid in _members(group)]
         for pid in left:

@@ -12,7 +12,6 @@ import contextlib
 import itertools
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
@@ -25,6 +24,7 @@ from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import FRAMEWORK, framework_info
+from tests.kit.forkserver import start_daemon
 from tests.kit.waiting import gone
 
 LIMIT_S: Final = 90.0
@@ -255,10 +255,8 @@ class AgentProcess:
         argv += ["--resources", "cpus:8;mem:1024;disk:1024", "--registration-backoff", "50ms"]
         # What a test starts ends with it, however the agent does.
         argv += ["--tasks-on-exit", "end"]
-        with self.log.open("wb") as log:
-            self.process = subprocess.Popen(
-                [*wrapper, *argv, *flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        self.log.write_bytes(b"")
+        self.process = start_daemon([*wrapper, *argv, *flags], self.log, Path.cwd(), os.environ)
 
     @property
     def pid(self) -> int:

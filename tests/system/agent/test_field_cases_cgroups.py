@@ -210,6 +210,7 @@ async def three_tasks(master: FakeMaster, letter: str) -> list[int]:
     return [each.container_status.executor_pid for each in running]
 
 
+@pytest.mark.extended
 async def test_two_agents_on_one_machine_leave_each_others_tasks_alone(tmp_path):
     async with FakeMaster(agent_id="A1") as mine, FakeMaster(agent_id="A10") as theirs:
         async with running_agent(theirs, tmp_path / "b", *ISOLATED):

@@ -28,6 +28,7 @@ def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, 
 
 # In this one whoever leads is killed twice, then is alone, then stands still.
 @pytest.mark.parametrize("seed", [1350])
+@pytest.mark.extended
 def test_a_round_of_random_faults_loses_nothing(tmp_path, seed):
     told: list[str] = []
     size = Size(length_s=40, masters=3, zookeepers=3)

@@ -77,6 +77,7 @@ def health(cluster: Compose, master: str) -> str:
     return str(container["State"]["Health"]["Status"])
 
 
+@pytest.mark.extended
 def test_a_job_survives_the_leading_master_and_agents_come_and_go(cluster):
     cluster.up(agents=2)
     until(lambda: there_are(cluster, agents_connected=2), LIMIT_S)

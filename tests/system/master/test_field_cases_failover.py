@@ -50,6 +50,7 @@ def test_2000_short_tasks_with_lost_packets_and_two_cuts_are_all_known_to_have_e
         assert cluster.count("launch") >= 2000
 
 
+@pytest.mark.extended
 def test_a_first_connect_into_the_void_and_a_link_that_dies_without_a_word(tmp_path):
     plan = Plan("", "", short=100_000, long=1, seconds=0.2)
     flags = {"heartbeat": f"{HEARTBEAT_S:g}s"}

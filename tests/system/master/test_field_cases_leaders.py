@@ -83,6 +83,7 @@ def test_a_leader_that_loses_zookeeper_stops_before_another_one_can_lead(tmp_pat
         cluster.prove()
 
 
+@pytest.mark.extended
 def test_a_leader_that_stood_still_and_goes_on_leads_no_more(tmp_path):
     with three_masters(tmp_path) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
@@ -119,6 +120,7 @@ def test_the_same_process_leads_again_and_again_and_nothing_runs_twice(tmp_path)
         cluster.prove()
 
 
+@pytest.mark.extended
 def test_a_new_leader_gives_up_nobody(tmp_path):
     with three_masters(tmp_path) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
@@ -136,6 +138,7 @@ def test_a_new_leader_gives_up_nobody(tmp_path):
         cluster.prove()
 
 
+@pytest.mark.extended
 def test_zookeeper_may_be_gone_for_a_while_and_come_back(tmp_path):
     with three_masters(tmp_path, zookeepers=3) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
@@ -152,6 +155,7 @@ def test_zookeeper_may_be_gone_for_a_while_and_come_back(tmp_path):
         cluster.prove()
 
 
+@pytest.mark.extended
 def test_servers_of_zookeeper_are_restarted_one_after_the_other(tmp_path):
     with three_masters(tmp_path, zookeepers=3) as cluster:
         cluster.wait_until(lambda: untouched(cluster))

@@ -124,6 +124,7 @@ async def test_a_transaction_of_the_largest_size_is_taken(zk, path) -> None:
     assert await stored(zk.url(path)) == {"agent/1": data}
 
 
+@pytest.mark.extended
 async def test_sixty_thousand_agents(zk, path) -> None:
     """What a server takes and gives; in one flood, as when a cluster is set up."""
     records = agent_records(60_000)

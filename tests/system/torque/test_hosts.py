@@ -28,6 +28,7 @@ def cluster(tmp_path) -> Iterator[HostCluster]:
         yield made
 
 
+@pytest.mark.extended
 def test_jobs_on_several_machines(cluster):
     """Whatever machines call themselves; a machine that is lost, and one that is cut off."""
     with HostBatch(cluster) as batch:

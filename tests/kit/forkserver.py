@@ -1,0 +1,120 @@
+"""Start daemons from a fork server that has already imported their code.
+
+Imports are most of the cost of a short cluster test. A forked daemon is still a separate
+process that runs the real command line. `pytest --exec-daemons` disables the fork server.
+"""
+
+from __future__ import annotations
+
+import multiprocessing
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from multiprocessing import forkserver
+from pathlib import Path
+from typing import Final, cast
+
+from tests.kit.local import LIMIT_S, MESOS_PY
+
+_PRELOADED: Final = (
+    __name__,
+    "mesos_py.cli.main",
+    "master.cli",
+    "master.app",
+    "master.registry.zookeeper",
+    "mesos_py.election.zookeeper.contender",
+    "agent.cli",
+    "agent.app",
+)
+_CONTEXT: Final = multiprocessing.get_context("forkserver")
+# Empty until the server is started.
+_server_settings: list[object] = []
+
+
+def start_server() -> None:
+    """Start the fork server, which exits with this process."""
+    _CONTEXT.set_forkserver_preload(list(_PRELOADED))
+    forkserver.ensure_running()
+    _server_settings[:] = _inherited_settings(os.environ)
+
+
+def _inherited_settings(env: Mapping[str, str]) -> list[object]:
+    """Return the settings that a forked daemon gets from the server and not from the test."""
+    return [
+        {name: value for name, value in env.items() if name.startswith(("PYTHON", "GRPC_"))},
+        Path("/proc/thread-self/ns/net").readlink(),
+        Path("/proc/self/limits").read_text(),
+    ]
+
+
+def start_daemon(
+    argv: Sequence[str], log: Path, cwd: Path, env: Mapping[str, str]
+) -> subprocess.Popen[bytes]:
+    """Start a command with its output appended to `log`, by forking if that is equivalent."""
+    program, args = tuple(argv[: len(MESOS_PY)]), argv[len(MESOS_PY) :]
+    with log.open("ab") as output:
+        if program == MESOS_PY and _inherited_settings(env) == _server_settings:
+            return cast("subprocess.Popen[bytes]", _Forked(args, log, cwd, dict(env)))
+        return subprocess.Popen(
+            argv, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+        )
+
+
+def _run(args: Sequence[str], log: Path, cwd: Path, env: dict[str, str]) -> None:
+    """Run `mesos-py` in the forked process."""
+    from mesos_py.cli.main import main
+
+    with log.open("ab") as output:
+        os.dup2(output.fileno(), 1)
+        os.dup2(output.fileno(), 2)
+    os.chdir(cwd)
+    os.environ.clear()
+    os.environ.update(env)
+    sys.argv = ["mesos-py", *args]
+    main()
+
+
+class _Forked:
+    """A forked daemon, with the part of the Popen interface that tests use."""
+
+    # Starting a multiprocessing.Process polls all the others, which is not thread-safe.
+    _lock: Final = threading.Lock()
+
+    def __init__(self, args: Sequence[str], log: Path, cwd: Path, env: dict[str, str]) -> None:
+        self.args = args
+        self.returncode: int | None = None
+        self._process = _CONTEXT.Process(target=_run, args=(args, log, cwd, env), daemon=True)
+        with self._lock:
+            self._process.start()
+        self.pid = cast(int, self._process.pid)
+
+    def poll(self) -> int | None:
+        with self._lock:
+            if self.returncode is None and self._process.exitcode is not None:
+                self.returncode = self._process.exitcode
+                self._process.close()
+        return self.returncode
+
+    def wait(self, timeout: float = LIMIT_S) -> int:
+        deadline = time.monotonic() + timeout
+        while (code := self.poll()) is None:
+            if time.monotonic() > deadline:
+                raise subprocess.TimeoutExpired(self.args, timeout)
+            time.sleep(0.005)
+        return code
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            with suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def terminate(self) -> None:
+        self.send_signal(signal.SIGTERM)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)

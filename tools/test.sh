@@ -1,0 +1,94 @@
+#!/usr/bin/env bash
+# Run the checks and test suites concurrently. See docs/internals/testing.md.
+#
+#   tools/test.sh fast|default|all [PYTEST ARGUMENT]...
+set -uo pipefail
+
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+case "${1:-}" in
+    fast) profile=fast selection=(-m 'not long and not extended') ;;
+    default) profile=ci selection=(-m 'not extended') ;;
+    all) profile=ci selection=(--exec-daemons) ;;
+    *) echo "usage: $0 fast|default|all [PYTEST ARGUMENT]..." >&2; exit 2 ;;
+esac
+readonly mode=$1 NO_TESTS_SELECTED=5 MAX_CORES=8
+selection+=("${@:2}")
+export HYPOTHESIS_PROFILE=${HYPOTHESIS_PROFILE:-$profile}
+# The tests start thousands of interpreters, which must not each compile their imports.
+unset PYTHONDONTWRITEBYTECODE
+
+cores=$(($(nproc) < MAX_CORES ? $(nproc) : MAX_CORES))
+# Real-process tests spend much of their time waiting.
+workers=${WORKERS:-$((2 * cores))}
+[[ $workers =~ ^[1-9][0-9]*$ ]] || { echo "WORKERS: '$workers' is not a positive integer" >&2; exit 2; }
+
+# Scenarios that depend on the transport, which `all` repeats with the SDK on HTTP.
+readonly HTTP_TESTS=(
+    tests/system/master/test_masters.py::test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched
+    tests/integration/master/test_{standbys,drain,maintenance,frameworks,offers,launch,kill}.py
+    tests/integration/master/test_{reconciliation,needs,roles,offer_timeouts,short_tasks}.py
+    tests/integration/master/test_field_cases_{links,offers,tasks,sandboxes}.py
+    tests/integration/agent/test_{custom_executors,health_reporting}.py
+)
+
+# Short, because Unix socket paths are limited, and searchable by tasks that run as other users.
+scratch=$(mktemp -d -t mp.XXXX) && chmod 711 "$scratch" || exit 1
+
+# Run a command and record its exit status.
+step() {
+    local name=$1 status
+    "${@:2}" 2>&1
+    status=$?
+    echo "$status" >"$scratch/$name.status"
+    echo "== $name: exit status $status at $SECONDS s"
+}
+
+suite() {
+    step "$1" .venv/bin/python -m pytest -q --basetemp "$scratch/$1" "${selection[@]}" "${@:2}"
+}
+
+process_suite() {
+    local parallel=()
+    if tools/isolated.sh true; then
+        # A file stays on one worker, so that its tests can share a cluster.
+        parallel=(--dist loadfile --no-loadscope-reorder
+                  --tx "$workers*popen//python=tools/isolated.sh .venv/bin/python")
+    else
+        echo "test: network namespaces are unavailable, so real-process tests run serially"
+    fi
+    suite "$1" "${parallel[@]}" "${@:2}"
+}
+
+checks() {
+    step lint make --no-print-directory --keep-going lint types
+    [ "$mode" = fast ] || step docs make --no-print-directory docs-check
+    [ "$mode" != default ] || step versions tools/check_versions.sh --quick
+    [ "$mode" != all ] || step versions tools/check_versions.sh
+}
+
+checks >"$scratch/checks.log" &
+for part in $(seq "$cores"); do
+    suite "unit$part" --part "$part/$cores" tests/{unit,property,compat} >"$scratch/unit$part.log" &
+done
+[ "$mode" = fast ] || process_suite process tests/system tests/integration
+[ "$mode" != all ] || process_suite http --face http "${HTTP_TESTS[@]}"
+wait
+cat "$scratch"/*.log
+
+failed=() tested=false
+for file in "$scratch"/*.status; do
+    name=$(basename "$file" .status)
+    case "$name:$(<"$file")" in
+        unit*:0 | process:0 | http:0) tested=true ;;
+        *:0 | unit*:$NO_TESTS_SELECTED | process:$NO_TESTS_SELECTED | http:$NO_TESTS_SELECTED) ;;
+        *) failed+=("$name") ;;
+    esac
+done
+if [ "${#failed[@]}" -gt 0 ]; then
+    echo "test: FAILED: ${failed[*]}; logs and work directories are in $scratch" >&2
+    exit 1
+fi
+# Some tests leave read-only directories.
+rm -rf "$scratch" 2>/dev/null || { chmod -R u+rwx "$scratch" && rm -rf "$scratch"; }
+$tested || { echo "test: no tests were selected" >&2; exit $NO_TESTS_SELECTED; }
+echo "test: passed in $SECONDS s"
