@@ -11,10 +11,11 @@ import difflib
 import math
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from functools import partial
+from typing import Any, Final, TypeVar
 
-from mesos_py.config.types import parse_megabytes
+from frameworks.common.properties import Property
+from mesos_py.config.types import Kind, parse_megabytes
 from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
@@ -23,22 +24,6 @@ T = TypeVar("T")
 _WHOLE: Final = re.compile(r"-?[0-9]{1,25}")
 # Hadoop users give Java's largest long for "unlimited".
 _LONG_MAX: Final = 2**63 - 1
-
-
-@dataclass(frozen=True, slots=True)
-class Property(Generic[T]):
-    """old: names that Hadoop had for it before."""
-
-    name: str
-    parse: Callable[[str, str], T]
-    default: T
-    help: str
-    old: tuple[str, ...] = ()
-
-    def of(self, conf: Mapping[str, str]) -> T:
-        """Raises InvalidValue that names the property and the value."""
-        text = conf.get(self.name)
-        return self.default if text is None else self.parse(self.name, text)
 
 
 def _text(name: str, text: str) -> str:
@@ -104,7 +89,8 @@ OLD: Final[dict[str, str]] = {}
 def _declare(
     name: str, parse: Callable[[str, str], T], default: T, help: str, *old: str
 ) -> Property[T]:
-    found = Property(name, parse, default, help, old)
+    kind: Kind[T] = Kind(name, "VALUE", help, partial(parse, name), str, ())
+    found = Property(name, kind, default, help, old=old)
     ALL[name] = found
     OLD.update(dict.fromkeys(old, name))
     return found

@@ -8,15 +8,13 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
-from typing import Final, Generic, TypeVar
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
 
+from frameworks.common.properties import Property
 from mesos_py.config import types as kinds
 from mesos_py.config.types import Kind
-from mesos_py.errors import InvalidValue
-
-T = TypeVar("T")
 
 _JVM_SIZE: Final = re.compile(r"([0-9]{1,18})\s*(?:([bkmgtp])(?:i?b)?)?", re.ASCII | re.IGNORECASE)
 _UNITS: Final[dict[str, int]] = {unit: 1024**power for power, unit in enumerate("bkmgtp")}
@@ -70,32 +68,6 @@ DOUBLE: Final = replace(kinds.number, parse=_double)
 LIST: Final = replace(kinds.text_list, parse=split_list)
 BYTES: Final = _size("b")
 MEBIBYTES: Final = _size("m")
-
-
-@dataclass(frozen=True, slots=True)
-class Property(Generic[T]):
-    """check: raises ValueError with a reason."""
-
-    name: str
-    kind: Kind[T]
-    default: T
-    help: str
-    check: Callable[[T], None] | None = None
-
-    def of(self, conf: Mapping[str, str]) -> T:
-        """Raises InvalidValue that names the property and the value."""
-        text = conf.get(self.name)
-        if text is None:
-            return self.default
-        try:
-            value = self.kind.parse(text)
-            if self.check is not None:
-                self.check(value)
-        except InvalidValue as error:
-            raise InvalidValue(self.name, text, error.reason) from None
-        except ValueError as error:
-            raise InvalidValue(self.name, text, f"{error}; allowed: {self.kind.allowed}") from None
-        return value
 
 
 _some = kinds.at_least(1)

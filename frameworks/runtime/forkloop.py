@@ -9,19 +9,22 @@ import signal
 import socket
 import time
 from collections.abc import Callable, Collection
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 from frameworks.runtime import processes
+
+K = TypeVar("K")
 
 _STEP_S: Final = 0.01
 
 
-class ForkLoop:
+class ForkLoop(Generic[K]):
     """fds: what is its own, and not for those that it forks."""
 
     def __init__(self, link: socket.socket) -> None:
         """Signals of children wake it from now on."""
         self._link = link
+        self.children: dict[int, K] = {}
         self._wake, wake = os.pipe()
         for fd in (self._wake, wake):
             os.set_blocking(fd, False)
@@ -43,6 +46,37 @@ class ForkLoop:
                         reap()
                     elif not obey():
                         return
+
+    def kill(self, key: K, which: int = signal.SIGKILL) -> None:
+        """Signal the process group of the child with this key, if the child still exists."""
+        for pid, child in self.children.items():
+            if child == key:
+                kill_group(pid, which)
+
+    def reap(self) -> list[tuple[K, int, int]]:
+        """Reap exited children and kill their process groups.
+
+        Returns (key, pid, return code) for each of them that was in `children`.
+        """
+        exited = []
+        with contextlib.suppress(ChildProcessError):
+            # WNOWAIT keeps the zombie, so its process group id is not reused before the kill.
+            while info := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                pid = info.si_pid
+                key = self.children.pop(pid, None)
+                if key is not None:
+                    kill_group(pid)
+                _, status = os.waitpid(pid, 0)
+                processes.Child.unreaped.discard(pid)
+                if key is not None:
+                    exited.append((key, pid, os.waitstatus_to_exitcode(status)))
+        return exited
+
+    def kill_all(self, timeout_s: float) -> set[int]:
+        """Kill all children and adopted orphans; return the pids left after the timeout."""
+        for pid in self.children:
+            kill_group(pid)
+        return sweep(timeout_s)
 
 
 def kill_group(pid: int, which: int = signal.SIGKILL) -> None:

@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 
 import zstandard
 
+from frameworks.common.hadoop_files import CODEC_EXTENSIONS
 from frameworks.mapreduce.data.files import Unreadable
 from mesos_py.errors import InvalidValue
 
@@ -223,11 +224,12 @@ _NAMES: Final = {
     "bz2": ALL[1],
     "zst": ALL[2],
     "zstandard": ALL[2],
-    "org.apache.hadoop.io.compress.gzipcodec": ALL[0],
-    "org.apache.hadoop.io.compress.bzip2codec": ALL[1],
-    "org.apache.hadoop.io.compress.zstandardcodec": ALL[2],
-    "org.apache.hadoop.io.compress.defaultcodec": ALL[3],
-    "org.apache.hadoop.io.compress.deflatecodec": ALL[3],
+    **{
+        f"org.apache.hadoop.io.compress.{name.lower()}": codec
+        for name, extension in CODEC_EXTENSIONS.items()
+        for codec in ALL
+        if codec.extension == extension
+    },
 }
 
 

@@ -21,7 +21,7 @@ from typing import Final, NoReturn
 import msgspec
 
 from frameworks.runtime import processes
-from frameworks.runtime.forkloop import ForkLoop, kill_group, sweep
+from frameworks.runtime.forkloop import ForkLoop, sweep
 
 # What was killed and does not end hangs in the kernel (a dead file server): told all the same.
 _SWEEP_S: Final = 10.0
@@ -124,17 +124,14 @@ class _Server:
 
     def __init__(self, link: socket.socket) -> None:
         self._link = link
-        self._attempts: dict[int, str] = {}
-        self._loop = ForkLoop(link)
+        self._loop: ForkLoop[str] = ForkLoop(link)
 
     def serve(self) -> None:
         """Until the holder closes its end."""
         self._loop.run(self._obey, self._reap)
 
     def end(self) -> None:
-        for pid in self._attempts:
-            kill_group(pid)
-        sweep(_SWEEP_S)
+        self._loop.kill_all(_SWEEP_S)
 
     def _obey(self) -> bool:
         try:
@@ -147,9 +144,7 @@ class _Server:
         if isinstance(order, Start):
             self._fork(order, fds[0])
         else:
-            for pid, attempt in self._attempts.items():
-                if attempt == order.attempt:
-                    kill_group(pid)
+            self._loop.kill(order.attempt)
         return True
 
     def _fork(self, order: Start, fd: int) -> None:
@@ -163,7 +158,7 @@ class _Server:
         if pid == 0:
             self._be_attempt(order, fd)
         os.close(fd)
-        self._attempts[pid] = order.attempt
+        self._loop.children[pid] = order.attempt
 
     def _be_attempt(self, order: Start, fd: int) -> NoReturn:
         code = 1
@@ -175,21 +170,10 @@ class _Server:
             os._exit(code)
 
     def _reap(self) -> None:
-        ended: list[Gone] = []
-        while True:
-            try:
-                pid, status = os.waitpid(-1, os.WNOHANG)
-            except ChildProcessError:
-                break
-            if not pid:
-                break
-            attempt = self._attempts.pop(pid, None)
-            if attempt is not None:
-                kill_group(pid)
-                ended.append(Gone(attempt, os.waitstatus_to_exitcode(status)))
+        ended = [Gone(attempt, code) for attempt, _, code in self._loop.reap()]
         if ended:
             # What they have left behind.
-            sweep(_SWEEP_S, self._attempts)
+            sweep(_SWEEP_S, self._loop.children)
         for gone in ended:
             self._say(gone)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from frameworks.common.properties import Property
 from frameworks.rdd.compat.row import Row, named_row
 from frameworks.rdd.compute import file_input, paths
 from frameworks.rdd.errors import Unsupported, unsupported
-from frameworks.rdd.properties import Property
 from mesos_py.config import types
 
 if TYPE_CHECKING:

@@ -12,14 +12,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import IO, Any, Final
 
+from frameworks.common.hadoop_files import CODEC_EXTENSIONS, MAX_ALTERNATIVES, is_hidden
 from frameworks.rdd.compute import compression
 from mesos_py.errors import InvalidValue
 from mesos_py.telemetry import logs
 
 log = logs.get("rdd.paths")
 
-_HIDDEN: Final = ("_", ".")
-MAX_ALTERNATIVES: Final = 10_000
 _INNERMOST_BRACES: Final = re.compile(r"(?<!\\)\{([^{}]*)\}")
 
 
@@ -93,7 +92,7 @@ def expand(given: str, *, skip_directories: bool = False) -> list[File]:
             log.warning("** matches one directory level, as in spark", path=given)
         for pattern in _alternatives(path):
             matched += _glob(fs, pattern)
-        matched = [each for each in matched if not _is_hidden(each["name"])]
+        matched = [each for each in matched if not is_hidden(each["name"])]
     else:
         try:
             matched = [fs.info(path)]
@@ -128,7 +127,7 @@ def _glob(fs: Any, pattern: str) -> list[dict[str, Any]]:
 def _within(fs: Any, directory: str, skip_directories: bool) -> list[File]:
     files = []
     for each in sorted(fs.ls(directory, detail=True), key=_name):
-        if _is_hidden(each["name"]) or each["name"].rstrip("/") == directory.rstrip("/"):
+        if is_hidden(each["name"]) or each["name"].rstrip("/") == directory.rstrip("/"):
             continue
         if each.get("islink"):
             each = fs.info(each["name"])
@@ -161,10 +160,6 @@ def _alternatives(pattern: str) -> list[str]:
     return sorted(found)
 
 
-def _is_hidden(name: str) -> bool:
-    return name.rstrip("/").rsplit("/", 1)[-1].startswith(_HIDDEN)
-
-
 def _name(info: Mapping[str, Any]) -> str:
     return str(info["name"])
 
@@ -187,15 +182,6 @@ _PACKED: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     **dict.fromkeys((".snappy", ".lz4", ".lzo"), _unsupported),
 }
 
-# Hadoop's classes, by their names without the package.
-_CODECS: Final = {
-    "GzipCodec": ".gz",
-    "BZip2Codec": ".bz2",
-    "ZStandardCodec": ".zst",
-    "DefaultCodec": ".deflate",
-    "DeflateCodec": ".deflate",
-}
-
 
 def is_packed(url: str) -> bool:
     """By its extension: such a file can only be read from its beginning."""
@@ -215,7 +201,9 @@ def extension_of(codec: str | None) -> str:
     """For the name of one of Hadoop's classes; "" for None.  Raises InvalidValue."""
     if codec is None:
         return ""
-    extension = _CODECS.get(codec.rsplit(".", 1)[-1])
+    extension = CODEC_EXTENSIONS.get(codec.rsplit(".", 1)[-1])
     if extension is None:
-        raise InvalidValue("compressionCodecClass", codec, f"is none of {', '.join(_CODECS)}")
+        raise InvalidValue(
+            "compressionCodecClass", codec, f"is not one of {', '.join(CODEC_EXTENSIONS)}"
+        )
     return extension

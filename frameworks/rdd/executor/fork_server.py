@@ -19,7 +19,7 @@ from typing import Final
 
 from frameworks.rdd.executor import packets
 from frameworks.runtime import processes
-from frameworks.runtime.forkloop import ForkLoop, kill_group, sweep
+from frameworks.runtime.forkloop import ForkLoop
 
 # (the worker's socket, its page's file) -> exit code
 Run = Callable[[socket.socket, int], int]
@@ -115,8 +115,7 @@ class _Server:
     def __init__(self, link: socket.socket, run: Run) -> None:
         self._link = link
         self._run = run
-        self._pids: dict[int, int] = {}  # number -> pid
-        self._loop = ForkLoop(link)
+        self._loop: ForkLoop[int] = ForkLoop(link)
 
     def serve(self) -> None:
         """Until the executor closes its end."""
@@ -129,8 +128,8 @@ class _Server:
         order, fds = got
         if isinstance(order, Fork):
             self._fork(order, *fds)
-        elif (pid := self._pids.get(order.number)) is not None:
-            kill_group(pid, order.signal)
+        else:
+            self._loop.kill(order.number, order.signal)
         return True
 
     def _fork(self, order: Fork, link: int, page: int) -> None:
@@ -145,35 +144,18 @@ class _Server:
             self._say(Gone(order.number, 0, -int(signal.SIGKILL)))
         else:
             child.close()
-            self._pids[order.number] = child.pid
+            self._loop.children[child.pid] = order.number
         finally:
             os.close(link)
             os.close(page)
 
     def _reap(self) -> None:
-        numbers = {pid: number for number, pid in self._pids.items()}
-        while True:
-            try:
-                # Looked at, not reaped: its group has its number until then, and nobody else's.
-                found = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-            except ChildProcessError:
-                return
-            if found is None:
-                return
-            number = numbers.get(found.si_pid)
-            if number is not None:
-                kill_group(found.si_pid)
-            _, status = os.waitpid(found.si_pid, 0)
-            processes.Child.unreaped.discard(found.si_pid)
-            if number is not None:
-                del self._pids[number]
-                self._say(Gone(number, found.si_pid, os.waitstatus_to_exitcode(status)))
+        for number, pid, code in self._loop.reap():
+            self._say(Gone(number, pid, code))
 
     def end(self) -> None:
         """Kill the workers, and what user code has left behind."""
-        for pid in self._pids.values():
-            kill_group(pid)
-        if left := sweep(_SWEEP_S):
+        if left := self._loop.kill_all(_SWEEP_S):
             sys.stderr.write(f"processes {sorted(left)} cannot be killed\n")
 
     def _say(self, gone: Gone) -> None:

@@ -13,6 +13,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeVar
 
+from frameworks.common.hadoop_files import MAX_ALTERNATIVES, is_hidden
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data import codecs, files
 from frameworks.mapreduce.data.files import Entry, FileSystem
@@ -21,7 +22,6 @@ from mesos_py.errors import InvalidValue, MesosPyError, NotFound
 T = TypeVar("T")
 
 FIELD: Final = "input"
-_MAX_ALTERNATIVES: Final = 10_000
 _MAX_DEPTH: Final = 100
 _MAGIC = re.compile(r"[*?\[]")
 
@@ -47,10 +47,6 @@ def find(names: Sequence[str], conf: Mapping[str, str]) -> list[InputFile]:
     for name in names:
         found += finder.named(name)
     return found
-
-
-def is_hidden(name: str) -> bool:
-    return name.startswith(("_", "."))
 
 
 class _Finder:
@@ -237,8 +233,8 @@ def alternatives(text: str) -> list[str]:
             start, end = group
             before, inner, after = one[:start], one[start + 1 : end], one[end + 1 :]
             waiting += [before + each + after for each in reversed(_split(inner))]
-        if len(found) + len(waiting) > _MAX_ALTERNATIVES:
-            raise InvalidValue(FIELD, text, f"has more than {_MAX_ALTERNATIVES} alternatives")
+        if len(found) + len(waiting) > MAX_ALTERNATIVES:
+            raise InvalidValue(FIELD, text, f"has more than {MAX_ALTERNATIVES} alternatives")
     return found
 
 

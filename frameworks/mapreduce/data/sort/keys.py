@@ -22,6 +22,7 @@ from typing import Final
 
 import numpy as np
 
+from frameworks.common.properties import Property
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data.blocks import Lines, Positions, nth, positions, whole
 from frameworks.mapreduce.data.sort import key_encoding, key_fields
@@ -143,7 +144,7 @@ def _plain(form: bytes, first: bytes) -> bytes:
     return b"%b%b%b\n" % (key, first if mark else b"", rest)
 
 
-def separator(which: properties.Property[str], conf: Mapping[str, str]) -> bytes:
+def separator(which: Property[str], conf: Mapping[str, str]) -> bytes:
     """The bytes of a property that is a separator.  Raises InvalidValue."""
     text = which.of(conf)
     if not text or "\n" in text:

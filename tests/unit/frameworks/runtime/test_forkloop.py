@@ -24,7 +24,7 @@ def link():
 
 def test_orders_are_obeyed_and_children_reaped_until_the_other_end_is_closed(link):
     ours, theirs = link
-    loop = ForkLoop(theirs)
+    loop: ForkLoop[int] = ForkLoop(theirs)
     seen: list[bytes | str] = []
 
     def obey() -> bool:
