@@ -10,5 +10,5 @@ from mesos_py.allocation import ClusterView
 class DrfAllocator(Engine):
     """An allocator that applies weighted DRF across roles, then DRF within each role."""
 
-    def make_sorter(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
+    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
         return DrfSorter(self.roster.root, view, self.shares_now(view), grants_made, on_failure)

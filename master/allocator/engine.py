@@ -76,7 +76,7 @@ class FrameworkRole(Protocol):
 class Engine(Allocator):
     """Base allocator that implements everything except the ordering of frameworks.
 
-    Subclasses supply the order through `make_sorter`. On each agent, frameworks are granted, in
+    Subclasses supply the order through `make_ranking`. On each agent, frameworks are granted, in
     that order, everything that `Headroom` allows.
     """
 
@@ -106,7 +106,7 @@ class Engine(Allocator):
         self._grants = 0
 
     @abstractmethod
-    def make_sorter(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
+    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
         """Build the framework order for one cycle.
 
         Must have no side effects, because `explain` also calls it.
@@ -263,7 +263,7 @@ class Engine(Allocator):
         failed: dict[str, Exception] = {}
         cycle = Cycle(
             view,
-            self.make_sorter(view, self._grants, failed.__setitem__),
+            self.make_ranking(view, self._grants, failed.__setitem__),
             self._headroom,
             now_s,
             failed.__setitem__,
@@ -297,7 +297,7 @@ class Engine(Allocator):
         return self.revoker.plan(
             view,
             now_s,
-            lambda: self.make_sorter(view, self._grants, self._failures.record),
+            lambda: self.make_ranking(view, self._grants, self._failures.record),
             lambda: self._headroom.planning_copy(view),
             lambda one, other: self.options.preempt and self.outranks(one, other),
             self._failures.record,
@@ -341,7 +341,7 @@ class Engine(Allocator):
             failures=self._failures,
             shares=self.shares_now(view),
             view=view,
-            sorter=lambda on_failure: self.make_sorter(view, self._grants, on_failure),
+            sorter=lambda on_failure: self.make_ranking(view, self._grants, on_failure),
             headroom=lambda: self._dry_run_headroom(view, now_s),
             piecewise=bool(self.options.max_offer),
             now_s=now_s,
@@ -369,7 +369,7 @@ class Engine(Allocator):
             return False
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:
-        order = self.make_sorter(view, self._grants, _ignore_failure)
+        order = self.make_ranking(view, self._grants, _ignore_failure)
         shares = self.shares_now(view)
         return standings(self.roster, order.positions(), shares, view, self.entitled(view))
 

@@ -187,7 +187,7 @@ class LotteryAllocator(Engine):
         # Cached by roster version, because building the pool costs more than most cycles.
         self._pool = self.roster.version, build_pool(self.roster)
 
-    def make_sorter(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
+    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
         if self._pool[0] != self.roster.version:
             self._pool = self.roster.version, build_pool(self.roster)
         return Lottery(self.roster, self._pool[1], self.options.seed, grants_made)

@@ -35,7 +35,7 @@ class PrioritySorter(DrfSorter):
 class PriorityAllocator(Engine):
     """An allocator that offers resources to the highest-priority role and framework first."""
 
-    def make_sorter(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
+    def make_ranking(self, view: ClusterView, grants_made: int, on_failure: OnFailure) -> Sorter:
         return PrioritySorter(
             self.roster.root, view, self.shares_now(view), grants_made, on_failure
         )
