@@ -62,7 +62,7 @@ test-vm: setup ## run the cgroup v2 tests in a virtual machine
 	@tools/setup.sh --with-vm-packages
 	@$(BIN)/python -m pytest $(PYTEST_ARGS) tests/vm
 
-test-fast: setup ## run lint, types and the quick in-process tests
+test-fast: setup ## run lint, types and the quick unit and compatibility tests
 	@tools/test.sh fast $(PYTEST_ARGS)
 
 chaos: setup-for-tests ## inject random faults into a cluster of network namespaces; MINUTES=30 SEED=7

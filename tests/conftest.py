@@ -1,4 +1,4 @@
-"""What every test gets: hypothesis profiles, tools that may be missing, the leak check."""
+"""Shared test setup: Hypothesis profiles, options, requirements and leak checks."""
 
 import asyncio
 import gc
@@ -26,20 +26,18 @@ SLOW_DIRECTORIES = (
     *(f"tests/integration/{name}/" for name in ("mapreduce", "mpi", "rdd", "upgrade", "webfarm")),
 )
 
-# Tests send SIGINT and SIGHUP to what they start.  A shell that runs us in the background has
-# us ignore the one, nohup the other, and children inherit that.
+# Tests send these signals to child processes, which would inherit SIG_IGN from a background shell
+# or nohup.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
-# Nobody here speaks TLS with the world. aiohttp, when imported, reads all the certificates that it
-# may need one day: a twelfth of an agent's start.
+# Importing aiohttp loads the system certificates, which is slow and which no test needs.
 os.environ["SSL_CERT_FILE"] = os.devnull
 
 # --- hypothesis ---------------------------------------------------------------------------------
-# HYPOTHESIS_PROFILE chooses: fast (make test-fast), dev (random, the default), ci (the same
-# examples in every run; the default under CI=true), long (for a night). Failures print how to
-# repeat them.
+# HYPOTHESIS_PROFILE selects fast (make test-fast), ci (derandomized; make test), dev (random; the
+# default for plain pytest) or long.
 
 _SLOW_MACHINE = (HealthCheck.too_slow,)
 settings.register_profile(
@@ -55,23 +53,29 @@ settings.register_profile(
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE") or ("ci" if CI else "dev"))
 
 
-# --- faces --------------------------------------------------------------------------------------
+# --- options -------------------------------------------------------------------------------------
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--face", choices=transports.FACES, default="grpc", help="how frameworks come to masters"
+        "--transport",
+        choices=transports.TRANSPORTS,
+        default="grpc",
+        help="transport of test schedulers and executors",
     )
     parser.addoption(
         "--exec-daemons", action="store_true", help="start daemons without the fork server"
     )
     parser.addoption(
-        "--part", type=_part, metavar="K/N", help="of the test files every Nth only, from the Kth"
+        "--part",
+        type=_part,
+        metavar="K/N",
+        help="run only every Nth test file, starting with the Kth",
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    transports.choose(config.getoption("--face"))
+    transports.choose(config.getoption("--transport"))
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -86,11 +90,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """What all the tests' modules hold stays until the end, so nobody need look through it.
-
-    It is far more than what a test makes; the garbage collections that reading the modules
-    sets off, and those of each leak check, would look at all of it.
-    """
+    """Exclude the collected tests from garbage collection, which would rescan them often."""
     gc.disable()
     try:
         return (yield)
@@ -110,8 +110,8 @@ def daemon_fork_server(request: pytest.FixtureRequest) -> None:
 
 
 # --- parts --------------------------------------------------------------------------------------
-# What one process per core runs side by side: each reads its own files alone.  (Workers of
-# pytest-xdist each read all of them, and their talk costs a millisecond for each test.)
+# Each part imports only its own files. A pytest-xdist worker imports all of them and adds a
+# millisecond per test, which matters for the unit tests.
 
 _files_seen = pytest.StashKey[int]()
 
@@ -149,7 +149,7 @@ def _is_missing(tool: str) -> bool:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """`@pytest.mark.needs("haproxy", "root")`: skip by name what cannot run here; under CI fail."""
+    """Skip a test whose `needs` marker names a missing tool, or fail it in CI."""
     wanted = [tool for mark in item.iter_markers("needs") for tool in mark.args]
     if missing := [tool for tool in wanted if _is_missing(tool)]:
         _lacking(", ".join(missing))
@@ -157,25 +157,23 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture
 def lacking() -> Callable[[str], NoReturn]:
-    """For a need that is no program: `lacking("cgroup v1")` skips, under CI it fails."""
+    """Return a function that skips the test for a missing feature, or fails it in CI."""
     return _lacking
 
 
 # --- leaks --------------------------------------------------------------------------------------
-# A test leaves no asyncio task, thread, child process or file descriptor behind. What ends by
-# itself a moment later (a socket that gRPC closes, a process that is being reaped) gets GRACE
-# seconds: a machine that stands still for some of them has done nothing in these. Fixtures of
-# wider scope start before the check's first look: what they hold is no leak.
+# A test must not leak asyncio tasks, threads, child processes or file descriptors. Asynchronous
+# cleanup, such as gRPC closing a socket, gets GRACE seconds. Fixtures of wider scope start before
+# the first snapshot, so their resources do not count.
 
 GRACE = 30.0
 
 
-# The looks are taken twice for each of ten thousand tests: with Paths they would take several times
-# as long.
+# These run twice per test, so they avoid the slower pathlib.
 
 
 def _open_files() -> set[str]:
-    """Open descriptors as "7 -> target", without the pollers that gRPC keeps for the process."""
+    """List open descriptors as "7 -> target", except gRPC's process-wide pollers."""
     found = set()
     for name in os.listdir("/proc/self/fd"):  # noqa: PTH208
         try:
@@ -188,7 +186,7 @@ def _open_files() -> set[str]:
 
 
 def _has_children() -> bool:
-    every_kind = 0x40000000  # __WALL: also those whose end is told by no SIGCHLD
+    every_kind = 0x40000000  # __WALL: include children that send no SIGCHLD
     try:
         os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT | every_kind)
     except ChildProcessError:
@@ -197,10 +195,10 @@ def _has_children() -> bool:
 
 
 def _children() -> set[str]:
-    """Our child processes, zombies too. (psutil would read the whole process table for it.)"""
+    """List child processes, including zombies, without reading the whole process table."""
     found: set[str] = set()
     if not _has_children():
-        return found  # each thread has a list of its own to read
+        return found  # avoids reading one file per thread
     for listing in Path("/proc/self/task").glob("*/children"):
         try:
             pids = listing.read_text().split()
@@ -215,7 +213,7 @@ def _children() -> set[str]:
 
 
 def _strays(below: Path) -> set[str]:
-    """Processes that work in a test's directory though they are nobody's children any more."""
+    """List the processes whose working directory is under `below`."""
     found = set()
     base = str(below)
     for pid in os.listdir("/proc"):  # noqa: PTH208
@@ -258,15 +256,15 @@ def leak_check(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def logging_as_it_was() -> Iterator[None]:
-    """A command that is run in this process sets up its log; the next test is to see warnings."""
+def restore_logging() -> Iterator[None]:
+    """Undo the logging setup of commands that run in this process."""
     root, ours = logging.getLogger(), logging.getLogger(logs.ROOT)
     handlers, levels = list(root.handlers), (root.level, ours.level)
     yield
     for handler in set(root.handlers) - set(handlers):
         root.removeHandler(handler)
     for logger, level in zip((root, ours), levels, strict=True):
-        if logger.level != level:  # it makes every logger forget what it writes
+        if logger.level != level:  # setLevel clears the cache of every logger
             logger.setLevel(level)
 
 
@@ -282,6 +280,6 @@ async def task_leak_check() -> AsyncIterator[None]:
 
 @pytest.fixture(autouse=True)
 def leak_check_asyncio(leak_check: None, request: pytest.FixtureRequest) -> None:
-    """Order matters: the loop is set up after, and so closed before, what `leak_check` looks at."""
+    """Check for leaked tasks. Depending on `leak_check` closes the loop before that runs."""
     if request.node.get_closest_marker("asyncio"):
         request.getfixturevalue("task_leak_check")

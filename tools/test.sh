@@ -66,12 +66,15 @@ checks() {
     [ "$mode" != all ] || step versions tools/check_versions.sh
 }
 
+in_process=(tests/unit tests/compat)
+[ "$mode" = fast ] || in_process+=(tests/property)
+
 checks >"$scratch/checks.log" &
 for part in $(seq "$cores"); do
-    suite "unit$part" --part "$part/$cores" tests/{unit,property,compat} >"$scratch/unit$part.log" &
+    suite "unit$part" --part "$part/$cores" "${in_process[@]}" >"$scratch/unit$part.log" &
 done
 [ "$mode" = fast ] || process_suite process tests/system tests/integration
-[ "$mode" != all ] || process_suite http --face http "${HTTP_TESTS[@]}"
+[ "$mode" != all ] || process_suite http --transport http "${HTTP_TESTS[@]}"
 wait
 cat "$scratch"/*.log
 

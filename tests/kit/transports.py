@@ -1,9 +1,7 @@
-"""Over which face the tests' frameworks come to masters and their executors to agents: gRPC,
-or HTTP.
+"""The transport that test schedulers and executors use: gRPC or HTTP.
 
-`pytest --face http` has every framework that is given a master's address (a proxy's, that of
-ZooKeeper) come to the same master by the HTTP API, and every executor that is started with
-`of_executors` to its agent.  Agents and operators come as always.
+`pytest --transport http` switches every framework, and every executor started with `of_executors`,
+to the HTTP API. Agents and operators always use gRPC.
 """
 
 from __future__ import annotations
@@ -13,16 +11,16 @@ from typing import Final
 
 from mesos_py.executor.environment import ENDPOINT
 
-FACES: Final = ("grpc", "http")
-# An executor that is not told of our service finds the HTTP API, as with Apache Mesos.
+TRANSPORTS: Final = ("grpc", "http")
+# Without a gRPC endpoint, an executor uses the HTTP API.
 OVER_HTTP: Final = {ENDPOINT: ""}
-_chosen: list[str] = [FACES[0]]
-# Where who serves gRPC at an address serves HTTP.
+_chosen: list[str] = [TRANSPORTS[0]]
+# gRPC address -> HTTP address of the same master.
 _http: dict[str, str] = {}
 
 
-def choose(face: str) -> None:
-    _chosen[:] = [face]
+def choose(transport: str) -> None:
+    _chosen[:] = [transport]
 
 
 def is_http() -> bool:
@@ -30,17 +28,17 @@ def is_http() -> bool:
 
 
 def serves(address: str, http: str) -> None:
-    """Whoever is found at `address` serves HTTP at `http`."""
+    """Record the HTTP address of the master at `address`."""
     _http[address] = http
 
 
 def http_of(address: str) -> str | None:
-    """Where it serves HTTP; None: it is no master, or nobody wants to know."""
+    """Return the master's HTTP address, or None if it is unknown or the run uses gRPC."""
     return _http.get(address) if is_http() else None
 
 
 def seen_by_frameworks(master: str) -> str:
-    """What a framework is to be told in place of `master`."""
+    """Translate a master address for the selected transport."""
     if not is_http() or master.startswith("http"):
         return master
     if master.startswith("zk://"):
@@ -49,5 +47,5 @@ def seen_by_frameworks(master: str) -> str:
 
 
 def of_executors() -> Mapping[str, str] | None:
-    """What an executor is to have in its environment."""
+    """Return the environment variables that select an executor's transport."""
     return OVER_HTTP if is_http() else None

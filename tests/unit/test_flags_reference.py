@@ -5,9 +5,12 @@ from __future__ import annotations
 import runpy
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 
 
+@pytest.mark.long
 def test_the_page_is_what_the_declarations_give() -> None:
     page = runpy.run_path(str(ROOT / "tools" / "flags_reference.py"))["page"]()
     assert (ROOT / "docs/reference/configuration.md").read_text() == page, "run `make docs`"

@@ -1,6 +1,7 @@
 """Rules for the repository as a whole: names, imports, nothing of one machine in it."""
 
 import ast
+import graphlib
 import os
 import re
 import subprocess
@@ -9,6 +10,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
+import grimp
 import pytest
 
 ROOT = Path(__file__).parents[2]
@@ -136,6 +138,13 @@ def test_import_linter_has_the_same_rule_for_cores():
     (cores,) = [c for c in contracts if "master.core" in c.get("source_modules", [])]
     assert set(cores["forbidden_modules"]) == FORBIDDEN_IN_CORES
     assert {name.replace(".", "/") + "/" for name in cores["source_modules"]} == set(CORES)
+
+
+def test_there_are_no_import_cycles():
+    """Imports inside functions and under TYPE_CHECKING count too."""
+    graph = grimp.build_graph(*PACKAGES, "bench", cache_dir=None)
+    imports = {name: graph.find_modules_directly_imported_by(name) for name in graph.modules}
+    assert "master.core.master" in list(graphlib.TopologicalSorter(imports).static_order())
 
 
 @pytest.mark.parametrize("package", PACKAGES)

@@ -149,7 +149,7 @@ async def test_a_kill_works_after_the_restart_and_reaches_all_processes(master, 
     assert processes_of("t") == []
 
 
-@pytest.mark.parametrize("over", [{}, transports.OVER_HTTP], ids=transports.FACES)
+@pytest.mark.parametrize("over", [{}, transports.OVER_HTTP], ids=transports.TRANSPORTS)
 async def test_an_executor_comes_back_with_its_tasks(master, host, over):
     await host.start()
     master.framework.checkpoint = True

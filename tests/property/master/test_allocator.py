@@ -146,6 +146,7 @@ def happens(h: FairHarness, dice: random.Random) -> None:
             h.give_back(dice.choice(h.held))
 
 
+@pytest.mark.extended
 def test_100_000_random_events_keep_the_rules_and_leave_nobody_out():
     # 100,000 but in the fast profile
     steps = (1000 if _WHOLE else 250) * settings().max_examples

@@ -67,6 +67,7 @@ def test_fifty_tasks_on_room_for_four():
     assert [state for task_id, state in scheduler.states if task_id == "t7"] == list(FINISHES)
 
 
+@pytest.mark.long
 def test_failed_tasks_are_run_again_and_links_that_break_lose_nothing():
     failures = {f"t{n}" for n in range(0, 50, 7)}
 

@@ -3,6 +3,8 @@
 import asyncio
 from typing import Any
 
+import pytest
+
 from agent.api.master_link import MasterLink
 from mesos_py.base.address import Address
 from mesos_py.election import Backoff, StandaloneDetector
@@ -18,6 +20,7 @@ class Talk:
     def wake(self) -> None: ...
 
 
+@pytest.mark.long
 def test_operations_are_counted_as_large_as_they_are():
     """A thousand of them, taken for 512 bytes each, were more than one message may be."""
     someone: Any = None

@@ -223,6 +223,7 @@ def test_setuid_programs_are_refused(sandbox, mode):
     assert not list(sandbox.path.iterdir())
 
 
+@pytest.mark.long
 def test_bombs_are_stopped_at_the_limit(sandbox):
     zeros = bytes(10 << 20)
     for compression in ("gz", "bz2", "xz", "zst"):

@@ -138,6 +138,7 @@ def settled(machine, after):
 
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
 @pytest.mark.parametrize("case", CASES)
+@pytest.mark.long
 def test_the_agent_dies_at_any_of_its_writes(fate, tmp_path, case, after):
     before, infos, then = CASES[case]
     written = set()
@@ -155,6 +156,7 @@ def test_the_agent_dies_at_any_of_its_writes(fate, tmp_path, case, after):
 
 
 @pytest.mark.parametrize("case", ["destroy one", "anew and away"])
+@pytest.mark.long
 def test_the_agent_dies_at_any_write_of_the_start_after_that_too(fate, tmp_path, case):
     before, infos, then = CASES[case]
     for first in itertools.count():

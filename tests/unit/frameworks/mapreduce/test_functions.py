@@ -131,6 +131,7 @@ def test_a_value_without_a_text_is_refused():
         functions.text_line("a", Fraction(1, 2))
 
 
+@pytest.mark.long
 def test_keys_are_written_alike_whatever_the_hash_seed():
     program = (
         "from frameworks.mapreduce import functions as f\n"

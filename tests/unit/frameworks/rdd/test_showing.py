@@ -80,6 +80,7 @@ def test_a_program_may_have_closed_its_streams(terminal, monkeypatch):
     assert _bars({}) is None
 
 
+@pytest.mark.long
 def test_bars_end_with_the_engine_and_when_they_are_stopped(terminal):
     (stage,) = stages(busy())
     asked = threading.Event()
@@ -103,6 +104,7 @@ def test_bars_end_with_the_engine_and_when_they_are_stopped(terminal):
     never.stop()
 
 
+@pytest.mark.long
 def test_what_was_asked_before_a_job_ended_is_not_shown_after_it(terminal):
     (stage,) = stages(busy())
     asked, go_on, again = threading.Event(), threading.Event(), threading.Event()

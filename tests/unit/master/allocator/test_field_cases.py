@@ -78,6 +78,7 @@ def test_idle_frameworks_absorb_cycles_a_newcomer_with_work_waits(seed, own_role
 
 @pytest.mark.parametrize("own_roles", [False, True])
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.long
 def test_idle_frameworks_absorb_cycles_one_that_worked_a_moment_ago_waits(seed, own_roles):
     dice = random.Random(seed)
     h = harness(seed=seed)
@@ -116,6 +117,7 @@ def test_idle_frameworks_with_shorter_and_shorter_filters_still_let_one_with_wor
     pytest.fail("the one with work was not asked")
 
 
+@pytest.mark.long
 def test_revive_racing_an_offer_in_flight():
     for seed in range(200):
         race(seed)
@@ -446,6 +448,7 @@ def test_refusals_from_a_flood_of_agents_and_ends_stay_bounded_in_memory():
     assert len(allocator._unblocked) <= 1
 
 
+@pytest.mark.long
 def test_an_urgent_task_waits_behind_fifty_thousand_others():
     """Each pass weighed the whole queue, and acted on old facts when it was through."""
     options = AllocatorOptions()

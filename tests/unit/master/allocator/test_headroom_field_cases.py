@@ -121,6 +121,7 @@ def test_a_wait_for_what_others_are_guaranteed_ends_when_that_is_less(h):
     assert winners(h.cycle()) == [("f", "a")]
 
 
+@pytest.mark.long
 def test_random_waits_under_a_limit_never_outlast_what_they_wait_for(h):
     dice = random.Random(5)
     for number in range(5):

@@ -70,6 +70,7 @@ def chances(weights: list[float]) -> dict[str, float]:
 @pytest.mark.parametrize(
     "weights", [[1.0, 1.0, 1.0], [1.0, 2.0, 3.0], [0.1, 0.1, 0.8], [1.0, 1.0, 1.0, 1.0]]
 )
+@pytest.mark.long
 def test_orders_are_those_of_drawing_one_after_the_other_without_replacement(weights):
     expected = chances(weights)
     assert math.isclose(sum(expected.values()), 1)
@@ -155,6 +156,7 @@ def test_a_preferred_agent_is_shared_by_weight_though_the_light_one_always_wants
     assert set(preferred_by_both(DrfAllocator)) == {"light"}
 
 
+@pytest.mark.long
 def test_tickets_of_those_who_cannot_use_an_agent_are_shared_by_the_others_by_weight():
     h = harness(seed=6)
     for role, weight in (("a", 1.0), ("b", 3.0), ("c", 20.0)):
@@ -284,6 +286,7 @@ def test_a_weight_that_changes_counts_from_the_next_draw():
     assert fits(drawn(h, 2000), {"f": 0.5, "g": 0.5})
 
 
+@pytest.mark.long
 def test_a_role_that_appears_and_one_that_goes():
     h = harness(seed=9)
     h.framework("f", "r")

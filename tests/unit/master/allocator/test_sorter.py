@@ -263,6 +263,7 @@ def test_ties_inside_the_tree_are_broken_by_what_happened_below():
     assert order(stage.ranking()) == ["j", "i", "h", "g", "f"]
 
 
+@pytest.mark.long
 def test_a_role_of_a_thousand_levels_costs_no_stack():
     stage = tree("f " + "/".join("x" * 1000) + " cpus:1", "g x", "h z cpus:1")
     ranking = stage.ranking()

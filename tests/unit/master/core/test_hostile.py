@@ -154,6 +154,7 @@ def test_no_call_of_a_scheduler_raises_or_breaks_the_account(seed):
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.long
 def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
     world, (agent, other), framework, ids = scene()
     dice = Dice(seed, ids)

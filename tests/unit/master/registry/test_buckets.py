@@ -182,6 +182,7 @@ def test_a_guess_that_was_too_low_is_halved(nodes, monkeypatch):
     assert len(nodes.read()) == 10
 
 
+@pytest.mark.long
 def test_six_thousand_agents(nodes):
     """In batches, as they come when a cluster is set up; then one by one."""
     records = list(agent_records(6_000).items())

@@ -112,6 +112,7 @@ def test_an_agent_that_is_long_in_answering_costs_its_executors_no_link(
 
 
 @pytest.mark.parametrize("status", [403, 404, 408, 429, 500, 503])
+@pytest.mark.long
 def test_an_update_that_is_not_taken_now_is_said_again_on_another_stream(agent, working, status):
     """403: the agent was started again in between, and the executor is not subscribed."""
     executor, _ = working
@@ -138,6 +139,7 @@ def test_updates_arrive_one_after_the_other_in_their_order(agent, working):
     assert said == ["", *map(str, range(50)), ""]
 
 
+@pytest.mark.long
 def test_a_refused_update_ends_the_executor_with_the_agents_words(agent, working):
     _, driver = working
     agent.answers.append(web.Response(status=400, text="no such thing"))

@@ -333,6 +333,7 @@ async def test_a_stream_on_which_nothing_can_be_said_is_given_up(
     assert len(peer.calls) == 2
 
 
+@pytest.mark.long
 async def test_a_peer_that_does_not_answer_a_call_is_given_up(
     peer: Peer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -105,6 +105,7 @@ async def test_a_client_that_reads_too_slowly_is_cut_off() -> None:
 
 @pytest.mark.parametrize("closed", ["before", "meanwhile"])
 @pytest.mark.parametrize("what", ["write", "write_eof"])
+@pytest.mark.long
 async def test_a_client_that_does_not_take_the_rest_is_cut_off(monkeypatch, what, closed) -> None:
     stuck = asyncio.Event()
 

@@ -161,6 +161,7 @@ def test_silence_of_the_master_is_noticed_while_standing_by(instance, master):
     two.next("standby")
 
 
+@pytest.mark.long
 def test_a_standby_has_found_its_master_in_time(instance):
     one, two = Recorder(), Recorder()
     instance(one, "registered")

@@ -385,7 +385,7 @@ def test_gone_offers_are_remembered_for_a_while_only():
     sess.take_items()
     run(sess, "o10000", make_task("t1"))
     assert len(statuses(sess)) == 1
-    with pytest.raises(InvalidValue, match="not known"):
+    with pytest.raises(InvalidValue, match="not a known offer"):
         run(sess, "o0", make_task("t2"))
 
 

@@ -70,6 +70,7 @@ def altered(dice, text):
 
 
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.long
 async def test_calls(agent, seed):
     dice = random.Random(seed)
     fuzz = Fuzz(dice, ids=["F1", "t1", "c1", SANDBOX])
@@ -91,6 +92,7 @@ async def test_calls(agent, seed):
 
 
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.long
 async def test_queries(agent, seed):
     dice = random.Random(seed)
     seen = set()

@@ -91,6 +91,7 @@ async def test_an_agent_that_recovers_asks_for_patience_whatever_is_wanted(http,
     assert (await executor.call("HEARTBEAT")).status == 503
 
 
+@pytest.mark.long
 async def test_one_that_reads_too_slowly_is_cut_off_and_others_are_not(http, executor):
     agent = Agent()
     http.executors.open(agent.streams)

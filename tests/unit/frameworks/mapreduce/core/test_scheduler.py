@@ -354,6 +354,7 @@ def test_a_small_job_does_not_wait_behind_a_large_one():
     assert "attempt_1_0002_m_000000_0" in shell.running()
 
 
+@pytest.mark.long
 def test_of_jobs_submitted_in_a_burst_none_is_left_behind():
     shell = shell_with(agents=4)
     for number in range(1, 301):

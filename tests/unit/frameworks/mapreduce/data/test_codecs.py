@@ -62,6 +62,7 @@ def test_damage_is_found(codec):
 
 
 @by_name
+@pytest.mark.long
 def test_what_is_much_larger_comes_in_blocks(codec):
     packed = codec.pack(bytes(50_000_000))
     sizes = [len(block) for block in codec.unpack([packed], "u")]

@@ -49,6 +49,7 @@ class Writes:
     [(number, number % 2 == 0) for number in range(1, 15)],
     ids=str,
 )
+@pytest.mark.long
 def test_the_next_one_completes_the_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, after: bool
 ):

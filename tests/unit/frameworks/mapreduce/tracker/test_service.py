@@ -69,6 +69,7 @@ def served(tmp_path: Path) -> Iterator[Served]:
         yield served
 
 
+@pytest.mark.long
 def test_a_job_over_http_from_its_submission_to_its_history(served, tmp_path):
     spec = encode(job(tmp_path, maps=3))
     assert served.ask("POST", "/v1/jobs", spec) == (201, {"job_id": JOB})

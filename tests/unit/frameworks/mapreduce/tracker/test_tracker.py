@@ -380,6 +380,7 @@ def test_a_part_that_is_gone_is_made_again(tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000"]
 
 
+@pytest.mark.long
 def test_many_jobs_at_once_all_end(cluster, tmp_path):
     specs = [job(tmp_path, f"job_20261128141500_{number:04}", maps=1) for number in range(1, 41)]
     with running(cluster, tmp_path) as tracker:

@@ -189,6 +189,7 @@ print(sc._files)
 """
 
 
+@pytest.mark.long
 def test_a_program_that_ends_without_stop_leaves_no_files(tmp_path):
     (tmp_path / "x").touch()
     ran = subprocess.run(

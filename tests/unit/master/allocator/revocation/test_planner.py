@@ -459,6 +459,7 @@ def test_many_agents_are_looked_at_in_turns():
     assert {one.agent_id for one in h.round()} == {"a1099"}
 
 
+@pytest.mark.long
 def test_many_who_lack_something_are_served_in_turns():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))

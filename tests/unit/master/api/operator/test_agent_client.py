@@ -98,6 +98,7 @@ async def test_all_agents_are_asked_and_their_answers_told_apart(scene):
     assert not answer.missing
 
 
+@pytest.mark.long
 async def test_one_that_hangs_one_that_is_gone_and_one_that_is_away_are_missing(scene):
     await scene.agent("good", container("c1"))
     _, hanging = await scene.agent("hangs")

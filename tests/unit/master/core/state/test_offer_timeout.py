@@ -238,6 +238,7 @@ def test_what_it_has_refused_is_forgotten_with_its_stream_while_it_is_silent(lea
     assert {offer.hostname for offer in framework.offers()} == {"a", "b"}
 
 
+@pytest.mark.long
 def test_a_silent_framework_takes_little_from_a_busy_one():
     """One agent, tasks of a second: the busy one keeps 95 % of what it can have."""
     world = World()

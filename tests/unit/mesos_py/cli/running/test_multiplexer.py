@@ -79,6 +79,7 @@ async def test_many_logs_share_a_few_calls(world):
 
 
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.long
 async def test_lost_responses_neither_drop_nor_repeat_bytes(world, monkeypatch, seed):
     monkeypatch.setattr(output, "MAX_RESPONSE_BYTES", 100)
     dice = random.Random(seed)

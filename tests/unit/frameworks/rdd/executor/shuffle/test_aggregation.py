@@ -41,6 +41,7 @@ def combined(pairs, how, limit, tmp_path, spills, *, of_combiners=False, batch=1
 
 
 @pytest.mark.parametrize("limit", [1 << 30, 20_000, 1])
+@pytest.mark.long
 def test_many_keys(tmp_path, spills, limit):
     pairs = [(f"key {number % 300}", number) for number in range(1500)]
     expected: dict = defaultdict(list)
