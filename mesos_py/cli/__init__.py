@@ -1,1 +1,1 @@
-"""The `mesos-py` command: one module per sub-command or noun."""
+"""The `mesos-py` command-line interface."""

@@ -1,4 +1,4 @@
-"""`python -m mesos_py.cli`: what `local` starts its daemons with."""
+"""Entry point for `python -m mesos_py.cli`, which `mesos-py local` uses to start daemons."""
 
 import sys
 

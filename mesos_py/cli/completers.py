@@ -1,6 +1,6 @@
-"""What the shell offers for an argument: names and ids, asked of the master.
+"""Shell completion callbacks that fetch names and ids from the master.
 
-Whoever presses Tab does not want to wait or to see errors: no master, no answer.
+Completion must be fast and quiet, so any error or timeout produces no candidates.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ def roles(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[Compl
 
 
 def either(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    """Frameworks and tasks, for `explain`."""
+    """Complete both frameworks and active tasks, for `mesos-py explain`."""
 
     def ask(client: OperatorClient) -> Iterable[Word]:
         yield from _frameworks(client)

@@ -1,4 +1,4 @@
-"""`--env NAME[=VALUE]`: variables for a command; and what texts of it can be sent."""
+"""Parsing of `--env NAME[=VALUE]` and UTF-8 validation of arguments."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from mesos_py.v1.types_pb2 import Environment
 
-HELP: Final = "A variable for the command; without a value, that of this environment.  Repeatable."
+HELP: Final = "Set an environment variable. NAME alone copies its local value. Repeatable."
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _NO_VARIABLE: Final = (
-    "must be NAME=VALUE, the NAME of letters (A to Z), digits and _, and without a digit in front"
+    "must be NAME=VALUE, where NAME has only ASCII letters, digits and _, and no leading digit"
 )
 
 
 def variables_of(items: Iterable[str]) -> list[Environment.Variable]:
-    """In the form of the wire.  Raises InvalidValue for what is none, or is not there."""
+    """Convert --env values to protobuf. Raises InvalidValue for an invalid or unset name."""
     from mesos_py.v1.types_pb2 import Environment
 
     made = []
@@ -30,7 +30,7 @@ def variables_of(items: Iterable[str]) -> list[Environment.Variable]:
             raise InvalidValue("--env", item, _NO_VARIABLE)
         if not equals:
             if name not in os.environ:
-                raise InvalidValue("--env", item, "is not in this environment; give NAME=VALUE")
+                raise InvalidValue("--env", item, "is not set in the environment; use NAME=VALUE")
             value = os.environ[name]
         require_text("--env", f"{name}={value}")
         made.append(Environment.Variable(name=name, type=Environment.Variable.VALUE, value=value))
@@ -38,8 +38,10 @@ def variables_of(items: Iterable[str]) -> list[Environment.Variable]:
 
 
 def require_text(field: str, value: str) -> None:
-    """Raises InvalidValue for what is not UTF-8, as all text on the wire is: a shell's words
-    and variables may have any bytes."""
+    """Raise InvalidValue unless `value` can be encoded as UTF-8.
+
+    Protobuf strings must be UTF-8, but arguments and variables can contain arbitrary bytes.
+    """
     try:
         value.encode()
     except UnicodeEncodeError:

@@ -1,4 +1,4 @@
-"""The exit codes of `mesos-py`: this table is the only one."""
+"""Exit codes shared by all `mesos-py` commands."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mesos_py.errors import (
 
 
 class Exit(IntEnum):
-    """How a command ended.  `run`, `exec` and `local -- COMMAND` pass the command's own code on."""
+    """An exit code. `run`, `exec` and `local -- COMMAND` also pass on their command's code."""
 
     OK = 0
     NEGATIVE = 1
@@ -31,21 +31,21 @@ class Exit(IntEnum):
 
 
 MEANING: Final = {
-    Exit.OK: "done; the answer is positive",
-    Exit.NEGATIVE: "the answer is negative: not found, refused, nothing there, a daemon failed",
-    Exit.USAGE: "wrong usage or bad input",
+    Exit.OK: "success",
+    Exit.NEGATIVE: "failure: not found, request rejected or a daemon failed",
+    Exit.USAGE: "invalid usage or input",
     Exit.UNREACHABLE: "no master could be reached",
     Exit.NOT_RUN: "run: a task never ran, or was lost",
     Exit.INCOMPLETE: "run, logs: part of the output is missing",
-    Exit.INTERNAL: "a bug in mesos-py (MESOS_PY_DEBUG=1 shows where)",
-    Exit.TIMED_OUT: "run: not done within --timeout",
+    Exit.INTERNAL: "internal error (set MESOS_PY_DEBUG=1 for a traceback)",
+    Exit.TIMED_OUT: "run: --timeout expired",
     Exit.INTERRUPTED: "interrupted (Ctrl-C)",
-    Exit.NO_READER: "whoever read our output has gone",
+    Exit.NO_READER: "output pipe closed by its reader",
 }
 
 
 def of_error(error: MesosPyError) -> Exit:
-    """The exit code of a command that ends with `error`."""
+    """Return the exit code for a command that failed with `error`."""
     match error:
         case MasterUnreachable() | NotLeader():
             return Exit.UNREACHABLE
@@ -58,5 +58,5 @@ def of_error(error: MesosPyError) -> Exit:
 
 
 def of_signal(number: int) -> int:
-    """The exit code for a process that a signal ended, as shells have it."""
+    """Return the shell-style exit code of a process terminated by a signal."""
     return 128 + number

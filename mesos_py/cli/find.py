@@ -1,4 +1,4 @@
-"""The agent, framework or task that an argument means, asked of the master."""
+"""Resolution of command-line arguments to agents, frameworks and tasks on the master."""
 
 from __future__ import annotations
 
@@ -16,15 +16,14 @@ if TYPE_CHECKING:
 
 
 def frameworks_of(answer: Response.GetFrameworks) -> list[FrameworkInfo]:
-    """Those that are there, then those that are not any more."""
+    """Return the registered frameworks followed by the completed ones."""
     return [each.framework_info for each in (*answer.frameworks, *answer.completed_frameworks)]
 
 
 def framework(client: OperatorClient, text: str, *, ended: bool = True) -> FrameworkInfo:
-    """The framework that `text` means, without `ended` only among those still there.
+    """Find a framework by name or id, including completed frameworks if `ended` is true.
 
-    A name means the one that is there, if there is exactly one, even when ended ones
-    had the same.
+    A name that is unique among registered frameworks takes precedence over completed ones.
     """
     answer = client.frameworks()
     there = [each.framework_info for each in answer.frameworks]
@@ -46,9 +45,9 @@ def task(
     *,
     prefer_live: bool = False,
 ) -> Task:
-    """The task that `text` means, of one framework if that is given.
+    """Find a task by name or id, optionally within one framework.
 
-    With `prefer_live`, ended tasks count only if no other is meant.
+    With `prefer_live`, terminated tasks are searched only if no active task matches.
     """
     framework_id = None
     if framework_text is not None:
@@ -69,12 +68,12 @@ def _task_name(each: Task) -> Named:
 
 
 def agent(client: OperatorClient, text: str) -> str:
-    """The id of the agent that `text`, an id or host name, means."""
+    """Resolve a host name, id or id prefix to a full agent id."""
     return agent_entry(client, text).agent_info.id.value
 
 
 def agent_entry(client: OperatorClient, text: str) -> Response.GetAgents.Agent:
-    """The agent that `text` means; one that is gone only if no other is meant."""
+    """Find an agent by host name or id, preferring agents that are not marked gone."""
     every = client.agents()
     try:
         there = [each for each in every if each.state != "gone"]

@@ -1,7 +1,7 @@
-"""The `mesos-py` command: finds its sub-commands, runs one, turns errors into exit codes.
+"""The `mesos-py` entry point, which dispatches subcommands and maps errors to exit codes.
 
-Sub-commands are entry points of the group `mesos_py.cli`, our own included.  Only
-the one that is invoked is imported.
+All subcommands, including built-in ones, are entry points in the `mesos_py.cli` group. Only the
+invoked subcommand is imported.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ DEBUG_VARIABLE: Final = "MESOS_PY_DEBUG"
 
 
 class Commands(click.Group):
-    """Loads a sub-command when it is asked for by name."""
+    """A click group that imports subcommands lazily from entry points."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted({entry.name for entry in entry_points(group=GROUP)})
@@ -104,9 +104,9 @@ class Commands(click.Group):
 
 
 def _collect_again() -> None:
-    """What `main` has put off begins when the command is imported.
+    """Re-enable garbage collection after the subcommand has been imported.
 
-    Modules are no garbage: they are never looked through, not at the end either.
+    Freezing first excludes the imported modules from all collections, including the one at exit.
     """
     if not gc.isenabled():
         gc.freeze()
@@ -116,7 +116,7 @@ def _collect_again() -> None:
 def _load(name: str, found: list[EntryPoint]) -> click.Command:
     from mesos_py.base import plugins
 
-    # Who owns an entry point is a look into its files: only where there are two.
+    # Finding an entry point's distribution reads files, so do it only on a name conflict.
     own = {
         each.name: each.value
         for each in found
@@ -158,16 +158,16 @@ def _broken(name: str, error: InvalidValue) -> click.Command:
 def group() -> None:
     """A resource manager for clusters of Linux machines.
 
-    Clients find the master through --master or MESOS_PY_MASTER (host:port, a list of
-    them, or zk://host:port,.../path); without either they try 127.0.0.1:5060.
+    Clients find the master through --master or MESOS_PY_MASTER: host:port, a comma-separated list,
+    or zk://host:port,.../path. The default is 127.0.0.1:5060.
     """
 
 
 def main(args: Sequence[str] | None = None) -> NoReturn:
-    """The entry point of the program: never returns."""
-    # gRPC's core writes lines of its own to stderr; what matters comes as an error.
+    """Run the command line and exit the process."""
+    # Silence gRPC's native logging; failures are raised as exceptions anyway.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
-    # Looking for garbage among modules is a tenth of a daemon's start; see _collect_again.
+    # Collection during imports takes a tenth of a daemon's start-up time. See `_enable_gc`.
     gc.disable()
     # Names in the cluster may not be representable in the terminal's encoding.
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
@@ -176,7 +176,7 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
 
 
 def run(args: Sequence[str] | None = None) -> int:
-    """Run one command and return its exit code; errors are told in one line."""
+    """Run one command and return its exit code, printing any error as a single line."""
     _open_closed()
     try:
         result = group.main(args, prog_name="mesos-py", standalone_mode=False)
@@ -201,19 +201,22 @@ def run(args: Sequence[str] | None = None) -> int:
         variable = next((name for name, value in os.environ.items() if _no_text([value])), None)
         if variable is not None and isinstance(error, UnicodeEncodeError):
             return _fail(error, f"environment variable {variable}: must be UTF-8", Exit.USAGE)
-        text = f"internal error: {type(error).__name__}: {error} ({DEBUG_VARIABLE}=1 shows where)"
+        text = (
+            f"internal error: {type(error).__name__}: {error} (set {DEBUG_VARIABLE}=1 for a "
+            "traceback)"
+        )
         return _fail(error, text, Exit.INTERNAL)
 
 
 def _open_closed() -> None:
-    """A standard stream that is closed (`<&-`) is as one of /dev/null to all commands."""
+    """Replace closed standard streams (such as after `<&-`) with /dev/null."""
     for name, mode in {"stdin": "r", "stdout": "w", "stderr": "w"}.items():
         if getattr(sys, name) is None:
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), mode))
 
 
 def _no_text(args: Sequence[str]) -> str | None:
-    """The first argument that is not UTF-8: a path may be so, no text of a message can."""
+    """Return the first argument that is not valid UTF-8, or None."""
     return next((each for each in args if any("\ud800" <= c <= "\udfff" for c in each)), None)
 
 

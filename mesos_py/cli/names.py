@@ -1,7 +1,7 @@
-"""From what a person types to the one thing that is meant.
+"""Matching of user-supplied names and abbreviated ids.
 
-Wherever an id is wanted, these do, in this order: the id itself, a name, the part
-of the id after its last dash ("S0", "0001"), the beginning of the id.
+An argument is tried in this order: as a full id, as a name, as the part of an id after the last
+dash ("S0", "0001"), and as an id prefix.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ MAX_LISTED: Final = 8
 
 
 class Named(NamedTuple):
-    """What can be meant: its id, its name ("" for none), and text to tell it by."""
+    """The id, name and alias of a candidate, with `detail` to show if a match is ambiguous."""
 
     id: str
     name: str
@@ -26,10 +26,9 @@ class Named(NamedTuple):
 
 
 def resolve(kind: str, text: str, things: Sequence[T], named: Callable[[T], Named]) -> T:
-    """The one of `things` that `text` means.
+    """Return the single item of `things` that matches `text`.
 
-    Raises NotFound when there is none, and Conflict, listing them, when there are
-    several.
+    Raises NotFound if none matches, and Conflict, listing the candidates, if several do.
     """
     if not text:
         raise NotFound(kind, text, "must not be empty")
@@ -46,14 +45,14 @@ def resolve(kind: str, text: str, things: Sequence[T], named: Callable[[T], Name
             return found[0][0]
         if found:
             raise _ambiguous(kind, text, [each for _, each in found])
-    raise NotFound(kind, text, f"no {kind} has this id, name, or beginning of an id")
+    raise NotFound(kind, text, f"no {kind} has this id, name or id prefix")
 
 
 def _ambiguous(kind: str, text: str, found: list[Named]) -> Conflict:
     listed = [f"{each.id}{f' ({each.detail})' if each.detail else ''}" for each in found]
     more = f" and {len(listed) - MAX_LISTED} more" if len(listed) > MAX_LISTED else ""
     return Conflict(
-        f"{kind} {text!r} means {len(found)}: {', '.join(listed[:MAX_LISTED])}{more}",
+        f"{kind} {text!r} has {len(found)} matches: {', '.join(listed[:MAX_LISTED])}{more}",
         kind=kind,
         name=text,
         ids=[each.id for each in found],
@@ -61,11 +60,11 @@ def _ambiguous(kind: str, text: str, found: list[Named]) -> Conflict:
 
 
 def tail(full_id: str) -> str:
-    """The part after the last dash: "S0" of an agent's id, "0001" of a framework's."""
+    """Return the part of an id after the last dash, such as "S0" or "0001"."""
     return full_id.rpartition("-")[2]
 
 
 def short_ids(ids: Collection[str]) -> dict[str, str]:
-    """How each id can be shown on a narrow screen: its tail, if no other has the same."""
+    """Map each id to its suffix after the last dash, or to itself if that suffix is ambiguous."""
     tails = Counter(tail(each) for each in set(ids))
     return {each: tail(each) if tails[tail(each)] == 1 else each for each in ids}

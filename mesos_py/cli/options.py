@@ -1,4 +1,4 @@
-"""Options that several sub-commands share, each declared once."""
+"""Click options and parameter types shared by several subcommands."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ else:  # Not generic in older versions of click.
 
 
 class KindType(_ParamType):
-    """A kind of value of the daemons' flags as a type of click."""
+    """An adapter that exposes a daemon flag type (`Kind`) as a click parameter type."""
 
     def __init__(self, kind: Kind[Any]) -> None:
         self.name = kind.metavar
@@ -68,7 +68,7 @@ master_option: Final = click.option(
     metavar="HOST:PORT[,...]|zk://...",
     envvar=MASTER_VARIABLE,
     callback=expand_file_uri,
-    help=f"Where the master is.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5060]",
+    help=f"Master address.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5060]",
 )
 timeout_option: Final = click.option(
     "--timeout",
@@ -76,19 +76,21 @@ timeout_option: Final = click.option(
     type=DURATION,
     default=DEFAULT_TIMEOUT,
     show_default=True,
-    help="How long to wait for the master's answer.  If not given, also waits out an election.",
+    help="Timeout for requests to the master. If omitted, also wait for a leader election.",
 )
 json_option: Final = click.option(
     "--json", "as_json", is_flag=True, help="Print an array of JSON objects."
 )
 label_option: Final = click.option(
-    "--label", "labels", multiple=True, metavar="KEY=VALUE", help="Of the reservation; repeatable."
+    "--label", "labels", multiple=True, metavar="KEY=VALUE", help="Reservation label. Repeatable."
 )
 
 
 def environ_with_master(env_prefix: str) -> dict[str, str]:
-    """The environment for commands whose flags are a class of `mesos_py.config.flags`: their own
-    variable for the master, or else the one where all commands look."""
+    """Return a copy of the environment in which `{env_prefix}MASTER` defaults to MESOS_PY_MASTER.
+
+    This is for commands that declare their flags with `mesos_py.config.flags`.
+    """
     environ = dict(os.environ)
     if MASTER_VARIABLE in environ:
         master = textfiles.expand_file_uri(MASTER_VARIABLE, environ[MASTER_VARIABLE])
@@ -111,7 +113,7 @@ def open_master(master: str | None, timeout_s: float) -> OperatorClient:
 
 
 def with_master(function: Callable[Concatenate[OperatorClient, P], T]) -> Callable[..., T]:
-    """Adds --master and --timeout, and hands the open client to the command."""
+    """Decorate a command to add --master and --timeout and pass it an open client."""
 
     @master_option
     @timeout_option
@@ -125,13 +127,13 @@ def with_master(function: Callable[Concatenate[OperatorClient, P], T]) -> Callab
 
 @contextlib.contextmanager
 def naming_the_default(master: str | None) -> Iterator[None]:
-    """Says how to name the master to people who have not and for whom none answers."""
+    """Add a hint about --master to MasterUnreachable errors when the default address was used."""
     try:
         yield
     except MasterUnreachable as error:
         if master:
             raise
         raise MasterUnreachable(
-            f"{error.message} (the default address; give --master or set {MASTER_VARIABLE})",
+            f"{error.message} (the default address; use --master or set {MASTER_VARIABLE})",
             **error.fields,
         ) from error

@@ -1,6 +1,6 @@
-"""How lists are shown: JSON, a table for a terminal, aligned text for a pipe.
+"""Output of rows as JSON, a terminal table or aligned plain text.
 
-In a pipe nothing is shortened or wrapped, so that `grep` and `awk` see whole ids.
+Piped output is never truncated or wrapped, so that `grep` and `awk` see complete ids.
 """
 
 from __future__ import annotations
@@ -51,9 +51,8 @@ _STATE_STYLES: Final = {
 class Column:
     """One column of a table.
 
-    `text` makes a cell of a row.  `narrow` does the same for a terminal, where it may
-    be shorter.  Cells of a `loose` column are cut there when there is no room; those
-    of others are folded, never cut.
+    `text` formats a row's cell, and `narrow` optionally gives a shorter form for terminals. On a
+    narrow terminal, `loose` columns are truncated and the others are wrapped.
     """
 
     title: str
@@ -64,7 +63,7 @@ class Column:
 
 
 def show(rows: Sequence[Row], columns: Sequence[Column], *, as_json: bool, empty: str) -> None:
-    """Print `rows`; for people, and if there are none, the word `empty` on stderr."""
+    """Print `rows` as JSON or a table. Instead of an empty table, print `empty` on stderr."""
     if as_json:
         show_json(rows)
     elif not rows:
@@ -76,12 +75,12 @@ def show(rows: Sequence[Row], columns: Sequence[Column], *, as_json: bool, empty
 
 
 def tell_ordered(what: str) -> None:
-    """Say what the master has done, and has told an agent that may not be able to."""
-    click.echo(f"ordered: {what}; if the agent cannot, its log says why")
+    """Report an operation that the master accepted but that may still fail on the agent."""
+    click.echo(f"requested: {what}; check the agent log if it does not take effect")
 
 
 def discard_stdout() -> None:
-    """Who read our output has gone: what is buffered and what is to come has no reader."""
+    """Redirect stdout to /dev/null after a broken pipe, so that later flushes succeed."""
     null = os.open(os.devnull, os.O_WRONLY)
     os.dup2(null, sys.stdout.fileno())
     os.close(null)
@@ -96,7 +95,7 @@ def show_json(rows: Sequence[Row]) -> None:
 
 
 def aligned(rows: Sequence[Row], columns: Sequence[Column]) -> list[str]:
-    """The lines of a table of plain text, columns two spaces apart."""
+    """Format rows as the lines of a plain-text table, with two spaces between columns."""
     cells = [[column.title for column in columns]]
     cells += [[_cell(column.text(row)) for column in columns] for row in rows]
     widths = [max(len(line[i]) for line in cells) for i in range(len(columns))]
@@ -111,14 +110,14 @@ def aligned(rows: Sequence[Row], columns: Sequence[Column]) -> list[str]:
 
 
 def show_table(rows: Sequence[Row], columns: Sequence[Column]) -> None:
-    """A table for a terminal of any width."""
+    """Print a table that fits the terminal width."""
     from rich.console import Console
 
     Console(highlight=False).print(table(rows, columns))
 
 
 def table(rows: Sequence[Row], columns: Sequence[Column]) -> Table:
-    """The rows as rich shows them."""
+    """Build a `rich` table from the rows."""
     from rich.table import Table
     from rich.text import Text
 
@@ -132,13 +131,13 @@ def table(rows: Sequence[Row], columns: Sequence[Column]) -> Table:
         )
     for row in rows:
         texts = [_cell((column.narrow or column.text)(row)) for column in columns]
-        # As Text, since "[1-9]" in a string is markup to rich.
+        # Use Text because rich would parse "[1-9]" in a plain string as markup.
         made.add_row(*(Text(text, style=_STATE_STYLES.get(text, "")) for text in texts))
     return made
 
 
 def _cell(text: str) -> str:
-    """On one line, and without characters that would move the cursor."""
+    """Sanitize cell text by replacing line breaks and control characters with spaces."""
     if not text:
         return NOTHING
     return text if text.isprintable() else " ".join(_printable(text).split())
@@ -149,7 +148,7 @@ def _printable(text: str) -> str:
 
 
 def age(since: float | None, now: float) -> str:
-    """How long ago, in one unit: "12s", "3m", "2h", "5d"."""
+    """Format elapsed time with a single unit, such as "12s", "3m", "2h" or "5d"."""
     if since is None:
         return ""
     seconds = max(0, int(now - since))
@@ -160,12 +159,12 @@ def age(since: float | None, now: float) -> str:
 
 
 def amount(value: object) -> str:
-    """A scalar as people write it: 2.0 -> "2", 0.5 -> "0.5"."""
+    """Format a number without trailing zeros, so that 2.0 becomes "2"."""
     if value is None:
         return ""
     return f"{value:.3f}".rstrip("0").rstrip(".") if isinstance(value, float) else str(value)
 
 
 def amounts(resources: Mapping[str, object]) -> str:
-    """Resources in one cell: "cpus:2;mem:512;ports:[1-9]"."""
+    """Format resources as a string such as "cpus:2;mem:512;ports:[1-9]"."""
     return ";".join(f"{name}:{amount(value)}" for name, value in resources.items())

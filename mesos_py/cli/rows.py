@@ -1,8 +1,7 @@
-"""The rows of each list: what `--json` prints, and what tables are made of.
+"""Conversion of operator API responses to the rows used for tables and `--json`.
 
-Keys are stable: new ones may be added, none is renamed or dropped.  Times are
-seconds since the epoch, `null` where there is none; resources are objects such as
-`{"cpus": 1.0, "ports": "[31000-31001]"}`.
+Keys may be added but are never renamed or removed. Times are Unix timestamps or `null`. Resources
+are objects such as `{"cpus": 1.0, "ports": "[31000-31001]"}`.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ def resources(messages: Iterable[types_pb2.Resource]) -> Json:
 
 
 def free(agent: pb.Response.GetAgents.Agent) -> Json:
-    """What is neither allocated nor offered of an agent."""
+    """Return the agent's resources that are neither allocated nor offered."""
     left = res.Resources.from_proto("total", agent.total_resources)
     for name, part in (
         ("allocated", agent.allocated_resources),
@@ -31,7 +30,7 @@ def free(agent: pb.Response.GetAgents.Agent) -> Json:
     ):
         taken = res.Resources.from_proto(name, part)
         if not left.contains(taken):
-            # An agent that came back smaller than what still runs on it.
+            # The agent re-registered with fewer resources than its tasks use.
             return {}
         left = left - taken
     return dict(left.plain.to_json())
@@ -67,7 +66,7 @@ def _drain(agent: pb.Response.GetAgents.Agent) -> str | None:
 
 
 def framework_rows(answer: pb.Response.GetFrameworks) -> list[Json]:
-    """Frameworks that are there, then those that are not any more."""
+    """Return rows for the registered frameworks followed by the completed ones."""
     return [
         *(_framework(each, completed=False) for each in answer.frameworks),
         *(_framework(each, completed=True) for each in answer.completed_frameworks),
@@ -171,7 +170,7 @@ def task_row(task: types_pb2.Task) -> Json:
 
 
 def _check(status: types_pb2.CheckStatusInfo) -> int | bool | None:
-    """What the task's check found last: an exit code, an HTTP status, or connected or not."""
+    """Return the latest check result: an exit code, an HTTP status or TCP connection success."""
     if status.command.HasField("exit_code"):
         return status.command.exit_code
     if status.http.HasField("status_code"):
@@ -187,7 +186,7 @@ def _pid(task: types_pb2.Task) -> int | None:
 
 
 def _started(task: types_pb2.Task) -> float | None:
-    """When it was first seen running."""
+    """Return the timestamp of the task's first TASK_RUNNING status, or None."""
     for status in task.statuses:
         if status.state == TASK_RUNNING and status.HasField("timestamp"):
             return status.timestamp
@@ -250,7 +249,7 @@ def _standing(each: pb.Response.Explain.Standing) -> Json:
 
 
 def _moment(message: Any, field: str) -> float | None:
-    """A TimeInfo in seconds; None where it is absent or zero."""
+    """Return a TimeInfo field in seconds, or None if it is unset or zero."""
     if not message.HasField(field):
         return None
     nanoseconds: int = getattr(message, field).nanoseconds
@@ -262,7 +261,7 @@ def _enum(message: Any, field: str, names: Any) -> str | None:
 
 
 def _name(names: Any, number: int) -> str:
-    """The name of an enum's value; a newer master may have values without one here."""
+    """Return the name of an enum value, or its number if only a newer master knows it."""
     return str(names.Name(number)) if number in names.values() else str(number)
 
 

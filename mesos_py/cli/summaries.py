@@ -1,52 +1,52 @@
-"""What `mesos-py --help` says of our sub-commands, without importing them."""
+"""Subcommand summaries, kept here so that `mesos-py --help` need not import the commands."""
 
 from __future__ import annotations
 
 from typing import Final
 
 SECTIONS: Final[dict[str, dict[str, str]]] = {
-    "A cluster": {
-        "local": "A master and agents on this machine, for as long as it runs.",
+    "Cluster": {
+        "local": "Run a master and agents on this machine.",
         "master": "Run a master.",
         "agent": "Run an agent.",
     },
-    "Work": {
-        "run": "Run a command on the cluster and wait for it.",
-        "logs": "Show what a task has written.",
+    "Tasks": {
+        "run": "Run a command on the cluster and stream its output.",
+        "logs": "Print the output of a task.",
         "exec": "Run a command in the container of a task.",
-        "kill": "End a task.",
-        "teardown": "End a framework and all its tasks.",
+        "kill": "Kill a task.",
+        "teardown": "Remove a framework and kill all its tasks.",
     },
     "Frameworks": {
         "mapreduce": "Run MapReduce jobs: Hadoop Streaming, Python, mrjob.",
-        "mpi": "Run MPI programs, built with MPICH or Open MPI.",
-        "rdd": "Run programs written for PySpark's RDDs, or try them in a shell.",
-        "torque": "A PBS batch system (qsub, qstat, qdel) with nodes that come and go.",
-        "webfarm": "Serve a web site from as many servers as it needs.",
+        "mpi": "Run MPI programs built with MPICH or Open MPI.",
+        "rdd": "Run PySpark RDD programs or an interactive shell.",
+        "torque": "Run a PBS batch system (qsub, qstat, qdel) on elastic nodes.",
+        "webfarm": "Run an autoscaling web farm behind HAProxy.",
     },
-    "Machines": {
-        "drain": "End all tasks on an agent, and offer it no more.",
-        "deactivate": "Offer nothing of an agent any more.",
-        "reactivate": "Offer an agent again.",
-        "gone": "Say that an agent never comes back.",
-        "maintenance": "Plan the absence of machines.",
+    "Maintenance": {
+        "drain": "Kill all tasks on an agent and stop its offers.",
+        "deactivate": "Stop offering the resources of an agent.",
+        "reactivate": "Resume offers for a deactivated or drained agent.",
+        "gone": "Mark an agent as permanently gone.",
+        "maintenance": "Schedule, start and stop machine maintenance.",
     },
-    "What belongs to roles": {
-        "reserve": "Reserve a part of an agent for a role.",
-        "unreserve": "Give back what was reserved.",
-        "volume": "Make, resize, erase and list persistent volumes.",
-        "reservations": "List what is reserved, for whom and by whom.",
+    "Reservations and volumes": {
+        "reserve": "Reserve resources on an agent for a role.",
+        "unreserve": "Release a dynamic reservation.",
+        "volume": "Create, resize, destroy and list persistent volumes.",
+        "reservations": "List reservations.",
     },
-    "What is there, and why": {
-        "tasks": "List tasks, ended ones with --all.",
-        "top": "Show what containers use, live.",
-        "agents": "List agents and what they have.",
+    "Inspection": {
+        "tasks": "List active tasks, or all tasks with --all.",
+        "top": "Show the CPU, memory, disk and network usage of containers.",
+        "agents": "List agents and their resources.",
         "frameworks": "List frameworks.",
-        "offers": "List offers that are out.",
-        "roles": "List roles, or say what a role may have.",
-        "explain": "Say why a framework or task gets what it gets.",
+        "offers": "List outstanding offers.",
+        "roles": "List roles or change their weights, guarantees and limits.",
+        "explain": "Explain why a framework, task or role is waiting.",
     },
-    "This program": {
+    "Other": {
         "version": "Show the version.",
         "completion": "Print the completion script for a shell.",
     },

@@ -1,0 +1,1 @@
+"""Built-in subcommands of `mesos-py`, grouped by subject."""

@@ -1,4 +1,4 @@
-"""`mesos-py completion`: the script that makes a shell complete our commands."""
+"""The `mesos-py completion` command, which prints shell completion scripts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ VARIABLE = "_MESOS_PY_COMPLETE"
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 @click.pass_context
 def command(ctx: click.Context, shell: str) -> None:
-    """Print the completion script for SHELL; ids come from the master, if one answers.
+    """Print the completion script for SHELL.
+
+    The script also completes ids and names if the master is reachable.
 
     \b
     bash:  eval "$(mesos-py completion bash)"       in ~/.bashrc
@@ -29,7 +31,7 @@ def command(ctx: click.Context, shell: str) -> None:
     root = ctx.find_root().command
     kind = get_completion_class(shell)
     if kind is None:
-        raise MesosPyError(f"click knows no completion for {shell}")
+        raise MesosPyError(f"click does not support completion for {shell}")
     try:
         click.echo(kind(root, {}, PROGRAM, VARIABLE).source())
     except RuntimeError as error:

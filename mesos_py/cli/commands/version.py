@@ -1,4 +1,4 @@
-"""`mesos-py version`."""
+"""The `mesos-py version` command."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from mesos_py.version import VERSION
 @timeout_option
 @click.option("--json", "as_json", is_flag=True, help="Print an array of JSON objects.")
 def command(master: str | None, timeout_s: float, remote: bool, as_json: bool) -> None:
-    """Show the version of this program, with --remote also that of the master."""
+    """Show the client version and, with --remote, the master version."""
     from mesos_py.cli import output
 
     listed: list[output.Row] = [

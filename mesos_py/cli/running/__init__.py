@@ -1,1 +1,1 @@
-"""What `mesos-py run` is made of: a pure job, and what moves its bytes."""
+"""The scheduler and output streaming behind `mesos-py run`."""

@@ -1,8 +1,7 @@
-"""The output of a run's tasks, copied as it is written.
+"""Streaming of task output to the local stdout and stderr.
 
-What the attempts of one instance wrote comes out in their order: the next one's is not
-begun before all of the one before is written or given up, however much faster its agent
-answers.
+The attempts of an instance are printed in order. Copying of an attempt starts only after the
+previous attempt's output has been written or abandoned.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ from mesos_py.model.task_output import FILES
 
 
 class Gap(NamedTuple):
-    """Output is missing at this point of a log."""
+    """A marker for missing output at this point of a log."""
 
     reason: str
 
 
 class Logs(Protocol):
-    """Where a task's files are read; see `Multiplexer.read`."""
+    """A source of task logs. See `Multiplexer.read`."""
 
     def read(
         self, framework_id: str, task_id: str, path: str, *, known: bool
@@ -32,11 +31,10 @@ class Logs(Protocol):
 
 
 class Copies:
-    """Used from one event loop; `close` it at the end.
+    """The background jobs that copy task logs to a sink. Use from one event loop, then `close`.
 
-    `say(text)` is called with what keeps an output from being read, `unread()` once each
-    time that nobody reads what we write any more.  `incomplete` is set when output of a
-    task that was not given up is missing.
+    `say(text)` receives warnings, and `unread()` is called once per broken output pipe.
+    `incomplete` is set if output is missing from a task that was not abandoned.
     """
 
     def __init__(
@@ -58,15 +56,15 @@ class Copies:
         self._of_task: dict[str, list[asyncio.Task[None]]] = {}
         self._cancelled = False
         self._unwritable: set[str] = set()
-        # By instance and file: the last one begun, which the next one waits for.
+        # The latest copy for each (instance, file). The next attempt's copy waits for it.
         self._last: dict[tuple[int, str], asyncio.Task[None]] = {}
 
     def follow(
         self, framework_id: str, task_id: str, instance: int, title: str, *, ran: bool
     ) -> None:
-        """Copy both files of a task from now on; again is nothing.
+        """Start copying a task's stdout and stderr. Repeated calls have no effect.
 
-        `ran`: it is known that there was a process, and so that there are files.
+        `ran` means that the process is known to have started, so its log files must exist.
         """
         if task_id in self._of_task or self._cancelled:
             return
@@ -85,7 +83,7 @@ class Copies:
             del self._last[slot]
 
     def give_up(self, task_id: str, title: str) -> None:
-        """Of a task whose agent is lost: what has not come by now does not come."""
+        """Abandon the remaining output of a task whose agent is lost."""
         unfinished = [each for each in self._of_task.get(task_id, ()) if not each.done()]
         for each in unfinished:
             each.cancel()
@@ -93,12 +91,12 @@ class Copies:
             self._say(f"{title}: the rest of its output is lost")
 
     async def finish(self) -> None:
-        """Until all output of what was followed is written or given up."""
+        """Wait until all followed output has been written or abandoned."""
         while pending := [each for each in self._all() if not each.done()]:
             await asyncio.wait(pending)
 
     def cancel(self) -> None:
-        """Copy nothing more."""
+        """Cancel all copies and ignore later calls to `follow`."""
         self._cancelled = True
         for each in self._all():
             each.cancel()
@@ -147,7 +145,7 @@ class Copies:
                 await self._write(name, lines.end())
 
     async def _write(self, name: str, data: bytes) -> bool:
-        """Write to our own stream and return whether it still accepts data."""
+        """Write to the local stdout or stderr and return whether it still accepts data."""
         if data and name not in self._unwritable:
             try:
                 await self._sink.write(name, data)

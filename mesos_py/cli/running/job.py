@@ -1,5 +1,6 @@
-"""A command that runs on the cluster, once or several times: what to launch, when it
-is done, and with which exit code.  Pure: told of offers and statuses, answers.
+"""The I/O-free state machine of `mesos-py run`.
+
+It turns offers and status updates into launches, retries and an exit code.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ from mesos_py.v1.types_pb2 import (
 _SIGTERM: Final = 15
 MAX_RETRY_DELAY_S: Final = 60.0
 
-# The task never reached its agent, for no fault of its own: its offer had gone.
+# Reasons that mean the offer became invalid before the task reached its agent.
 _OFFER_GONE: Final = frozenset(
     {
         TaskStatus.REASON_INVALID_OFFERS,
@@ -52,10 +53,10 @@ _OFFER_GONE: Final = frozenset(
 
 @dataclass(frozen=True)
 class Spec:
-    """What is to be run.
+    """The command, resources and retry policy of a job.
 
-    `each` is what one instance needs besides its ports; `ids` is what their task ids
-    begin with, unique for this run.  `retry_delay_s` doubles with each retry.
+    `each` holds the resources of one instance, excluding ports. `ids` is a task id prefix unique to
+    this run. `retry_delay_s` doubles with each retry.
     """
 
     name: str
@@ -72,7 +73,7 @@ class Spec:
 
 
 class Stage(Enum):
-    """How far an instance has come."""
+    """The lifecycle stage of an instance."""
 
     WAITING = "waiting"
     LAUNCHED = "launched"
@@ -82,7 +83,7 @@ class Stage(Enum):
 
 @dataclass
 class Instance:
-    """One of the instances.  `code` is its exit code, once it has ended."""
+    """The state of one instance across its attempts. `code` is its final exit code."""
 
     index: int
     task_id: str
@@ -91,17 +92,17 @@ class Instance:
     launches: int = 0
     agent_id: str = ""
     hostname: str = ""
-    # Of the present attempt: whether its process is known to have existed.
+    # Whether the current attempt is known to have started a process.
     ran: bool = False
     code: int | None = None
     why: str = ""
-    # Whether a process of the present attempt was killed for lack of memory.
+    # Whether a process of the current attempt was OOM-killed.
     out_of_memory: bool = False
 
 
 @dataclass(frozen=True)
 class Answer:
-    """What to do with an offer: launch these (decline it if there are none)."""
+    """The tasks to launch on an offer. An empty list declines the offer."""
 
     offer: Offer
     tasks: Sequence[TaskInfo]
@@ -109,11 +110,13 @@ class Answer:
 
 @dataclass(frozen=True)
 class Heard:
-    """What a status meant.
+    """The outcome of a status update.
 
-    `again`: the instance waits for offers once more.  `own_code`: its process ended by
-    itself, with an exit code.  `ran`: this attempt had a process.  `delay_s`: if not zero,
-    call `Job.release` after that time.
+    Attributes:
+        again: The instance will be relaunched.
+        own_code: The process exited by itself with an exit code.
+        ran: This attempt started a process.
+        delay_s: If non-zero, the caller must call `Job.release` after this delay.
     """
 
     instance: Instance
@@ -128,11 +131,11 @@ class Heard:
 
 @dataclass
 class Job:
-    """All instances of a run."""
+    """The scheduling state of all instances of one `mesos-py run`."""
 
     spec: Spec
     instances: list[Instance] = field(init=False)
-    # The exit code of the whole, should it be given up; set by `give_up`.
+    # The exit code passed to `give_up`, if the job was aborted.
     given_up: int | None = None
 
     def __post_init__(self) -> None:
@@ -145,7 +148,7 @@ class Job:
         self._queue = deque(self.instances)
         self._counts = Counter({Stage.WAITING: len(self.instances)})
 
-    # ---- Looking at it ---------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     @property
     def waiting(self) -> list[Instance]:
@@ -153,7 +156,7 @@ class Job:
 
     @property
     def live(self) -> list[Instance]:
-        """Those whose task has been launched and has not ended."""
+        """The instances that have a launched, non-terminal task."""
         return [each for each in self.instances if each.stage in (Stage.LAUNCHED, Stage.RUNNING)]
 
     @property
@@ -162,28 +165,28 @@ class Job:
 
     @property
     def exit_code(self) -> int:
-        """That of the first instance whose code is not zero."""
+        """The exit code of the job: the abort code, or else the first non-zero instance code."""
         if self.given_up is not None:
             return self.given_up
         return next((each.code for each in self.instances if each.code), Exit.OK)
 
     def counts(self) -> dict[str, int]:
-        """How many are at each stage."""
+        """Return the number of instances in each stage."""
         return {stage.value: self._counts[stage] for stage in Stage}
 
     def title(self, instance: Instance) -> str:
-        """What people know the instance by."""
+        """Return the display name of an instance."""
         if self.spec.instances == 1:
             return self.spec.name
         return f"{self.spec.name}.{instance.index}"
 
     def wants(self) -> list[tuple[str, Resources, int]]:
-        """What is waited for, for `state_waiting`: name, amount, how many."""
+        """Return the queued instances as (name, resources, count), for `state_waiting`."""
         count = len(self._queue)
         return [(self.spec.name, self.spec.each, count)] if count else []
 
     def needs(self) -> list[tuple[str, Resources, int]]:
-        """Return the total to hold, for `request_resources`: live and launchable instances."""
+        """Return the total demand of live and queued instances, for `request_resources`."""
         count = len(self._queue) + self._counts[Stage.LAUNCHED] + self._counts[Stage.RUNNING]
         return [(self.spec.name, self.spec.each, count)] if count else []
 
@@ -203,9 +206,10 @@ class Job:
     # ---- Offers ----------------------------------------------------------
 
     def on_offers(self, offers: Iterable[Offer]) -> list[Answer]:
-        """An answer to each offer; instances are spread over the offers in turn.
+        """Assign queued instances to offers round-robin and return a decision for each offer.
 
-        Room that is kept for short tasks is left to those who know how long theirs run."""
+        Offers with a maximum task duration are declined because the run time is unknown.
+        """
         rooms = [_Room(offer) for offer in offers]
         waiting = self._queue
         usable = [room for room in rooms if not room.short and room.fits(self.spec)]
@@ -260,7 +264,7 @@ class Job:
     # ---- Statuses --------------------------------------------------------
 
     def on_status(self, status: TaskStatus) -> Heard | None:
-        """Take a status in; None for a task that is not (or no more) one of ours."""
+        """Apply a status update and return its outcome, or None if the task is not live."""
         if not self.is_live(status.task_id.value):
             return None
         instance = self._by_task[status.task_id.value]
@@ -318,13 +322,12 @@ class Job:
         if self.given_up is not None:
             return False
         if _never_arrived(status, instance) or is_preempted(status):
-            pass  # bad luck with an offer, or room that others needed more, is no attempt
+            pass  # An invalid offer or a preemption does not count as an attempt.
         elif instance.attempt < self.spec.retries and _worth_retrying(status):
             instance.attempt += 1
         else:
             return False
-        # A new id each time: late news of the old task must not be taken for news
-        # of the new one.
+        # Use a new id so that late updates for the old task cannot affect the new one.
         instance.launches += 1
         self._move(instance, Stage.WAITING)
         instance.ran = instance.out_of_memory = False
@@ -339,7 +342,7 @@ class Job:
         return ": ".join(words)
 
     def give_up(self, code: int) -> list[Instance]:
-        """End the run with `code`; returns the instances whose tasks are to be killed."""
+        """Abort the job with exit code `code` and return the instances that must be killed."""
         if self.given_up is None:
             self.given_up = code
         self._queue.clear()
@@ -348,7 +351,7 @@ class Job:
         return self.live
 
     def is_stray(self, status: TaskStatus) -> bool:
-        """Whether this is news of a live task that was given up for lost and replaced."""
+        """Return whether the status shows that a lost and replaced task is still alive."""
         instance = self._by_task.get(status.task_id.value)
         return (
             instance is not None
@@ -372,7 +375,7 @@ class Job:
 
 
 class _Room:
-    """What is left of an offer."""
+    """The unused part of an offer and the tasks assigned to it."""
 
     def __init__(self, offer: Offer) -> None:
         self.offer = offer
@@ -406,17 +409,17 @@ def _never_arrived(status: TaskStatus, instance: Instance) -> bool:
 
 
 def _worth_retrying(status: TaskStatus) -> bool:
-    """Not what somebody wanted to end, nor what no agent would take."""
+    """Return False for tasks that finished, were killed on request or were invalid."""
     if status.state == TASK_KILLED and status.HasField("healthy"):
-        return not status.healthy  # its health check wanted it
+        return not status.healthy  # Retry if the health check killed the task.
     return status.state not in (TASK_FINISHED, TASK_KILLED, TASK_ERROR)
 
 
 def code_of(status: TaskStatus, *, ran: bool) -> int:
-    """The exit code that stands for how a task ended.
+    """Convert a terminal task status to an exit code.
 
-    Its own, or 128 and the signal; where there is neither: 1 for a task that ran and
-    failed, NOT_RUN for one that did not run or whose end nobody saw.
+    Use the process's exit code or 128 plus its signal. If neither is known, return 1 for a task
+    that ran and failed, and NOT_RUN for one that never ran or was lost.
     """
     ended = status.exit_status
     if ended.HasField("signal"):
@@ -430,7 +433,7 @@ def code_of(status: TaskStatus, *, ran: bool) -> int:
         case state if state == TASK_FAILED and ran:
             return Exit.NEGATIVE
         case state if state == TASK_KILLED and ran:
-            # It took SIGTERM for a request and left in peace; it did not finish.
+            # The task exited cleanly on SIGTERM, but it did not finish its work.
             return of_signal(_SIGTERM)
         case _:
             return Exit.NOT_RUN

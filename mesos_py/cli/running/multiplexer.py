@@ -26,21 +26,21 @@ MAX_RESPONSES: Final = 16
 BATCH_S: Final = 0.02
 POLL_S: Final = 10.0
 RETRY_S: Final = 0.5
-# Output of an ended task is given up after this long without an answer: the first while
-# the master or agent is reconnecting, the second for other errors.
+# How long to retry reading a terminated task's output: while the master or agent is reconnecting,
+# and after other errors.
 RECONNECT_TIMEOUT_S: Final = ELECTION_TIMEOUT_S
 ERROR_TIMEOUT_S: Final = 10.0
 _SMALL_BYTES: Final = 64 * 1024
 
 
 class Source(Logs, Protocol):
-    """The master.  `read` is the fallback for daemons that predate ReadOutput."""
+    """The master's log API. `read` is the fallback for daemons that predate ReadOutput."""
 
     async def read_output(self, request: OutputRequest) -> OutputResponse: ...
 
 
 class Tasks(Protocol):
-    """What the scheduler knows about its tasks."""
+    """The scheduler's view of task placement and liveness."""
 
     def agent_of(self, task_id: str) -> str: ...
 
@@ -76,7 +76,7 @@ class _Agent:
 
 
 class Multiplexer:
-    """The logs of one framework.  Use it from one event loop and `close` it."""
+    """A batching reader for one framework's task logs. Use from one event loop, then `close`."""
 
     def __init__(self, source: Source, tasks: Tasks, warn: Callable[[str], None]) -> None:
         reuse_response_buffers()

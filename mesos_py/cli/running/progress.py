@@ -1,4 +1,4 @@
-"""The bar at the bottom of a terminal while several instances run."""
+"""The terminal progress bar for runs with several instances."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 class Bar:
-    """On stderr.  `show` writes output above it."""
+    """A progress bar on stderr. `show` prints task output above it."""
 
     def __init__(self, job: Job) -> None:
         from rich.console import Console

@@ -1,4 +1,4 @@
-"""The master as `run` asks it beside its subscription: logs and explanations."""
+"""The operator API calls that `mesos-py run` makes to read logs and explain waits."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
     from mesos_py.v1.operator_pb2_grpc import OperatorServiceAsyncStub
 
 ANSWER_S: Final = 5.0
-# A log whose agent or master is away is waited for so long, and then given up.
+# How long to retry a log while its agent or the master is unavailable.
 PATIENCE_S: Final = 30.0
 FIRST_PAUSE_S: Final = 0.05
 MAX_PAUSE_S: Final = 2.0
 
 
 class Relay:
-    """Used from one event loop; `close` it at the end."""
+    """An async operator client that follows the leader. Use from one event loop, then `close`."""
 
     def __init__(self, master: str) -> None:
         self._detector = parse_master(master)
@@ -42,9 +42,9 @@ class Relay:
         await self._detector.close()
 
     async def explain(self, framework_id: str) -> list[str]:
-        """What the master says of the framework, the most important first.
+        """Return the master's explain findings for a framework, most important first.
 
-        Empty when it cannot be had: an explanation is not worth an error.
+        The call is best effort and returns an empty list on failure.
         """
         call = pb.Call(type=pb.Call.EXPLAIN)
         call.explain.framework_id.value = framework_id
@@ -74,13 +74,12 @@ class Relay:
     async def read(
         self, framework_id: str, task_id: str, path: str, *, known: bool
     ) -> AsyncIterator[bytes]:
-        """The file as it grows, until the task has ended and all of it was read.
+        """Yield a log file's content until the task exits, resuming after connection failures.
 
-        `known`: there is such a file; a master that has just started may not know of it
-        before its agent is back.  Goes on where it was when a link breaks.  Raises
-        Unavailable or NotFound when there was no sign of life for PATIENCE_S, and
-        NotFound at once for a file that is not known to be there.  A gap raises
-        NotFound at the end.
+        `known` means that the file exists, so NotFound is retried: a restarted master cannot find
+        it until the agent re-registers. Otherwise NotFound is raised immediately. Raises
+        Unavailable or NotFound after PATIENCE_S without progress, and NotFound at the end if the
+        log had a gap.
         """
         request = agent_pb2.ReadLogRequest(path=path, follow=True)
         request.framework_id.value = framework_id
@@ -120,7 +119,7 @@ class Relay:
         if isinstance(error, NotLeader) and error.leader:
             self._detector.hint(parse_address(error.leader))
         elif not isinstance(error, Unavailable) or error.fields.get("address"):
-            # Not for what a master has said of an agent: that master is well.
+            # An unavailable agent does not count as a failure of the master.
             self._detector.failed(address)
 
     def _stub(self, address: Address) -> OperatorServiceAsyncStub:

@@ -1,4 +1,4 @@
-"""Runs a job: subscribes, launches, passes output on, says why it waits, ends."""
+"""The scheduler of `mesos-py run`, which connects a `Job` to the master and the terminal."""
 
 from __future__ import annotations
 
@@ -27,18 +27,17 @@ from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 
 CONNECT_S: Final = 10.0
-# A run that is killed outright leaves its tasks behind for this long, and a link that
-# breaks for less costs none.
+# Tasks survive a disconnection of this length, and outlive a SIGKILLed client by as much.
 FAILOVER_S: Final = 10.0
 EXPLAIN_AFTER_S: Final = 2.0
 EXPLAIN_AGAIN_S: Final = 5.0
-# After an interrupt: for tasks to end.  What is left then ends by the teardown.
+# How long to wait for killed tasks after an interrupt. The teardown kills any that remain.
 KILL_WAIT_S: Final = 60.0
-# Of a task that is lost with its agent: for what is on its way.
+# How long to wait for in-flight output after a task's agent is lost.
 LOST_OUTPUT_S: Final = 3.0
-# A second Ctrl-C in less than this is the same one, said twice.
+# Signals within this interval count as a single Ctrl-C.
 SAME_SIGNAL_S: Final = 0.5
-# Refused offers come back when they grow, or when we revive.
+# Declined resources are offered again earlier if they grow or offers are revived.
 REFUSE_S: Final = 3600.0
 # Each change of needs costs the master an allocation, so changes are coalesced.
 RESTATE_S: Final = 0.25
@@ -49,7 +48,7 @@ _TIMEOUTS: Final = LinkTimeouts(backoff_cap_s=1.0)
 
 @dataclass(frozen=True)
 class Settings:
-    """What a run needs to know beside its job."""
+    """Connection, placement and display settings of a run."""
 
     master: str
     framework: FrameworkInfo
@@ -61,7 +60,7 @@ class Settings:
 
 
 class Runner:
-    """One run, from subscription to exit code."""
+    """A scheduler that runs one job to completion."""
 
     def __init__(self, job: Job, settings: Settings) -> None:
         self._job = job
@@ -75,7 +74,7 @@ class Runner:
             on_disconnected=lambda why: self._say(f"lost the master ({why}); trying again"),
         )
         self._bar = Bar(job) if settings.bar else None
-        # One terminal for both: what it shows must go above the bar.
+        # If stdout shares the terminal with the progress bar, print output above the bar.
         both = self._bar is not None and sys.stdout.isatty()
         self._sink = Sink(self._bar.show if self._bar is not None and both else None)
         self._relay = Relay(settings.master)
@@ -92,7 +91,7 @@ class Runner:
         self._restating: asyncio.TimerHandle | None = None
 
     async def run(self) -> int:
-        """Returns the exit code; raises what keeps it from running at all."""
+        """Run the job and return its exit code. Raises MesosPyError if it cannot subscribe."""
         spec = self._job.spec
         self._launched_at = asyncio.get_running_loop().time()
         self._client.set_filters(hosts=self._settings.hosts or None, min_free=spec.each)
@@ -230,7 +229,7 @@ class Runner:
         ):
             self._say(f"{title}: {heard.text}{where}")
 
-    # ---- Giving up -------------------------------------------------------
+    # --- Aborting --------------------------------------------------------------------------------
 
     def _on_signal(self, number: signal.Signals) -> None:
         now = asyncio.get_running_loop().time()
@@ -243,7 +242,7 @@ class Runner:
 
     def _give_up(self, code: int, why: str) -> None:
         live = self._job.give_up(code)
-        tasks = f"; ending {len(live)} task{'s' if len(live) > 1 else ''}" if live else ""
+        tasks = f"; killing {len(live)} task{'s' if len(live) > 1 else ''}" if live else ""
         self._say(f"{why}{tasks}")
         for each in live:
             self._client.kill_task(each.task_id, each.agent_id)
@@ -254,10 +253,10 @@ class Runner:
 
     def _nobody_reads(self) -> None:
         discard_stdout()
-        self._give_up(Exit.NO_READER, "nobody reads the output any more")
+        self._give_up(Exit.NO_READER, "output pipe closed")
 
     def _abandon(self) -> None:
-        """Wait for nothing more: the teardown ends what is left."""
+        """Stop waiting for tasks and output. The teardown kills any remaining tasks."""
         if self._copies.pending:
             self._warn("the remaining output was not read")
         self._copies.cancel()
@@ -265,12 +264,12 @@ class Runner:
 
     async def _limit(self, timeout_s: float) -> None:
         await asyncio.sleep(timeout_s)
-        self._give_up(Exit.TIMED_OUT, f"not done within {timeout_s:g} s")
+        self._give_up(Exit.TIMED_OUT, f"timed out after {timeout_s:g} s")
 
-    # ---- Saying why ------------------------------------------------------
+    # --- Progress messages -----------------------------------------------------------------------
 
     async def _explain(self) -> None:
-        """Only when nothing moves: what is being launched needs no excuse."""
+        """Periodically print why instances are waiting, unless a task was launched recently."""
         loop = asyncio.get_running_loop()
         pause_s = EXPLAIN_AFTER_S
         while True:

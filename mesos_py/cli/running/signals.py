@@ -1,4 +1,4 @@
-"""What a person or a system sends to a command that runs: to end what it has started."""
+"""Handling of termination signals in asyncio commands."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 @contextlib.contextmanager
 def on_ending_signals(handle: Callable[[signal.Signals], None]) -> Iterator[None]:
-    """In the block such a signal calls `handle`, in the event loop that runs, and does nothing
-    else."""
+    """Route SIGINT, SIGTERM and SIGHUP to `handle` on the running event loop within the block."""
     loop = asyncio.get_running_loop()
     for number in ENDING:
         loop.add_signal_handler(number, handle, number)

@@ -1,7 +1,7 @@
-"""Where the tasks' output goes: bytes as they are, or lines with a prefix.
+"""Writers for task output, either raw or with a prefix on each line.
 
-Writing happens on a thread, so that a reader that is slow, such as a pager, holds back
-what is read from the tasks and not the link to the master.
+Writes run on a thread, so a slow reader such as a pager throttles log reads without blocking the
+connection to the master.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ import sys
 from collections.abc import Callable
 from typing import BinaryIO, Final
 
-# A line longer than this is written in pieces.
+# Longer lines are split.
 MAX_LINE: Final = 64 * 1024
 
 
 class Sink:
-    """Our stdout and stderr."""
+    """An async writer for this process's stdout and stderr."""
 
     def __init__(self, show: Callable[[bytes], None] | None = None) -> None:
-        """With `show` (a terminal with a progress bar), that gets all of it."""
+        """Create a sink. If `show` is given, such as a progress bar's, it receives all output."""
         self._show = show
         self._locks = {"stdout": asyncio.Lock(), "stderr": asyncio.Lock()}
         # Writes that wait for the thread, and the task that will flush them together.
@@ -59,14 +59,14 @@ def _write(stream: BinaryIO, data: bytes) -> None:
 
 
 class Prefixed:
-    """Whole lines of one task's file, each after a prefix."""
+    """A line buffer that adds a prefix to each line of a stream."""
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
         self._rest = b""
 
     def lines(self, data: bytes) -> bytes:
-        """The lines that are complete now, ready to be written."""
+        """Buffer `data` and return the completed lines with their prefixes."""
         whole, newline, self._rest = (self._rest + data).rpartition(b"\n")
         ready = b""
         if newline:
@@ -74,6 +74,6 @@ class Prefixed:
         return ready + self.end() if len(self._rest) > MAX_LINE else ready
 
     def end(self) -> bytes:
-        """What remains: a last line that has no end gets one, for the next to begin anew."""
+        """Flush an unterminated last line, adding a newline."""
         rest, self._rest = self._rest, b""
         return self._prefix + rest + b"\n" if rest else b""

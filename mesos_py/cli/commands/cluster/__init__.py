@@ -1,0 +1,1 @@
+"""Commands that inspect the cluster and manage frameworks."""

@@ -1,4 +1,4 @@
-"""`mesos-py agents`."""
+"""The `mesos-py agents` command."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ if TYPE_CHECKING:
 
 
 @click.command(short_help=SUMMARIES["agents"])
-@click.option("--all", "with_gone", is_flag=True, help="Also those that are gone for good.")
+@click.option("--all", "with_gone", is_flag=True, help="Include agents that are marked gone.")
 @json_option
 @with_master
 def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
-    """List agents with what they have: used (by tasks), offered (to frameworks), in all."""
+    """List agents and their resources.
+
+    CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources.
+    """
     from mesos_py.cli import rows
 
     listed = [rows.agent_row(each) for each in client.agents()]
@@ -33,7 +36,7 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
 
 
 def columns(listed: Sequence[Row], now: float) -> list[Column]:
-    """The columns of a table of agents, as of `now`."""
+    """Return the columns of the agent table, with ages relative to `now`."""
     ids = short_ids([row["id"] for row in listed])
     return [
         Column("ID", lambda row: row["id"], lambda row: ids[row["id"]]),
@@ -48,7 +51,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
 
 
 def state(row: Row) -> str:
-    """Whether it is there and, if that is so, why nothing is offered of it."""
+    """Format an agent's connection state together with its drain or deactivation state."""
     service = row["drain"] or ("deactivated" if row["deactivated"] else "")
     if not service or row["state"] == "gone":
         return str(row["state"])

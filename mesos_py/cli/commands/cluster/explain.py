@@ -1,4 +1,4 @@
-"""`mesos-py explain`: why a framework, or a task that waits, gets what it gets."""
+"""The `mesos-py explain` command, which shows the reasons for allocation decisions."""
 
 from __future__ import annotations
 
@@ -24,22 +24,22 @@ if TYPE_CHECKING:
 @click.argument(
     "subject", metavar="[FRAMEWORK|TASK]", required=False, shell_complete=completers.either
 )
-@click.option("--role", help="A role instead: where it stands, and what its frameworks wait for")
+@click.option("--role", help="Explain this role's share, rank and pending requests instead.")
 @json_option
 @with_master
 def command(
     client: OperatorClient, *, subject: str | None, role: str | None, as_json: bool
 ) -> None:
-    """Say why a framework, a task or a role gets what it gets; without one: all frameworks.
+    """Explain why a framework, task or role is or is not getting resources.
 
-    A task that waits for its resources is known by the name under which its framework
-    has asked for them, as `mesos-py run` does.
+    Without an argument, explain all frameworks. Identify a task that has not been launched yet by
+    the name of its resource request, such as the --name of `mesos-py run`.
     """
     from mesos_py.cli import rows
 
     if role is not None:
         if subject is not None:
-            raise click.UsageError("a framework or task, or --role: not both")
+            raise click.UsageError("specify a framework or task, or --role, but not both")
         if not role:
             raise click.BadParameter("must not be empty", param_hint="--role")
         _tell_role(rows.explain_role_row(client.explain_role(role)), as_json)
@@ -64,7 +64,7 @@ def _answers(client: OperatorClient, subject: str | None) -> Sequence[Response.E
         return client.explain(framework_id=find.framework(client, subject).id.value)
     except NotFound:
         pass
-    # Asked for and not launched: a master knows such a task by the request only.
+    # The master knows an unlaunched task only by its resource request.
     waiting = [
         each
         for each in client.explain()
@@ -75,9 +75,7 @@ def _answers(client: OperatorClient, subject: str | None) -> Sequence[Response.E
     try:
         found = find.task(client, subject)
     except NotFound:
-        raise NotFound(
-            "framework or task", subject, "none has this id, name, or beginning of an id"
-        ) from None
+        raise NotFound("framework or task", subject, "no match by id, name or id prefix") from None
     return client.explain(found.framework_id.value, found.task_id.value)
 
 
@@ -90,7 +88,7 @@ def _tell_role(row: Row, as_json: bool) -> None:
         click.echo(f"  * {finding}")
     if row["standings"]:
         click.echo("")
-        _table("the order", row["standings"], _STANDINGS)
+        _table("allocation order", row["standings"], _STANDINGS)
 
 
 def _tell(row: Row, now: float) -> None:
@@ -99,13 +97,13 @@ def _tell(row: Row, now: float) -> None:
         click.echo(f"  * {finding}")
     if row["standings"]:
         click.echo("")
-        _table("the order", row["standings"], _STANDINGS)
+        _table("allocation order", row["standings"], _STANDINGS)
     if row["requests"]:
         click.echo("")
-        _table("asked for", row["requests"], _REQUESTS)
+        _table("requests", row["requests"], _REQUESTS)
     if row["refusals"]:
         click.echo("")
-        _table("passed over or refused", row["refusals"], _refusals(now))
+        _table("skipped or rejected", row["refusals"], _refusals(now))
     click.echo("")
 
 

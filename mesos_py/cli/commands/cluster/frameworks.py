@@ -1,4 +1,4 @@
-"""`mesos-py frameworks`."""
+"""The `mesos-py frameworks` command."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 
 
 @click.command(short_help=SUMMARIES["frameworks"])
-@click.option("--all", "everything", is_flag=True, help="Also those that are not there any more.")
+@click.option("--all", "everything", is_flag=True, help="Include completed frameworks.")
 @json_option
 @with_master
 def command(client: OperatorClient, *, everything: bool, as_json: bool) -> None:
-    """List the frameworks that the master serves, or waits for to come back."""
+    """List frameworks, including disconnected ones that may still fail over."""
     from mesos_py.cli import rows
 
     listed = [
@@ -31,12 +31,12 @@ def command(client: OperatorClient, *, everything: bool, as_json: bool) -> None:
         for row in rows.framework_rows(client.frameworks())
         if everything or row["state"] != "completed"
     ]
-    hint = "no frameworks" if everything else "no frameworks (--all lists those that have ended)"
+    hint = "no frameworks" if everything else "no frameworks (use --all to include completed ones)"
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty=hint)
 
 
 def columns(listed: Sequence[Row], now: float) -> list[Column]:
-    """The columns of a table of frameworks, as of `now`."""
+    """Return the columns of the framework table, with ages relative to `now`."""
     ids = short_ids([row["id"] for row in listed])
     waiting = Column("STANDBYS", lambda row: str(len(row["standbys"])), right=True)
     return [

@@ -1,4 +1,4 @@
-"""`mesos-py offers`."""
+"""The `mesos-py offers` command."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ if TYPE_CHECKING:
 @json_option
 @with_master
 def command(client: OperatorClient, *, as_json: bool) -> None:
-    """List offers that frameworks have been made and have not answered yet."""
+    """List offers that frameworks have not yet accepted or declined."""
     from mesos_py.cli import rows
 
     listed = rows.offer_rows(client.frameworks())
-    output.show(listed, columns(listed), as_json=as_json, empty="no offers are out")
+    output.show(listed, columns(listed), as_json=as_json, empty="no outstanding offers")
 
 
 def columns(listed: Sequence[Row]) -> list[Column]:
-    """The columns of a table of offers."""
+    """Return the columns of the offer table."""
     agents = short_ids([row["agent_id"] for row in listed])
     return [
         Column("ID", lambda row: row["id"], lambda row: tail(row["id"])),

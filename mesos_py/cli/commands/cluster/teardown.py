@@ -1,4 +1,4 @@
-"""`mesos-py teardown`."""
+"""The `mesos-py teardown` command."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 @click.argument("framework", shell_complete=completers.frameworks)
 @with_master
 def command(client: OperatorClient, *, framework: str) -> None:
-    """End FRAMEWORK (a name, an id, or the beginning of an id) and all its tasks.
+    """Remove FRAMEWORK (a name, id or id prefix) and kill all its tasks.
 
-    It cannot subscribe again.
+    The framework cannot subscribe again with the same id.
     """
     from mesos_py.cli import find
 

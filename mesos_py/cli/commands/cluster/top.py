@@ -1,4 +1,4 @@
-"""`mesos-py top`: what containers use, as it changes."""
+"""The `mesos-py top` command, a live view of container resource usage."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from mesos_py.v1.operator_pb2 import Response
 
 MIN_INTERVAL_S: Final = 0.1
-# Agents have this long to answer, which is less than `--timeout` is by default.
+# Timeout for agent responses. Must be shorter than the default --timeout.
 AGENTS_S: Final = 2.0
 _GROUPS: Final = ("container", "framework", "agent")
 _ORDERS: Final = (
@@ -49,7 +49,7 @@ _ORDERS: Final = (
     type=click.Choice(_GROUPS),
     default="container",
     show_default=True,
-    help="Sums for each framework or agent instead.",
+    help="Show one row per container, framework or agent.",
 )
 @click.option(
     "--sort",
@@ -57,7 +57,7 @@ _ORDERS: Final = (
     type=click.Choice(_ORDERS),
     default="cpu",
     show_default=True,
-    help="What comes first.",
+    help="Column to sort by.",
 )
 @click.option(
     "--interval",
@@ -65,9 +65,11 @@ _ORDERS: Final = (
     type=DURATION,
     default="2s",
     show_default=True,
-    help="Time between two looks, from which rates are made.",
+    help="Time between samples.",
 )
-@click.option("--once", is_flag=True, help="Show it once.  [default: if this is no terminal]")
+@click.option(
+    "--once", is_flag=True, help="Print one table and exit.  [default: if stdout is not a terminal]"
+)
 @json_option
 @with_master
 def command(
@@ -81,10 +83,10 @@ def command(
     once: bool,
     as_json: bool,
 ) -> None:
-    """Show what containers use: processor, memory, disks and network, the busiest first.
+    """Show the CPU, memory, disk and network usage of containers.
 
-    Rates are those between two looks.  Which numbers there are depends on the agents'
-    isolators; processor time, memory and processes are always known.  Ctrl-C ends it.
+    Rates are computed between consecutive samples. CPU time, memory and process counts are always
+    available; other columns depend on the agents' isolators. Press Ctrl-C to exit.
     """
     from mesos_py.cli import find
 
@@ -107,7 +109,7 @@ def command(
 
 
 class Looks:
-    """The last look at the cluster, with rates since the one before it."""
+    """A usage sampler that computes rates from its two latest samples."""
 
     def __init__(
         self,
@@ -124,11 +126,11 @@ class Looks:
         self._order = order
         self._last: Response.GetUsage | None = None
         self.rows: list[Row] = []
-        # What is missing in the rows, in sentences.
+        # Warnings about data that is missing from the rows.
         self.remarks: list[str] = []
 
     def take(self) -> None:
-        """Ask once more.  Raises what the client raises; the rows stay then."""
+        """Take a sample and update the rows. If the request raises, the old rows are kept."""
         from mesos_py import usage
 
         found = self._client.usage(self._framework_id, self._agent_id, agents_s=AGENTS_S)
@@ -136,7 +138,9 @@ class Looks:
         self.rows = list(usage.ordered(usage.summed(rows, self.group), self._order))
         self.remarks = [f"missing: {each.reason}" for each in found.missing]
         if found.left_out:
-            self.remarks.append(f"{found.left_out} more containers; ask for one framework or agent")
+            self.remarks.append(
+                f"{found.left_out} more containers; filter with --framework or --agent"
+            )
         self._last = found
 
     def _names(self, found: Response.GetUsage) -> Names:
@@ -150,7 +154,7 @@ class Looks:
 
 
 def watch(looks: Looks, console: Console, pause: Callable[[], None]) -> None:
-    """Show it again and again, until Ctrl-C."""
+    """Sample and redraw the screen repeatedly until Ctrl-C."""
     from rich.live import Live
 
     try:
@@ -159,7 +163,7 @@ def watch(looks: Looks, console: Console, pause: Callable[[], None]) -> None:
                 try:
                     looks.take()
                 except Unavailable as error:
-                    # It may come back; what was seen last stays in view.
+                    # The master may recover, so keep showing the last sample.
                     looks.remarks = [str(error)]
                 live.update(_screen(looks, console), refresh=True)
                 pause()
@@ -186,13 +190,13 @@ def _headline(looks: Looks, shown: int) -> RenderableType:
     cpu = sum(row["cpu"] or 0.0 for row in listed)
     memory = sum(row["memory"] or 0 for row in listed)
     count = sum(row["containers"] for row in listed)
-    cut = f", the first {shown} {looks.group}s" if shown < len(listed) else ""
+    cut = f", showing the first {shown} {looks.group}s" if shown < len(listed) else ""
     text = f"{count} containers: {cpu:.2f} cores, {size(memory)}B{cut}"
     return Text(text, style="bold")
 
 
 def columns(listed: Sequence[Row], group: str) -> list[Column]:
-    """Those that have something to show for some row."""
+    """Return the columns of the usage table, omitting optional ones that have no data."""
     title = {"container": "CONTAINER", "framework": "FRAMEWORK", "agent": "AGENT"}[group]
     first = [Column(title, lambda row: row["name"])]
     if group == "container":
@@ -235,7 +239,7 @@ def percent(value: float | None) -> str:
 
 
 def size(value: float | None) -> str:
-    """Bytes with three figures at most: "0", "980", "1.2K", "34M"."""
+    """Format a byte count with at most three digits, such as "980", "1.2K" or "34M"."""
     if value is None:
         return ""
     for unit in ("", "K", "M", "G", "T"):

@@ -1,0 +1,1 @@
+"""The `mesos-py local` command and its process supervisor."""

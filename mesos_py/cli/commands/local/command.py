@@ -1,4 +1,4 @@
-"""`mesos-py local`: a cluster on this machine, for as long as it is wanted."""
+"""The `mesos-py local` command, which runs a temporary cluster on this machine."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from mesos_py.cli.options import MASTER_VARIABLE, expand_file_uri
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
 
-# Where a command that is run finds the master's HTTP.
+# Passes the master's HTTP address to COMMAND.
 HTTP_VARIABLE: Final = "MESOS_PY_MASTER_HTTP"
-# Only files tell that a daemon is ready; looking costs a few microseconds.
+# Poll interval for the port files that signal readiness. Each check takes microseconds.
 LOOK_EVERY_S: Final = 0.01
 READY_WITHIN_S: Final = 60.0
-# More for each agent: they start together, on as many cores as there are.
+# Extra start-up time per daemon, since they all compete for the same cores.
 READY_EACH_S: Final = 2.0
 DAEMON_GRACE_S: Final = 10.0
 COMMAND_GRACE_S: Final = 15.0
@@ -53,7 +53,7 @@ _FLAG_WARNING: Final = re.compile(r'(?: WARNING flags |"logger": "flags", )(.*?)
 
 @dataclass(frozen=True)
 class Plan:
-    """What was asked for."""
+    """The parsed options of `mesos-py local`."""
 
     agents: int
     resources: str | None
@@ -72,15 +72,17 @@ class Plan:
     context_settings={"allow_interspersed_args": False},
 )
 @click.option(
-    "--agents", type=click.IntRange(0, MAX_AGENTS), default=1, show_default=True, metavar="N"
+    "--agents", type=click.IntRange(0, MAX_AGENTS), default=1, show_default=True, metavar="N", help="Number of agents."
 )
 @click.option(
     "--resources",
     metavar="TEXT",
     callback=expand_file_uri,
-    help="What each agent has, such as 'cpus:4;mem:1024', or 'cpus:2;cpus(ads):2' for what is "
-    "reserved for a role, or JSON, or file://PATH; ports are divided among them.  "
-    "[default: this machine's, divided; at least 2 cpus each]",
+    help=(
+        "Resources of each agent, such as 'cpus:4;mem:1024' or, with a reservation, "
+        "'cpus:2;cpus(ads):2'. Also accepts JSON or file://PATH. Ports are split among the "
+        "agents.  [default: an equal share of this machine, at least 2 cpus]"
+    ),
 )
 @click.option("--attributes", metavar="TEXT", help="Attributes of each agent, such as 'rack:a'.")
 @click.option(
@@ -88,26 +90,29 @@ class Plan:
     type=click.IntRange(0, 65535),
     default=0,
     show_default=True,
-    help="Where the master listens; 0 picks a port.  With 5060 clients find it by themselves.",
+    help="Master gRPC port; 0 picks a free one. Clients try 5060 by default.",
 )
 @click.option(
     "--http-port",
     type=click.IntRange(0, 65535),
     default=0,
     show_default=True,
-    help="Where the master serves the Mesos v1 HTTP API (usual: 5050); 0 picks a port.",
+    help="Master port for the Mesos v1 HTTP API (usually 5050); 0 picks a free one.",
 )
 @click.option(
     "--work-dir",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Keep sandboxes and logs here.  [default: a temporary one, removed at the end]",
+    help="Directory for sandboxes and logs.  [default: a temporary directory, removed on exit]",
 )
 @click.option(
     "--agent-http-port",
     type=click.IntRange(0, 65535),
     default=0,
     show_default=True,
-    help="HTTP port of the first agent (usual: 5051); the others count up.  0 picks ports.",
+    help=(
+        "HTTP port of the first agent (usually 5051); further agents use consecutive ports. "
+        "0 picks free ones."
+    ),
 )
 @click.option(
     "--master-flag",
@@ -139,13 +144,13 @@ def command(
 ) -> int:
     """Run a master and agents on this machine's loopback address.
 
-    Prints `ready master=HOST:PORT` on stdout once all agents have registered, and goes
-    on until Ctrl-C or SIGTERM.  Agent N has the host name 127.50.0.N and the alias agent-N.
+    Prints `ready master=HOST:PORT` on stdout once all agents have registered, then runs until
+    Ctrl-C or SIGTERM. Agent N has the host name 127.50.0.N and the alias agent-N.
 
-    With COMMAND (best after `--`) it prints that on stderr, runs COMMAND with
-    MESOS_PY_MASTER set (and MESOS_PY_MASTER_HTTP, for clients of the Mesos v1 HTTP API),
-    and ends with its exit code.  Nothing that was started stays
-    behind, however this ends.
+    With `-- COMMAND`, prints the ready line on stderr, runs COMMAND and exits with its exit code.
+    COMMAND finds the master in MESOS_PY_MASTER, and its Mesos v1 HTTP API in MESOS_PY_MASTER_HTTP.
+
+    All daemons and tasks are terminated on exit, even after SIGKILL.
     """
     if command and shutil.which(command[0]) is None:
         raise InvalidValue("COMMAND", command[0], "no such program")
@@ -180,7 +185,7 @@ def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) ->
 
 def _with_directory(plan: Plan, keeper: Keeper) -> int:
     if plan.work_dir is not None:
-        # Also makes it.  Not while another one has its daemons' files there.
+        # Creates the directory, and fails if another local cluster is using it.
         DirectoryLock(plan.work_dir)
         return Cluster(plan, keeper, plan.work_dir.absolute()).run()
     directory = Path(tempfile.mkdtemp(prefix="mesos-py-local-"))
@@ -193,7 +198,7 @@ def _with_directory(plan: Plan, keeper: Keeper) -> int:
 
 
 class Cluster:
-    """The daemons, in their order: they end in the reverse one."""
+    """The daemons of a local cluster, which stop in the reverse of their start order."""
 
     def __init__(self, plan: Plan, keeper: Keeper, directory: Path) -> None:
         self._plan = plan
@@ -205,7 +210,7 @@ class Cluster:
         self._log_starts: dict[Path, int] = {}
 
     def run(self) -> int:
-        """Start everything, wait for the end, end everything; the exit code."""
+        """Start the cluster, wait for a signal or COMMAND, shut down and return the exit code."""
         try:
             master = self._start_all()
             if self._keeper.asked is not None:
@@ -216,7 +221,7 @@ class Cluster:
         finally:
             self._end()
 
-    # ---- Starting --------------------------------------------------------
+    # --- Start-up --------------------------------------------------------------------------------
 
     def _start_all(self) -> str:
         from mesos_py.cli.commands.local.resource_split import shares, this_machine
@@ -235,11 +240,11 @@ class Cluster:
                 first = self._plan.agent_http_port
                 flags = ["--port", "0", "--http-port", str(first + number - 1 if first else 0)]
                 flags += ["--master", master, "--resources", part]
-                # A cluster to try things with leaves nothing running, however it ends.
+                # A temporary cluster must not leave tasks running.
                 flags += ["--tasks-on-exit", "end"]
                 if self._plan.attributes is not None:
                     flags += ["--attributes", self._plan.attributes]
-                # Names of their own: frameworks tell agents apart by host.
+                # Frameworks distinguish agents by host name, so each needs its own.
                 flags += ["--hostname", local_hostname(number), *self._plan.agent_flags]
                 self._start(f"agent-{number}", flags)
             self._wait_for_port_files()
@@ -291,7 +296,7 @@ class Cluster:
 
     @property
     def _http(self) -> str:
-        """Where clients of HTTP find the master."""
+        """The HOST:PORT address of the master's HTTP API."""
         return f"{LOOPBACK}:{_port_in(self._http_port_file)}"
 
     # ---- Waiting ---------------------------------------------------------
@@ -299,10 +304,9 @@ class Cluster:
     def _stay(self, master: str) -> int:
         agents = f"{self._plan.agents} agent{'s' if self._plan.agents != 1 else ''}"
         click.echo(
-            f"A master and {agents} are running; their logs are in {self._directory}.\n"
-            f"In another terminal: export {MASTER_VARIABLE}={master}\n"
-            f"For clients of the Mesos v1 HTTP API the master is at {self._http}.\n"
-            "Ctrl-C ends them.",
+            f"A master and {agents} are running; their logs are in {self._directory}.\nIn another "
+            f"terminal: export {MASTER_VARIABLE}={master}\nThe Mesos v1 HTTP API is at "
+            f"{self._http}.\nPress Ctrl-C to stop the cluster.",
             err=True,
         )
         self._keeper.wait(lambda: self._keeper.asked is not None or self._broken() is not None)
@@ -319,7 +323,7 @@ class Cluster:
                 "COMMAND", self._plan.command[0], error.strerror or str(error)
             ) from error
         self._command = child
-        # Ctrl-C reaches the command without us, and is its to act on.
+        # The terminal sends Ctrl-C to the command directly; let the command handle it.
         keeper.on_terminal_signal = lambda number: None
         keeper.on_signal = lambda number: self._pass_on(child, number)
         keeper.wait(
@@ -351,10 +355,10 @@ class Cluster:
                 click.echo(f"{daemon.name}: {line}", err=True)
         raise MesosPyError(f"{daemon.name} {daemon.ending()}")
 
-    # ---- Ending ----------------------------------------------------------
+    # --- Shutdown --------------------------------------------------------------------------------
 
     def _end(self) -> None:
-        # The command first, since it may have tasks to end; the master last, since
+        # Stop the command first because it may need to kill tasks, and the master last because
         # agents report to it.
         if self._command is not None:
             self._keeper.end([self._command], COMMAND_GRACE_S)
@@ -368,4 +372,4 @@ def _port_in(file: Path) -> int:
     try:
         return int(file.read_text().rpartition(":")[2])
     except FileNotFoundError:
-        return 0  # its daemon was asked to end before it was ready, or has ended
+        return 0  # The daemon exited or was stopped before it became ready.

@@ -1,4 +1,4 @@
-"""How `local` divides one machine among several agents."""
+"""Division of one machine's resources among the agents of `mesos-py local`."""
 
 from __future__ import annotations
 
@@ -15,10 +15,9 @@ from mesos_py.resources import ranges as rng
 from mesos_py.resources.ranges import Ranges
 from mesos_py.resources.reservation_keys import plain_name
 
-# Fewer cores than this make toy clusters that run nothing side by side; cores are
-# shared by the kernel anyway, so promising more than there are does no harm here.
+# Lets each agent run tasks in parallel. Overcommitting is safe because the kernel shares cores.
 MIN_CPUS: Final = 2
-# Clear of 32768-60999, from which the kernel picks ports for outgoing connections.
+# Below the kernel's ephemeral port range, 32768-60999.
 FIRST_PORT: Final = 20_000
 LAST_PORT: Final = 31_999
 MAX_PORTS_EACH: Final = 1_000
@@ -27,7 +26,7 @@ MIN_DISK_MB: Final = 64
 
 
 class Machine(NamedTuple):
-    """What there is to divide."""
+    """The capacity of a machine that is available to tasks."""
 
     cpus: int
     mem_mb: int
@@ -35,7 +34,7 @@ class Machine(NamedTuple):
 
 
 def this_machine(work_dir: Path) -> Machine:
-    """What of this machine tasks may have: not all of its memory and disk."""
+    """Detect this machine's capacity, leaving some memory and disk for the system."""
     pages = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return Machine(
         cpus=len(os.sched_getaffinity(0)),
@@ -45,18 +44,19 @@ def this_machine(work_dir: Path) -> Machine:
 
 
 def _usable(mem_mb: int) -> int:
-    # As Mesos does it: a GB for the system, or half of a small machine.
+    # As in Mesos, leave 1 GB for the system, or half the memory of a small machine.
     return mem_mb - 1024 if mem_mb > 2048 else mem_mb // 2
 
 
 def shares(machine: Machine, agents: int, text: str = "") -> list[str]:
-    """What each agent has, as resources texts: what `text` says, else a part of `machine`.
+    """Return the --resources value for each agent.
 
-    Equal parts of memory and disk, at least MIN_CPUS cpus each.  Ports are divided in
-    any case: they are those of one machine.  An amount of 0 stays: it means none.
-    "cpus(web):1" is reserved for the role web on each agent, and as for agents there are no
-    other cpus then than `text` says.
-    Raises InvalidValue, also if there are fewer ports than agents.
+    Resources named in `text` apply to every agent, and an amount of 0 disables a resource. Other
+    resources are split equally from `machine`, with at least MIN_CPUS cpus per agent. Ports are
+    always split because the agents share one host. As on any agent, a reservation such as
+    "cpus(web):1" turns off the default for that resource.
+
+    Raises InvalidValue if `text` is invalid or there are fewer ports than agents.
     """
     absent, named = agent_flag.parse(text)
     said = {*absent, *map(plain_name, named.names())}
@@ -95,8 +95,11 @@ def _default_ports(agents: int) -> Ranges:
 
 
 def with_own_ports(each: Resources, agents: int) -> list[Resources]:
-    """`each` for every agent, but its ports divided, those of each reservation by themselves:
-    they are those of one machine.  Raises InvalidValue if there are fewer than agents."""
+    """Return one copy of `each` per agent, with the ports split into disjoint ranges.
+
+    Each reservation's ports are split separately. Raises InvalidValue if there are fewer ports than
+    agents.
+    """
     ports = {key: spans for key, spans in each.ranges.items() if plain_name(key) == "ports"}
     divided = {key: _divided(key, spans, agents) for key, spans in ports.items()}
     return [
@@ -112,7 +115,9 @@ def with_own_ports(each: Resources, agents: int) -> list[Resources]:
 def _divided(key: str, spans: Ranges, agents: int) -> list[Ranges]:
     count = rng.count(spans) // max(agents, 1)
     if agents and not count:
-        raise InvalidValue("agents", agents, f"there are {rng.count(spans)} {key} for them")
+        raise InvalidValue(
+            "agents", agents, f"only {rng.count(spans)} {key} are available to split among them"
+        )
     numbers = rng.numbers(spans)
     return [
         rng.normalised([(n, n) for n in (next(numbers) for _ in range(count))])

@@ -1,9 +1,8 @@
-"""A parent that leaves nothing behind: starts processes, waits, ends them all.
+"""A process supervisor that terminates all of its descendants on exit.
 
-It is the "subreaper" of everything below it (prctl): whatever loses its parent, such
-as a task whose agent was killed, becomes its child.  So at the end it can find and
-end every process that came from it, wherever it moved.  Its own children get SIGTERM
-from the kernel should the keeper itself be killed.
+The supervisor is a subreaper (see prctl(2)), so it adopts orphans, such as the tasks of a killed
+agent, and can find them at shutdown. If the supervisor itself is killed, the kernel sends SIGTERM
+to its direct children.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 @dataclass
 class Child:
-    """A process that the keeper has started."""
+    """A process started by the supervisor."""
 
     name: str
     process: subprocess.Popen[bytes]
@@ -41,7 +40,7 @@ class Child:
 
     @property
     def code(self) -> int | None:
-        """Its return code, once known: Popen learns of it in several ways."""
+        """The return code, or None if the process has not been reaped."""
         return self.process.returncode
 
     @property
@@ -54,30 +53,29 @@ class Child:
                 self.process.send_signal(number)
 
     def ending(self) -> str:
-        """How it ended, in words."""
+        """Describe the exit status for an error message."""
         if self.code is None:
             return "is running"
         if self.code >= 0:
-            return f"ended with exit status {self.code}"
+            return f"exited with status {self.code}"
         try:
-            return f"was ended by {signal.Signals(-self.code).name}"
+            return f"was terminated by {signal.Signals(-self.code).name}"
         except ValueError:
-            return f"was ended by signal {-self.code}"
+            return f"was terminated by signal {-self.code}"
 
 
 class Keeper:
-    """Made once, in the main thread of a process of its own.
+    """The process supervisor. Create it once, in the main thread of a dedicated process.
 
-    `control_fd` is the reading end of a pipe whose writer is whoever wants all this:
-    each byte is a signal to act on, and its end of file (also when the writer is
-    killed) means to stop.
+    `control_fd` is the read end of a pipe from the parent process. Each byte is a forwarded signal
+    number. End of file, which also occurs if the parent is killed, requests shutdown.
     """
 
     def __init__(self, control_fd: int) -> None:
         self.children: list[Child] = []
-        # The signal that asked for the end, once one has.
+        # The signal that requested shutdown, if any.
         self.asked: int | None = None
-        # Ours to act on: None while somebody else in the terminal's foreground does.
+        # Replaced with a no-op while a foreground command handles terminal signals.
         self.on_terminal_signal: Callable[[int], None] = self._ask
         self.on_signal: Callable[[int], None] = self._ask
         self._control_fd: int | None = control_fd
@@ -85,7 +83,7 @@ class Keeper:
         os.set_blocking(self._wakeup_fd, False)
         os.set_blocking(wakeup_write, False)
         for number in (*_ENDING, signal.SIGCHLD):
-            # Handlers, since ignored signals would stay ignored in the children.
+            # Use a no-op handler because children would inherit SIG_IGN.
             signal.signal(number, lambda *_: None)
         signal.set_wakeup_fd(wakeup_write, warn_on_full_buffer=False)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, (*_ENDING, signal.SIGCHLD))
@@ -99,12 +97,12 @@ class Keeper:
         log: Path | None = None,
         env: Mapping[str, str] | None = None,
     ) -> Child:
-        """Start a process; with `log`, in the background with its output there."""
+        """Start a child process. If `log` is set, run it in the background with output there."""
         keeper = os.getpid()
 
         def before_exec() -> None:
             _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
-            if os.getppid() != keeper:  # it died before the line above
+            if os.getppid() != keeper:  # The supervisor died before prctl().
                 os.kill(os.getpid(), signal.SIGTERM)
 
         sys.stdout.flush()
@@ -119,7 +117,7 @@ class Keeper:
                     stdin=subprocess.DEVNULL,
                     stdout=out,
                     stderr=out,
-                    # Ctrl-C in a terminal is for the foreground: daemons are told by us.
+                    # Shield daemons from Ctrl-C so that they can be stopped in order.
                     process_group=0,
                 )
         child = Child(name, process, log)
@@ -127,16 +125,16 @@ class Keeper:
         return child
 
     def wait(self, done: Callable[[], bool]) -> None:
-        """Handle events until `done()`, which is asked after each of them."""
+        """Handle signals and child exits until `done()` returns true."""
         while not done():
             self._events(None)
 
     def wait_within(
         self, done: Callable[[], bool], seconds: float, *, poll_s: float = math.inf
     ) -> bool:
-        """`wait`, but not longer than `seconds`, and asking also every `poll_s`.
+        """Handle events until `done()` is true; return False if `seconds` elapse first.
 
-        Returns whether it is done.
+        `done` is checked after each event and at least every `poll_s` seconds.
         """
         until = time.monotonic() + seconds
         while not done():
@@ -147,7 +145,7 @@ class Keeper:
         return True
 
     def end(self, children: Sequence[Child], grace_s: float) -> None:
-        """SIGTERM to all of them together, and SIGKILL to those left after `grace_s`."""
+        """Send SIGTERM to `children`, then SIGKILL to any still running after `grace_s`."""
         for child in children:
             child.signal(signal.SIGTERM)
         if not self.wait_within(lambda: not any(c.alive for c in children), grace_s):
@@ -156,7 +154,7 @@ class Keeper:
             self.wait_within(lambda: not any(c.alive for c in children), _SWEEP_S)
 
     def sweep(self) -> None:
-        """SIGKILL to whatever is still below us, until nothing is."""
+        """Kill all remaining descendants with SIGKILL."""
         until = time.monotonic() + _SWEEP_S
         while below := _children_of_this_process():
             for pid in below:
@@ -195,7 +193,7 @@ class Keeper:
         ours = {child.process.pid: child for child in self.children if child.alive}
         while True:
             try:
-                # Looks without taking: the code of one of ours belongs to its Popen.
+                # WNOWAIT leaves the exit status for Popen to collect.
                 ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
             except ChildProcessError:
                 return
@@ -217,15 +215,14 @@ def _children_of_this_process() -> list[int]:
 
 
 def kept(body: Callable[[int], int]) -> int:
-    """Run `body`, which makes a Keeper of the descriptor that it is given, in a child.
+    """Fork, run `body(control_fd)` in the child and return the exit code in both processes.
 
-    This process only passes signals on, so that it can be killed in any way and the
-    keeper still cleans up.  Returns in both processes, with the exit code.
+    `body` must create a `Keeper` from the descriptor. The parent only forwards signals, so the
+    child can still clean up if the parent is killed.
     """
     signals = {*_ENDING, signal.SIGCHLD}
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    # Blocked from here on: the keeper unblocks them when it has its handlers, and
-    # this process takes them one by one.
+    # The child unblocks these after installing handlers; the parent uses sigwaitinfo().
     signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     control, write = os.pipe()
     sys.stdout.flush()
@@ -243,7 +240,7 @@ def kept(body: Callable[[int], int]) -> int:
                 code = os.waitstatus_to_exitcode(status)
                 return code if code >= 0 else 128 - code
         elif info.si_signo != signal.SIGINT or info.si_code != _SI_KERNEL:
-            # A terminal's Ctrl-C goes to the whole foreground group by itself; that it
-            # has been closed is told to the session's leader only, which may be us.
+            # Ctrl-C already reaches the whole foreground group. Forward other signals, including
+            # SIGHUP, which a terminal sends only to the session leader.
             with contextlib.suppress(BrokenPipeError):
                 os.write(write, bytes([info.si_signo]))

@@ -1,0 +1,1 @@
+"""Commands that take agents and machines out of service."""

@@ -1,4 +1,4 @@
-"""`mesos-py deactivate`."""
+"""The `mesos-py deactivate` command."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 @click.argument("agent", shell_complete=completers.agents)
 @with_master
 def command(client: OperatorClient, *, agent: str) -> None:
-    """Offer nothing of AGENT (a host name, an id, or the beginning of an id) any more.
+    """Stop offering the resources of AGENT (a host name, id or id prefix).
 
-    Its tasks go on.
+    Its tasks keep running. Use `mesos-py reactivate` to resume offers.
     """
     from mesos_py.cli import find
 

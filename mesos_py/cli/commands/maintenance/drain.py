@@ -1,4 +1,4 @@
-"""`mesos-py drain`."""
+"""The `mesos-py drain` command."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from mesos_py.v1.operator_pb2 import Response
 
 _LOOK_S: Final = 0.5
-# While one leader follows another nobody answers; what was ordered is not lost.
+# How long to tolerate an unreachable master. A drain survives leader failover.
 _PATIENCE_S: Final = 60.0
 
 
@@ -27,18 +27,18 @@ _PATIENCE_S: Final = 60.0
     "--grace",
     "grace_s",
     type=DURATION,
-    help="The longest time between SIGTERM and SIGKILL.  [default: as each task has it]",
+    help="Maximum time between SIGTERM and SIGKILL.  [default: each task's grace period]",
 )
-@click.option("--mark-gone", is_flag=True, help="Once it is drained it can never come back.")
-@click.option("--wait", is_flag=True, help="Return when it is drained, and not before.")
+@click.option("--mark-gone", is_flag=True, help="Permanently remove the agent once it is drained.")
+@click.option("--wait", is_flag=True, help="Wait until the agent is drained.")
 @with_master
 def command(
     client: OperatorClient, *, agent: str, grace_s: float | None, mark_gone: bool, wait: bool
 ) -> None:
-    """Have all tasks on AGENT (a host name, an id, or the beginning of an id) end.
+    """Kill all tasks on AGENT (a host name, id or id prefix) and stop its offers.
 
-    Nothing is offered there any more; it is taken back with `reactivate` once it is
-    drained.  An agent that is away is drained when it is back.
+    A disconnected agent is drained when it reconnects. Use `mesos-py reactivate` to return a
+    drained agent to service.
     """
     from mesos_py.cli import find
 
@@ -63,7 +63,7 @@ def _wait(client: OperatorClient, agent_id: str) -> None:
             silent_since_s = now_s if silent_since_s is None else silent_since_s
             if now_s - silent_since_s > _PATIENCE_S:
                 raise
-            left = "no master answers"
+            left = "no master is reachable"
         if not left:
             return
         if left != told:
@@ -73,11 +73,11 @@ def _wait(client: OperatorClient, agent_id: str) -> None:
 
 
 def _what_is_left(client: OperatorClient, agent_id: str) -> str:
-    """What it still waits for, in words; nothing: it is drained."""
+    """Describe what blocks the agent's drain, or return "" if the drain is complete."""
     for each in client.agents():
         if each.agent_info.id.value == agent_id:
             return _left_on(each)
-    raise NotFound("agent", agent_id, "has left the cluster before it was drained")
+    raise NotFound("agent", agent_id, "left the cluster before it was drained")
 
 
 def _left_on(agent: Response.GetAgents.Agent) -> str:
@@ -88,9 +88,9 @@ def _left_on(agent: Response.GetAgents.Agent) -> str:
     if agent.state == "gone":
         return ""
     if not agent.HasField("drain_info"):
-        raise Conflict(f"agent {agent.agent_info.id.value}: was reactivated meanwhile")
+        raise Conflict(f"agent {agent.agent_info.id.value} was reactivated while waiting")
     if agent.state != "connected":
-        return f"the agent is {agent.state}; it is drained when it is back"
+        return f"the agent is {agent.state}; it will be drained when it reconnects"
     if agent.running_tasks:
         return f"{agent.running_tasks} task{'s' if agent.running_tasks != 1 else ''} left"
-    return "executors, or ends of tasks that their frameworks have not acknowledged"
+    return "executors are still running or terminal status updates are unacknowledged"

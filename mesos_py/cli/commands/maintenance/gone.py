@@ -1,4 +1,4 @@
-"""`mesos-py gone`."""
+"""The `mesos-py gone` command."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ if TYPE_CHECKING:
 
 @click.command(short_help=SUMMARIES["gone"])
 @click.argument("agent", shell_complete=completers.agents)
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @with_master
 def command(client: OperatorClient, *, agent: str, yes: bool) -> None:
-    """Tell everybody that AGENT (a host name, an id, or its beginning) never comes back.
+    """Mark AGENT (a host name, id or id prefix) as permanently gone.
 
-    For a machine that is lost: frameworks start its tasks elsewhere at once.  If the
-    agent lives after all it ends its tasks and itself, and its id is refused for ever.
+    Use this for a lost machine, so that frameworks can replace its tasks immediately. If the agent
+    is still running, it kills its tasks and exits. Its id can never register again.
     """
     from mesos_py.cli import find
 
@@ -32,10 +32,10 @@ def command(client: OperatorClient, *, agent: str, yes: bool) -> None:
     agent_id, host = found.agent_info.id.value, found.agent_info.hostname
     if not yes:
         if not sys.stdin.isatty():
-            raise InvalidValue("yes", "not given", "must be, where nobody can be asked")
+            raise InvalidValue("yes", "not given", "is required when stdin is not a terminal")
         click.confirm(
-            f"Agent {agent_id} ({host}, {found.state}, {found.running_tasks} tasks) "
-            "can never come back.  Mark it as gone?",
+            f"Agent {agent_id} ({host}, {found.state}, {found.running_tasks} tasks) will never be "
+            "able to re-register. Mark it as gone?",
             abort=True,
             err=True,
         )

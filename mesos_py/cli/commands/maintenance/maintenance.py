@@ -1,4 +1,4 @@
-"""`mesos-py maintenance`: machines that are to be absent for a while."""
+"""The `mesos-py maintenance` commands, which manage planned machine downtime."""
 
 from __future__ import annotations
 
@@ -20,21 +20,26 @@ if TYPE_CHECKING:
 
 @click.group(short_help=SUMMARIES["maintenance"])
 def command() -> None:
-    """Plan the absence of machines, take them away, and take them back.
+    """Schedule, start and stop machine maintenance.
 
     A MACHINE is a host name, an IP address, or both as HOST,IP.
     """
 
 
-@command.command(short_help="Plan when machines are absent.")
+@command.command(short_help="Update or print the maintenance schedule.")
 @click.argument("file", type=click.File("rb"), required=False)
-@click.option("--machine", "machines", multiple=True, metavar="MACHINE", help="Repeatable.")
+@click.option("--machine", "machines", multiple=True, metavar="MACHINE", help="Machine to schedule. Repeatable.")
 @click.option(
     "--start",
     metavar="WHEN",
-    help="+DURATION from now, or a time such as 2026-03-01T22:00 (local).  [default: now]",
+    help=(
+        "Start of the window: +DURATION from now, or a local time such as 2026-03-01T22:00.  "
+        "[default: now]"
+    ),
 )
-@click.option("--duration", "duration_s", type=DURATION, help="How long.  [default: not known]")
+@click.option(
+    "--duration", "duration_s", type=DURATION, help="Length of the window.  [default: unknown]"
+)
 @with_master
 def schedule(
     client: OperatorClient,
@@ -44,11 +49,11 @@ def schedule(
     start: str | None,
     duration_s: float | None,
 ) -> None:
-    """Tell frameworks when machines are to be absent, so that they leave in time.
+    """Schedule maintenance so that frameworks can move their tasks in time.
 
-    With --machine the machines get this window, and the rest of the schedule stays.
-    FILE ("-": stdin) has a whole schedule as JSON, in the form of Mesos, and replaces it;
-    with neither the schedule is printed in that form.
+    With --machine, set the window of those machines and keep the rest of the schedule. With FILE
+    ("-" for stdin), replace the whole schedule with one in Mesos JSON format. With neither, print
+    the schedule in that format.
     """
     from mesos_py.cli.commands.maintenance import windows
 
@@ -71,11 +76,11 @@ def schedule(
     click.echo(f"scheduled {', '.join(machines)}")
 
 
-@command.command(short_help="Take machines out of the schedule.")
+@command.command(short_help="Remove machines from the schedule.")
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
 @with_master
 def cancel(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
-    """Take machines out of the schedule that are not down: they stay."""
+    """Remove machines from the schedule before their maintenance has started."""
     from mesos_py.cli.commands.maintenance import windows
 
     now = client.maintenance_schedule()
@@ -84,13 +89,14 @@ def cancel(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
     click.echo(f"cancelled {', '.join(machines)}")
 
 
-@command.command(short_help="Take machines away.")
+@command.command(short_help="Mark scheduled machines as down.")
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
 @with_master
 def start(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
-    """Take machines away that are in the schedule: their agents end.
+    """Mark scheduled machines as down and shut down their agents.
 
-    Tasks that are still there are lost, and no agent registers there before `stop`.
+    Remaining tasks are lost. Agents on these machines cannot register until `mesos-py maintenance
+    stop`.
     """
     from mesos_py.cli.commands.maintenance import windows
 
@@ -99,11 +105,11 @@ def start(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
     click.echo(f"down: {', '.join(machines)}")
 
 
-@command.command(short_help="Take machines back.")
+@command.command(short_help="Return machines to service.")
 @click.argument("machines", nargs=-1, required=True, metavar="MACHINE...")
 @with_master
 def stop(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
-    """Take machines back that were down; they are in the schedule no more."""
+    """Return down machines to service and remove them from the schedule."""
     from mesos_py.cli.commands.maintenance import windows
 
     now = client.maintenance_schedule()
@@ -111,11 +117,11 @@ def stop(client: OperatorClient, *, machines: tuple[str, ...]) -> None:
     click.echo(f"up: {', '.join(machines)}")
 
 
-@command.command(short_help="Show scheduled machines and what frameworks say.")
+@command.command(short_help="List scheduled machines and framework responses.")
 @json_option
 @with_master
 def status(client: OperatorClient, *, as_json: bool) -> None:
-    """List the machines of the schedule with what frameworks have answered."""
+    """List scheduled machines and how frameworks responded to their inverse offers."""
     from mesos_py.cli.commands.maintenance import windows
 
     now, answered = client.maintenance_schedule(), client.maintenance_status()
@@ -124,7 +130,7 @@ def status(client: OperatorClient, *, as_json: bool) -> None:
 
 
 def columns(now: float) -> list[Column]:
-    """The columns of a table of machines, as of `now`."""
+    """Return the columns of the machine table, with times relative to `now`."""
     return [
         Column("MACHINE", lambda row: row["machine"]),
         Column("STATE", lambda row: row["state"]),

@@ -1,4 +1,4 @@
-"""`mesos-py reactivate`."""
+"""The `mesos-py reactivate` command."""
 
 from __future__ import annotations
 
@@ -18,10 +18,7 @@ if TYPE_CHECKING:
 @click.argument("agent", shell_complete=completers.agents)
 @with_master
 def command(client: OperatorClient, *, agent: str) -> None:
-    """Offer AGENT (a host name, an id, or the beginning of an id) again.
-
-    It was deactivated, or has been drained.
-    """
+    """Resume offers for a deactivated or drained AGENT (a host name, id or id prefix)."""
     from mesos_py.cli import find
 
     info = find.agent_entry(client, agent).agent_info

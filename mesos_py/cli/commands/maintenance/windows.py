@@ -1,4 +1,4 @@
-"""Maintenance windows: as people write them, as JSON, and as rows."""
+"""Parsing, editing and formatting of maintenance schedules."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ _WORDS = {
 
 
 def machine_of(text: str) -> MachineID:
-    """HOST, IP, or HOST,IP.  Raises InvalidValue."""
+    """Parse HOST, IP or HOST,IP into a machine id. Raises InvalidValue."""
     host, _, address = text.partition(",")
     if not address and _is_address(host):
         host, address = "", host
     if not host and not address:
         raise InvalidValue("machine", text, "must be a host name, an IP address, or HOST,IP")
     if address and not _is_address(address):
-        raise InvalidValue("machine", text, f"{address!r} is no IP address")
+        raise InvalidValue("machine", text, f"{address!r} is not a valid IP address")
     return MachineID(hostname=host or None, ip=address or None)
 
 
@@ -51,9 +51,9 @@ def text_of(machine: MachineID) -> str:
 
 
 def entry_of(schedule: Schedule, text: str) -> MachineID:
-    """The entry of the schedule that `text` means: itself, or one with more to it.
+    """Find the scheduled machine that matches `text` exactly, or else by host name or IP alone.
 
-    Raises NotFound, or Conflict where it may mean several.
+    Raises NotFound if none matches and Conflict if several do.
     """
     wanted = machine_of(text)
     entries = [machine for window in schedule.windows for machine in window.machine_ids]
@@ -63,7 +63,7 @@ def entry_of(schedule: Schedule, text: str) -> MachineID:
         raise NotFound("machine", text, "is not in the maintenance schedule")
     if len(found) > 1:
         names = " ".join(text_of(each) for each in found)
-        raise Conflict(f"machine {text!r} means {len(found)}: {names}")
+        raise Conflict(f"machine {text!r} has {len(found)} matches: {names}")
     return found[0]
 
 
@@ -80,7 +80,7 @@ def _fits(wanted: MachineID, entry: MachineID) -> bool:
 
 
 def when(text: str | None, now: float) -> float:
-    """A moment in seconds since the epoch.  Raises InvalidValue."""
+    """Parse a --start value into a Unix timestamp. Raises InvalidValue."""
     if text is None or text == "now":
         return now
     try:
@@ -106,14 +106,14 @@ def window_of(machines: Collection[MachineID], start_s: float, length_s: float |
 
 
 def with_window(schedule: Schedule, window: Window) -> Schedule:
-    """The schedule with this window, which its machines are in and in no other."""
+    """Return a copy of the schedule with `window` added and its machines in no other window."""
     made = without(schedule, window.machine_ids)
     made.windows.append(window)
     return made
 
 
 def without(schedule: Schedule, machines: Collection[MachineID]) -> Schedule:
-    """The schedule without these machines; a window that has no others is left out."""
+    """Return a copy of the schedule without `machines`, dropping windows that become empty."""
     keys = {_key(each) for each in machines}
     made = Schedule()
     for window in schedule.windows:
@@ -123,24 +123,24 @@ def without(schedule: Schedule, machines: Collection[MachineID]) -> Schedule:
     return made
 
 
-# ---- JSON, and rows ------------------------------------------------------------------
+# --- JSON and table rows -------------------------------------------------------------------------
 
 
 def from_json(data: bytes) -> Schedule:
-    """Raises InvalidValue for what is no schedule."""
+    """Parse a maintenance schedule in Mesos JSON format. Raises InvalidValue."""
     if len(data) > textfiles.MAX_BYTES:
         raise InvalidValue("schedule", "the file", f"is larger than {textfiles.MAX_BYTES} bytes")
     try:
         text = textfiles.decode_text("schedule", data, source="the file")
         content = textfiles.parse_json("schedule", text)
-        # The parser takes an empty list for an empty message.
+        # json_format would accept an empty list as an empty message.
         if not isinstance(content, dict):
             raise ValueError("not an object")
         schedule = json_format.Parse(text, Schedule())
     except InvalidValue as error:
-        raise InvalidValue("schedule", "the file", f"is none: {error.reason}") from None
+        raise InvalidValue("schedule", "the file", f"is invalid: {error.reason}") from None
     except (json_format.ParseError, ValueError) as error:
-        raise InvalidValue("schedule", "the file", f"is none: {error}") from None
+        raise InvalidValue("schedule", "the file", f"is invalid: {error}") from None
     # Check required fields as the HTTP API does; json_format would default them to 0.
     jsonpb.from_object(Schedule, content, "schedule")
     return schedule
@@ -157,7 +157,7 @@ def to_json(schedule: Schedule) -> str:
 
 
 def rows(schedule: Schedule, status: ClusterStatus) -> list[dict[str, Any]]:
-    """One for each machine of the schedule, in its order."""
+    """Return one output row per scheduled machine, in schedule order."""
     down = {_key(each) for each in status.down_machines}
     answers = {_key(each.id): each.statuses for each in status.draining_machines}
     return [

@@ -1,0 +1,1 @@
+"""Commands that manage roles, reservations and persistent volumes."""

@@ -1,7 +1,7 @@
-"""What is reserved on an agent, and the volumes there: found by what an operator says of it.
+"""Lookup of an agent's reservations and volumes from command-line arguments.
 
-Pure: an operator names a role and an amount, an agent has amounts whose names say more than
-that (`mesos_py.resources.reservation_keys`).
+Operators give only a role and a quantity, but the master needs the full reservation (see
+`mesos_py.resources.reservation_keys`). The `where` arguments name the agent in errors.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _MAX_LISTED: Final = 8
 
 
 class Wanted(NamedTuple):
-    """What an operator says of a reservation: whose it is, who made it, and some labels."""
+    """A filter that selects reservations by role and, optionally, principal and labels."""
 
     role: str
     principal: str | None = None
@@ -45,7 +45,7 @@ class Wanted(NamedTuple):
 
 
 def labels_of(texts: Iterable[str]) -> tuple[Label, ...]:
-    """From "KEY=VALUE", or "KEY" for one without a value.  Raises InvalidValue."""
+    """Parse labels of the form KEY=VALUE or KEY. Raises InvalidValue."""
     found: list[Label] = []
     for text in texts:
         key, equals, value = text.partition("=")
@@ -56,8 +56,7 @@ def labels_of(texts: Iterable[str]) -> tuple[Label, ...]:
 
 
 def new_labels(texts: Iterable[str]) -> dict[str, str | None]:
-    """Those of a reservation that is to be made.  Raises InvalidValue for a key given twice,
-    of which one would be lost."""
+    """Parse the labels of a new reservation. Raises InvalidValue for a duplicate key."""
     found: dict[str, str | None] = {}
     for text in texts:
         ((key, value),) = labels_of([text])
@@ -68,12 +67,12 @@ def new_labels(texts: Iterable[str]) -> dict[str, str | None]:
 
 
 def has(agent: Response.GetAgents.Agent) -> Resources:
-    """All that the agent has."""
+    """Return the agent's total resources."""
     return Resources.from_proto("total", agent.total_resources)
 
 
 def by_stack(resources: Resources) -> dict[Stack, Resources]:
-    """What is reserved, volumes included, each kind of reservation by itself."""
+    """Group reserved resources, including volumes, by reservation stack."""
     stacks = dict.fromkeys(stack_of(key) for key in resources.names() if is_reserved(key))
     return {stack: _of(resources, stack) for stack in stacks}
 
@@ -91,7 +90,7 @@ def label_text(labels: Iterable[Label]) -> str:
 
 
 def described(stack: Stack) -> str:
-    """A reservation in a few words, as lists of several show it."""
+    """Describe a reservation briefly for an error message."""
     last = stack[-1]
     said = [f"principal {last.principal}"] if last.principal is not None else []
     said += [f"labels {label_text(last.labels)}"] if last.labels else []
@@ -105,10 +104,10 @@ def described(stack: Stack) -> str:
 
 
 def to_unreserve(where: str, resources: Resources, wanted: Wanted, amounts: Resources) -> Resources:
-    """Of what an agent has, what is meant by `amounts` (plain names) that were reserved so.
+    """Return `amounts` tagged with the dynamic reservation that matches `wanted`.
 
-    Raises NotFound if nothing is, InsufficientResources if it is less, and Conflict, listing
-    them, where it may be of several reservations.
+    Raises NotFound if no reservation matches, InsufficientResources if none is large enough, and
+    Conflict if several are.
     """
     found = _dynamic(where, resources, wanted)
     stack = _the_one(where, found, amounts)
@@ -116,7 +115,7 @@ def to_unreserve(where: str, resources: Resources, wanted: Wanted, amounts: Reso
 
 
 def all_to_unreserve(where: str, resources: Resources, wanted: Wanted) -> Resources:
-    """All that was reserved so and is no volume.  Raises NotFound if nothing is."""
+    """Return all matching dynamic reservations, excluding volumes. Raises NotFound if none."""
     return total(_dynamic(where, resources, wanted).values())
 
 
@@ -128,23 +127,22 @@ def _dynamic(where: str, resources: Resources, wanted: Wanted) -> dict[Stack, Re
     }
     found = {stack: rest for stack, part in every.items() if (rest := without_volumes(part))}
     if not found:
-        reason = f"nothing on {where} was reserved so while the agent ran"
+        reason = f"no matching dynamic reservation on {where}"
         if every:
-            reason = f"all that is reserved so on {where} are volumes, which have to be destroyed"
+            reason = f"all matching resources on {where} are volumes; destroy them first"
         raise NotFound("reservation", _text(wanted), reason)
     return found
 
 
 def disk_for_volume(where: str, resources: Resources, wanted: Wanted, mb: Resources) -> Resources:
-    """The disk on an agent that a volume of that size is to be made of.  Raises as
-    `to_unreserve`."""
+    """Select reserved disk for a new volume. Raises the same errors as `to_unreserve`."""
     found = {
         stack: disks
         for stack, part in by_stack(without_volumes(resources)).items()
         if wanted.fits(stack[-1]) and (disks := part.only(lambda key: plain_name(key) == "disk"))
     }
     if not found:
-        raise NotFound("reservation", _text(wanted), f"no disk of {where} is reserved so")
+        raise NotFound("reservation", _text(wanted), f"no matching disk reservation on {where}")
     stack = _the_one(where, found, mb)
     return mb.renamed(lambda name: key_of(name, stack))
 
@@ -155,11 +153,11 @@ def _the_one(where: str, found: dict[Stack, Resources], amounts: Resources) -> S
         return enough[0]
     if enough:
         kinds = "; ".join(map(described, enough[:_MAX_LISTED]))
-        text = f"{amounts}: {len(enough)} kinds of reservation on {where} have as much: {kinds}"
+        text = f"{amounts}: {len(enough)} reservations on {where} match: {kinds}"
         raise Conflict(text, field="resources", value=str(amounts))
     most = max(found.values(), key=lambda part: -len(part.plain.shortfalls(amounts)))
     name, asked, there = most.plain.shortfalls(amounts)[0]
-    text = f"{name}: {asked} wanted, {there} reserved so on {where}"
+    text = f"{name}: {asked} requested, {there} reserved on {where}"
     raise InsufficientResources(text, field=name, value=asked)
 
 
@@ -174,7 +172,7 @@ def _text(wanted: Wanted) -> str:
 
 
 def volumes_of(resources: Resources) -> dict[str, Resources]:
-    """The volumes among them, by their names."""
+    """Return the persistent volumes in `resources`, by resource key."""
     return {
         key: Resources({key: milli})
         for key, milli in resources.scalars.items()
@@ -183,9 +181,9 @@ def volumes_of(resources: Resources) -> dict[str, Resources]:
 
 
 def find_volume(where: str, resources: Resources, volume_id: str, role: str | None) -> Resources:
-    """The volume of that id on an agent, of one role if that is given.
+    """Find a volume by id and, if given, role.
 
-    Raises NotFound, and Conflict where several roles have one of that id.
+    Raises NotFound if there is none, and Conflict if several roles use the id.
     """
     found = {
         role_of(key): part
@@ -193,12 +191,12 @@ def find_volume(where: str, resources: Resources, volume_id: str, role: str | No
         if _id(key) == volume_id and role in (None, role_of(key))
     }
     if not found:
-        of_role = f" of the role {role}" if role is not None else ""
-        raise NotFound("volume", volume_id, f"there is none of that id{of_role} on {where}")
+        of_role = f" for role {role}" if role is not None else ""
+        raise NotFound("volume", volume_id, f"no such volume{of_role} on {where}")
     if len(found) > 1:
         roles = ", ".join(sorted(found))
-        text = f"volume {volume_id!r} means {len(found)} on {where}, of the roles {roles}"
-        raise Conflict(f"{text}: give --role", kind="volume", name=volume_id)
+        text = f"volume {volume_id!r} has {len(found)} matches on {where}, in roles {roles}"
+        raise Conflict(f"{text}: specify --role", kind="volume", name=volume_id)
     return next(iter(found.values()))
 
 

@@ -1,4 +1,4 @@
-"""`mesos-py reservations`."""
+"""The `mesos-py reservations` command."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 
 
 @click.command(short_help=SUMMARIES["reservations"])
-@click.option("--role", shell_complete=completers.roles, help="Only those for this role.")
-@click.option("--agent", shell_complete=completers.agents, help="Only those on this agent.")
+@click.option("--role", shell_complete=completers.roles, help="Only reservations for this role.")
+@click.option("--agent", shell_complete=completers.agents, help="Only reservations on this agent.")
 @json_option
 @with_master
 def command(client: OperatorClient, *, role: str | None, agent: str | None, as_json: bool) -> None:
-    """List what is reserved on agents: for whom, by whom, and how much of it no task uses.
+    """List reservations with their role, principal and unused resources.
 
-    KIND is static for what an agent's own --resources reserve, and dynamic for what was
-    reserved while it ran.  Volumes count as used if a task or an executor has them.
+    KIND is static for reservations from the agent's --resources flag and dynamic for those made at
+    run time. A volume counts as used while a task or executor holds it.
     """
     from mesos_py.cli import find
     from mesos_py.cli.commands.resources import rows
@@ -37,7 +37,7 @@ def command(client: OperatorClient, *, role: str | None, agent: str | None, as_j
 
 
 def columns(listed: Sequence[Row]) -> list[Column]:
-    """The columns of a table of reservations."""
+    """Return the columns of the reservation table."""
     agents = short_ids([row["agent_id"] for row in listed])
     return [
         Column("ROLE", lambda row: row["role"]),

@@ -1,4 +1,4 @@
-"""`mesos-py reserve`."""
+"""The `mesos-py reserve` command."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 @click.command(short_help=SUMMARIES["reserve"])
 @click.argument("agent", shell_complete=completers.agents)
 @click.argument("resources")
-@click.option("--role", required=True, shell_complete=completers.roles, help="For whom.")
-@click.option("--principal", help="Who reserves it, kept with the reservation.")
+@click.option("--role", required=True, shell_complete=completers.roles, help="Role to reserve for.")
+@click.option("--principal", help="Principal to record with the reservation.")
 @label_option
 @with_master
 def command(
@@ -30,11 +30,11 @@ def command(
     principal: str | None,
     labels: tuple[str, ...],
 ) -> None:
-    """Reserve a part of AGENT (a host name, an id, or its beginning) for a role.
+    """Reserve RESOURCES on AGENT (a host name, id or id prefix) for a role.
 
-    It is offered to this role and those below it only, until it is unreserved.  Offers of it are
-    taken back; what tasks use cannot be reserved.  What the agent's own --resources reserve
-    for a role can be reserved once more for a role below it.
+    Reserved resources are offered only to the role and its descendants. Conflicting offers are
+    rescinded; resources in use by tasks cannot be reserved. A static reservation can be refined for
+    a descendant role, as in the second example.
 
     \b
     mesos-py reserve node1 "cpus:4;mem:8192;disk:20480" --role db --label for=orders
@@ -51,4 +51,4 @@ def command(
     info = find.agent_entry(client, agent).agent_info
     client.reserve_resources(info.id.value, made)
     where = f"agent {info.id.value} ({info.hostname})"
-    output.tell_ordered(f"reserve {wanted} of {where} for {role}")
+    output.tell_ordered(f"reserve {wanted} on {where} for {role}")

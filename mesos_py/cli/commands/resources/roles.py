@@ -1,4 +1,4 @@
-"""`mesos-py roles`: what operators have said of roles, and how they stand."""
+"""The `mesos-py roles` commands, which show role allocations and edit role policies."""
 
 from __future__ import annotations
 
@@ -36,12 +36,11 @@ _AMOUNTS: Final = {"guarantee": "guarantees", "limit": "limits", "need_limit": "
 @timeout_option
 @click.pass_context
 def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s: float) -> None:
-    """List roles, or say what a role may have.
+    """List roles or change their weights, guarantees and limits.
 
-    Without a sub-command: the roles with a framework, those of which operators have said
-    something, and those above them.  SHARE is the largest fraction of any resource of
-    the cluster that a role and those below it hold (offers included), divided by the
-    weight; HELD is what that is.
+    Without a subcommand, list the roles that have a framework or a policy, and their ancestors.
+    HELD is what is allocated or offered to a role and its descendants. SHARE is the largest
+    fraction of any cluster resource in HELD, divided by the weight.
 
     \b
     mesos-py roles
@@ -52,7 +51,9 @@ def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s:
         for name in ("as_json", "master", "timeout_s"):
             if ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE:
                 option = {"as_json": "json", "timeout_s": "timeout"}.get(name, name)
-                raise click.UsageError(f"give --{option} behind {ctx.invoked_subcommand!r}", ctx)
+                raise click.UsageError(
+                    f"--{option} must come after {ctx.invoked_subcommand!r}", ctx
+                )
         return
     from mesos_py.cli import rows
 
@@ -62,7 +63,7 @@ def command(ctx: click.Context, *, as_json: bool, master: str | None, timeout_s:
 
 
 def columns() -> list[Column]:
-    """The columns of a table of roles."""
+    """Return the columns of the role table."""
     return [
         Column("ROLE", lambda row: row["name"]),
         Column("WEIGHT", lambda row: output.amount(row["weight"]), right=True),
@@ -83,41 +84,45 @@ def _percent(share: float | None) -> str:
 # ---- set, unset --------------------------------------------------------------
 
 
-@command.command("set", short_help="Say what a role may have.")
+@command.command("set", short_help="Update a role's policy.")
 @click.argument("role", shell_complete=completers.roles)
 @click.option(
-    "--weight", type=float, metavar="NUMBER", help="Its share among roles with the same parent."
+    "--weight", type=float, metavar="NUMBER", help="Fair-share weight relative to sibling roles."
 )
 @click.option(
     "--priority",
     type=int,
     metavar="N",
-    help="The highest comes first, with --allocator priority.",
+    help="Priority under the master's --allocator priority; higher goes first.",
 )
 @click.option(
     "--guarantee",
     metavar="AMOUNTS",
-    help="What it gets whenever it wants it, with the roles below it.",
+    help="Resources guaranteed to the role and its descendants together.",
 )
 @click.option(
-    "--limit", metavar="AMOUNTS", help="What it never gets more of, with the roles below it."
+    "--limit",
+    metavar="AMOUNTS",
+    help="Maximum resources for the role and its descendants together.",
 )
 @click.option(
     "--need-limit",
     metavar="AMOUNTS",
-    help="The most that one framework of it may state as its needs.",
+    help="Maximum needs that a single framework in the role may declare.",
 )
 @click.option(
     "--agents",
     metavar="HOST[,HOST...]",
-    help="Agents, by host name or id, that are offered to it and the roles below it only.",
+    help="Agents (host names or ids) dedicated to the role and its descendants.",
 )
-@click.option("--no-weight", is_flag=True, help="Back to what the master's --weights say, or 1.")
-@click.option("--no-priority", is_flag=True, help="Back to 0.")
-@click.option("--no-guarantee", is_flag=True, help="Nothing is guaranteed any more.")
-@click.option("--no-limit", is_flag=True, help="There is no limit any more.")
-@click.option("--no-need-limit", is_flag=True, help="Its frameworks may need what they like.")
-@click.option("--no-agents", is_flag=True, help="No agents are its own any more.")
+@click.option(
+    "--no-weight", is_flag=True, help="Reset the weight to the master's --weights value, or 1."
+)
+@click.option("--no-priority", is_flag=True, help="Reset the priority to 0.")
+@click.option("--no-guarantee", is_flag=True, help="Remove the guarantee.")
+@click.option("--no-limit", is_flag=True, help="Remove the limit.")
+@click.option("--no-need-limit", is_flag=True, help="Remove the need limit.")
+@click.option("--no-agents", is_flag=True, help="Release the dedicated agents.")
 @click.option(
     "--force",
     is_flag=True,
@@ -125,22 +130,21 @@ def _percent(share: float | None) -> str:
 )
 @with_master
 def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -> None:
-    """Say what ROLE may have; what is not named stays as it is.
+    """Update the policy of ROLE. Omitted settings are unchanged.
 
-    AMOUNTS are such as "cpus:10;mem:2048"; they replace all that was said before under
-    that option.  It counts once it is stored, for offers from then on: offers that are
-    out and contradict it are taken back, tasks that run are not touched.
+    AMOUNTS, such as "cpus:10;mem:2048", replace the option's whole previous value. The change
+    applies once it is stored. Conflicting offers are rescinded; running tasks are not affected.
 
     \b
-    Twice as much as other roles, when all want more than there is:
+    Give a role twice the default share under contention:
       mesos-py roles set web --weight 2
-    Ten cores whenever it wants them, and never more than forty:
+    Guarantee 10 cores and allow at most 40:
       mesos-py roles set web --guarantee cpus:10 --limit cpus:40
-    Two machines of its own:
+    Dedicate two machines:
       mesos-py roles set web --agents db1,db2
-    A part of what "web" has, for a role below it:
+    Limit a child role:
       mesos-py roles set web/batch --limit cpus:5
-    No limit any more, but still a guarantee:
+    Remove the limit but keep the guarantee:
       mesos-py roles set web --no-limit
     """
     policy, fields = changes_of(options)
@@ -150,12 +154,14 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
     _warn_of_unknown_resources(client, {*policy.guarantees, *policy.limits, *policy.need_limits})
 
 
-@command.command(short_help="Take back all that was said of a role.")
+@command.command(short_help="Remove a role's policy.")
 @click.argument("role", shell_complete=completers.roles)
 @with_master
 def unset(client: OperatorClient, *, role: str) -> None:
-    """Take back all that operators have said of ROLE: weight, priority, guarantee, limits
-    and agents.  Its frameworks go on."""
+    """Remove the weight, priority, guarantee, limits and dedicated agents of ROLE.
+
+    Its frameworks keep running.
+    """
     from mesos_py.v1.types_pb2 import RolePolicy
 
     client.update_role(role, RolePolicy())
@@ -163,9 +169,10 @@ def unset(client: OperatorClient, *, role: str) -> None:
 
 
 def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
-    """The policy that the options of `set` describe, and which of its fields they name.
+    """Convert `roles set` options to a policy and the names of the fields to update.
 
-    Raises InvalidValue naming the option."""
+    Raises InvalidValue naming the option.
+    """
     from mesos_py.policy import parse_amounts
     from mesos_py.resources.vector import MILLI
     from mesos_py.v1.types_pb2 import RolePolicy
@@ -193,7 +200,7 @@ def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
             except ValueError:
                 raise InvalidValue(option, value, "must be a 32-bit number") from None
     if not fields:
-        raise click.UsageError("nothing to set: give --weight, --limit, or another of the options")
+        raise click.UsageError("nothing to set: specify --weight, --limit or another option")
     return policy, fields
 
 
@@ -205,10 +212,12 @@ def _hosts(option: str, text: str) -> list[str]:
 
 
 def _warn_of_unknown(client: OperatorClient, named: Iterable[str]) -> None:
-    """Agents may come later; a name that is written wrongly never does."""
+    """Warn about unknown agent names, which may be typos or agents yet to register."""
     unknown = _unknown(client, named)
     if unknown:
-        click.echo(f"note: no agent is known as {', '.join(unknown)} (it may come)", err=True)
+        click.echo(
+            f"note: no agent is known as {', '.join(unknown)} (it may register later)", err=True
+        )
 
 
 def _warn_of_unknown_resources(client: OperatorClient, names: set[str]) -> None:
@@ -232,12 +241,12 @@ def _unknown(client: OperatorClient, named: Iterable[str]) -> list[str]:
 # ---- show --------------------------------------------------------------------
 
 
-@command.command(short_help="Show one role: what was said of it, and what it holds.")
+@command.command(short_help="Show a role's policy and allocation.")
 @click.argument("role", shell_complete=completers.roles)
 @json_option
 @with_master
 def show(client: OperatorClient, *, role: str, as_json: bool) -> None:
-    """Show what operators have said of ROLE, and what it and the roles below it hold."""
+    """Show the policy of ROLE and the resources held by it and its descendants."""
     from mesos_py.cli import rows
 
     row = rows.role_row(_find(client, role))
@@ -245,7 +254,7 @@ def show(client: OperatorClient, *, role: str, as_json: bool) -> None:
         output.show_json([row])
         return
     unknown = _unknown(client, row["agents"])
-    agents = [host if host not in unknown else f"{host} (not known)" for host in row["agents"]]
+    agents = [host if host not in unknown else f"{host} (unknown)" for host in row["agents"]]
     lines = {
         "weight": output.amount(row["weight"]),
         "priority": str(row["priority"]),
@@ -266,17 +275,17 @@ def _find(client: OperatorClient, role: str) -> Role:
     for each in client.roles():
         if each.name == role:
             return each
-    raise NotFound("role", role, "no framework is in it, and nothing was said of it")
+    raise NotFound("role", role, "has no frameworks and no policy")
 
 
 def _summary(client: OperatorClient, role: str) -> str:
-    """What is said of the role now, in one line."""
+    """Return a one-line summary of the role's current policy."""
     from mesos_py.cli import rows
 
     try:
         row: Row = rows.role_row(_find(client, role))
     except NotFound:
-        return "nothing is said of it"
+        return "no policy"
     parts = [f"weight {output.amount(row['weight'])}"]
     if row["priority"]:
         parts.append(f"priority {row['priority']}")

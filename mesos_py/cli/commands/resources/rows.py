@@ -1,4 +1,7 @@
-"""The rows of `mesos-py reservations` and `mesos-py volume list`, as those in `rows`."""
+"""Output rows of `mesos-py reservations` and `mesos-py volume list`.
+
+They follow the conventions of `mesos_py.cli.rows`.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ Agent = Response.GetAgents.Agent
 
 
 def reservation_rows(agents: Iterable[Agent]) -> list[Json]:
-    """One for each kind of reservation on each agent."""
+    """Return one row per distinct reservation on each agent."""
     return [
         _reservation(agent, stack, part)
         for agent in _in_order(agents)
@@ -52,7 +55,7 @@ def _reservation(agent: Agent, stack: Stack, part: Resources) -> Json:
         "reserved": dict(part.plain.to_json()),
         "used": dict(used.plain.to_json()),
         "offered": dict(offered.plain.to_json()),
-        # An agent may have come back smaller than what still runs on it.
+        # An agent may re-register with fewer resources than its tasks use.
         "unused": dict((part - used).plain.to_json()) if part.contains(used) else {},
         "volumes": {_volume_id(key): _mb(each) for key, each in lookup.volumes_of(part).items()},
     }
@@ -79,7 +82,7 @@ def _labels(each: Reservation) -> list[Json]:
 
 
 def volume_rows(agents: Iterable[Agent], tasks: Iterable[Task]) -> list[Json]:
-    """One for each volume, with the tasks that use it."""
+    """Return one row per volume, including the tasks that use it."""
     running: dict[str, list[Task]] = {}
     for task in tasks:
         if not is_terminal(task.state):
@@ -113,7 +116,7 @@ def _volumes(agent: Agent, tasks: list[Task]) -> list[Json]:
 
 
 def _names(there: Resources, task: Task) -> set[str]:
-    """What the task has, by the names that the agent has for it."""
+    """Return the task's resource keys, with volumes keyed as in the agent's total."""
     try:
         resources = Resources.from_proto("task", task.resources)
         return set(with_volumes_as(there, resources).names())

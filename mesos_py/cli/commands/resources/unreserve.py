@@ -1,4 +1,4 @@
-"""`mesos-py unreserve`."""
+"""The `mesos-py unreserve` command."""
 
 from __future__ import annotations
 
@@ -18,10 +18,12 @@ if TYPE_CHECKING:
 @click.command(short_help=SUMMARIES["unreserve"])
 @click.argument("agent", shell_complete=completers.agents)
 @click.argument("resources", required=False)
-@click.option("--role", required=True, shell_complete=completers.roles, help="For whom it is.")
-@click.option("--principal", help="Only what this one has reserved.")
+@click.option(
+    "--role", required=True, shell_complete=completers.roles, help="Role of the reservation."
+)
+@click.option("--principal", help="Only reservations made by this principal.")
 @label_option
-@click.option("--all", "everything", is_flag=True, help="All that is reserved so.")
+@click.option("--all", "everything", is_flag=True, help="Release all matching reservations.")
 @with_master
 def command(
     client: OperatorClient,
@@ -33,11 +35,11 @@ def command(
     labels: tuple[str, ...],
     everything: bool,
 ) -> None:
-    """Give back what was reserved on AGENT for a role while the agent ran.
+    """Release a dynamic reservation on AGENT (a host name, id or id prefix).
 
-    RESOURCES are plain amounts such as "cpus:4"; where there are several reservations of
-    which they may be, --principal and --label say which.  What tasks use cannot be given back,
-    and volumes have to be destroyed first.
+    RESOURCES are quantities without a role, such as "cpus:4". If several reservations match, select
+    one with --principal or --label. Resources in use by tasks cannot be released, and volumes must
+    be destroyed first.
 
     \b
     mesos-py unreserve node1 "cpus:4;mem:8192" --role db
@@ -48,7 +50,7 @@ def command(
     from mesos_py.resources import Resources
 
     if everything == (resources is not None):
-        reason = "either amounts or --all must be given"
+        reason = "specify either RESOURCES or --all"
         raise InvalidValue("resources", resources or "", reason)
     amounts = Resources.parse(resources) if resources is not None else None
     wanted = lookup.Wanted(role, principal, lookup.labels_of(labels))
@@ -60,4 +62,4 @@ def command(
     else:
         meant = lookup.to_unreserve(where, there, wanted, amounts)
     client.unreserve_resources(info.id.value, meant)
-    output.tell_ordered(f"unreserve {meant.plain} of {where}")
+    output.tell_ordered(f"unreserve {meant.plain} on {where}")

@@ -1,4 +1,4 @@
-"""`mesos-py volume`: persistent volumes."""
+"""The `mesos-py volume` commands, which manage persistent volumes."""
 
 from __future__ import annotations
 
@@ -20,32 +20,46 @@ if TYPE_CHECKING:
     from mesos_py.resources import Resources
 
 role_option = click.option(
-    "--role", shell_complete=completers.roles, help="Whose it is, if several have one of this ID."
+    "--role", shell_complete=completers.roles, help="Role of the volume, if ID is ambiguous."
 )
 by_option = click.option(
-    "--by", "mb", type=MEGABYTES, required=True, metavar="MB", help="MB, or a size such as 2GB."
+    "--by",
+    "mb",
+    type=MEGABYTES,
+    required=True,
+    metavar="MB",
+    help="Size change in MB, or with a unit such as 2GB.",
 )
 
 
 @click.group(short_help=SUMMARIES["volume"])
 def command() -> None:
-    """Make, resize, erase and list persistent volumes.
+    """Create, resize, destroy and list persistent volumes.
 
-    A volume is made of disk of an agent that is reserved for a role.  It outlives the tasks that
-    use it.  AGENT is a host name, an id, or its beginning.
+    A volume uses agent disk that is reserved for a role, and outlives the tasks that use it. AGENT
+    is a host name, id or id prefix.
     """
 
 
-@command.command(short_help="Make a volume of reserved disk.")
+@command.command(short_help="Create a volume from reserved disk.")
 @click.argument("agent", shell_complete=completers.agents)
-@click.option("--role", required=True, shell_complete=completers.roles, help="Whose it is.")
 @click.option(
-    "--disk", "mb", type=MEGABYTES, required=True, metavar="MB", help="MB, or a size such as 2GB."
+    "--role", required=True, shell_complete=completers.roles, help="Role that owns the volume."
 )
-@click.option("--id", "volume_id", required=True, metavar="ID", help="One of its own.")
-@click.option("--path", required=True, help="Where a task sees it, below its sandbox.")
-@click.option("--principal", help="Who makes it, kept with the volume.")
-@click.option("--reserved-by", metavar="PRINCIPAL", help="Of disk that this one has reserved.")
+@click.option(
+    "--disk",
+    "mb",
+    type=MEGABYTES,
+    required=True,
+    metavar="MB",
+    help="Size in MB, or with a unit such as 2GB.",
+)
+@click.option(
+    "--id", "volume_id", required=True, metavar="ID", help="Volume id, unique per role and agent."
+)
+@click.option("--path", required=True, help="Mount path relative to the task's sandbox.")
+@click.option("--principal", help="Principal to record with the volume.")
+@click.option("--reserved-by", metavar="PRINCIPAL", help="Use disk reserved by this principal.")
 @label_option
 @with_master
 def create(
@@ -60,10 +74,9 @@ def create(
     reserved_by: str | None,
     labels: tuple[str, ...],
 ) -> None:
-    """Make a volume of disk of AGENT that is reserved for a role (`mesos-py reserve`).
+    """Create a volume on AGENT from disk reserved with `mesos-py reserve`.
 
-    Where disk is reserved for the role in several ways, --reserved-by and --label say of
-    which it is to be.
+    If the role has several disk reservations, select one with --reserved-by or --label.
 
     \b
     mesos-py reserve node1 disk:20480 --role db
@@ -81,29 +94,32 @@ def create(
     disk = lookup.disk_for_volume(where, lookup.has(found), wanted, size)
     made = volume_on(disk, volume_id, path, principal=principal)
     client.create_volumes(info.id.value, made)
-    output.tell_ordered(f"make volume {volume_id} of {role}, {output.amount(mb)} MB, on {where}")
+    output.tell_ordered(f"create volume {volume_id} for {role}, {output.amount(mb)} MB, on {where}")
 
 
-@command.command(short_help="Erase a volume.")
+@command.command(short_help="Destroy a volume and delete its data.")
 @click.argument("agent", shell_complete=completers.agents)
 @click.argument("volume_id", metavar="ID")
 @role_option
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @with_master
 def destroy(
     client: OperatorClient, *, agent: str, volume_id: str, role: str | None, yes: bool
 ) -> None:
-    """Erase what is in the volume ID of AGENT; its disk stays reserved.  No task may use it."""
+    """Destroy volume ID on AGENT and delete its data.
+
+    The volume must not be in use. Its disk stays reserved.
+    """
     agent_id, where, volume = _find_unused(client, agent, volume_id, role)
     if not yes:
         if not sys.stdin.isatty():
-            raise InvalidValue("yes", "not given", "must be, where nobody can be asked")
-        click.confirm(f"Erase all that is in volume {volume_id} on {where}?", abort=True, err=True)
+            raise InvalidValue("yes", "not given", "is required when stdin is not a terminal")
+        click.confirm(f"Delete all data in volume {volume_id} on {where}?", abort=True, err=True)
     client.destroy_volumes(agent_id, volume)
-    output.tell_ordered(f"erase volume {volume_id} on {where}")
+    output.tell_ordered(f"destroy volume {volume_id} on {where}")
 
 
-@command.command(short_help="Make a volume larger.")
+@command.command(short_help="Increase the size of a volume.")
 @click.argument("agent", shell_complete=completers.agents)
 @click.argument("volume_id", metavar="ID")
 @by_option
@@ -112,9 +128,9 @@ def destroy(
 def grow(
     client: OperatorClient, *, agent: str, volume_id: str, mb: float, role: str | None
 ) -> None:
-    """Make the volume ID of AGENT larger, by disk that is reserved as the volume is.
+    """Grow volume ID on AGENT with disk from the same reservation.
 
-    No task may use it.
+    The volume must not be in use.
     """
     from mesos_py.resources.reservation_keys import disk_of
 
@@ -125,7 +141,7 @@ def grow(
     _tell_size(volume_id, volume.scalar(key) + mb, where)
 
 
-@command.command(short_help="Make a volume smaller.")
+@command.command(short_help="Reduce the size of a volume.")
 @click.argument("agent", shell_complete=completers.agents)
 @click.argument("volume_id", metavar="ID")
 @by_option
@@ -134,9 +150,9 @@ def grow(
 def shrink(
     client: OperatorClient, *, agent: str, volume_id: str, mb: float, role: str | None
 ) -> None:
-    """Make the volume ID of AGENT smaller; what it gives back is reserved disk then.
+    """Shrink volume ID on AGENT and return the freed disk to its reservation.
 
-    What is in it stays, also if it is more.  No task may use it.
+    The volume must not be in use. Its data is kept even if it exceeds the new size.
     """
     _disk("--by", mb)
     agent_id, where, volume = _find_unused(client, agent, volume_id, role)
@@ -162,8 +178,10 @@ def _disk(option: str, mb: float) -> Resources:
 def _find_unused(
     client: OperatorClient, agent: str, volume_id: str, role: str | None
 ) -> tuple[str, str, Resources]:
-    """The agent's id, the agent in words, and the volume as it has it.  Raises Conflict for
-    one that is used, and says by whom."""
+    """Look up a volume and return (agent id, agent description, volume).
+
+    Raises Conflict if a task or executor is using the volume.
+    """
     from mesos_py.cli import find
     from mesos_py.cli.commands.resources import lookup, rows
     from mesos_py.resources.reservation_keys import role_of
@@ -183,9 +201,9 @@ def _find_unused(
 # ---- list ------------------------------------------------------------------------------------
 
 
-@command.command("list", short_help="List volumes, and who uses them.")
-@click.option("--role", shell_complete=completers.roles, help="Only those of this role.")
-@click.option("--agent", shell_complete=completers.agents, help="Only those on this agent.")
+@command.command("list", short_help="List volumes and the tasks that use them.")
+@click.option("--role", shell_complete=completers.roles, help="Only volumes of this role.")
+@click.option("--agent", shell_complete=completers.agents, help="Only volumes on this agent.")
 @json_option
 @with_master
 def list_(client: OperatorClient, *, role: str | None, agent: str | None, as_json: bool) -> None:
@@ -199,7 +217,7 @@ def list_(client: OperatorClient, *, role: str | None, agent: str | None, as_jso
 
 
 def columns(listed: Sequence[Row]) -> list[Column]:
-    """The columns of a table of volumes."""
+    """Return the columns of the volume table."""
     agents = short_ids([row["agent_id"] for row in listed])
     return [
         Column("ID", lambda row: row["id"]),

@@ -1,4 +1,4 @@
-"""`mesos-py exec`: a command within the container of a running task."""
+"""The `mesos-py exec` command, which runs a command in a task's container."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 _STDIN: Final = 0
 _STDOUT: Final = 1
-# The directory, then the command.  No directory is no command that could not be found.
+# Takes a directory and a command. A bad directory gives 126, since 127 means "command not found".
 _WITHIN: Final = 'cd -- "$1" || exit 126; shift; exec "$@"'
 
 
@@ -38,12 +38,12 @@ _WITHIN: Final = 'cd -- "$1" || exit 126; shift; exec "$@"'
     short_help=SUMMARIES["exec"],
     context_settings={"allow_interspersed_args": False},
 )
-@click.option("-i", "--interactive", is_flag=True, help="Pass our stdin on, until it ends.")
-@click.option("-t", "--tty", "terminal", is_flag=True, help="Give the command a terminal.")
+@click.option("-i", "--interactive", is_flag=True, help="Forward stdin to the command.")
+@click.option("-t", "--tty", "terminal", is_flag=True, help="Allocate a pseudo-terminal.")
 @click.option(
     "--user",
     metavar="NAME",
-    help="Run it as this user, where the agent allows any.  [default: the task's]",
+    help="User to run as, if the agent allows it.  [default: the task's]",
 )
 @click.option(
     "-e",
@@ -56,12 +56,12 @@ _WITHIN: Final = 'cd -- "$1" || exit 126; shift; exec "$@"'
     "-w",
     "--workdir",
     metavar="DIR",
-    help="Run it in this directory, seen from that of the task.  [default: the task's]",
+    help="Working directory, absolute or relative to the task's.  [default: the task's]",
 )
 @click.option(
     "--framework",
     metavar="NAME|ID",
-    help="Whose task it is, where several have one with this id.",
+    help="Framework of the task, if TASK is ambiguous.",
     shell_complete=completers.frameworks,
 )
 @click.argument("task", shell_complete=completers.live_tasks)
@@ -79,16 +79,15 @@ def command(
     task: str,
     command: tuple[str, ...],
 ) -> int:
-    """Run COMMAND in the container of TASK (an id, a name, or the beginning of an id).
+    """Run COMMAND in the container of TASK (a name, id or id prefix).
 
-    It has the task's environment (with what -e adds), directory and limits, and we its
-    output and its exit code (128 and the signal's number if one has ended it).  A single
-    word is a shell's command line; several words are a program and its arguments.  Options
-    come before TASK:
+    The command inherits the task's environment, working directory and limits. A single argument
+    runs in a shell; several are executed directly. Options must come before TASK:
 
         mesos-py exec -it web -- sh
 
-    Ctrl-C ends the command; with -it it is typed to it, as every other key.
+    Exits with the command's exit code, or 128+N if signal N terminated it. Ctrl-C terminates the
+    command, except with -it, which forwards it like any other key.
     """
     from mesos_py.cli import find
     from mesos_py.cli.commands.tasks.exec_session import Asked
@@ -96,7 +95,7 @@ def command(
 
     words = words_of(command)
     if terminal and interactive and not os.isatty(_STDIN):
-        raise InvalidValue("--tty", True, "cannot go with -i: stdin is no terminal")
+        raise InvalidValue("--tty", True, "cannot be used with -i: stdin is not a terminal")
     made = command_of(
         words,
         user=user,
@@ -107,25 +106,25 @@ def command(
     found = find.task(client, task, framework, prefer_live=True)
     container_id = ContainerID(value=str(uuid.uuid4()), parent=container_of(found))
     where = address_of(client.agents(), found)
-    # The rest, however long it takes, is the agent's.
+    # The session may be long and needs only the agent.
     client.close()
     asked = Asked(container_id, made, terminal_now() if terminal else None)
     with _keys_passed_on(terminal and interactive):
         status = asyncio.run(_run(where, asked, _STDIN if interactive else None, client.timeout_s))
     if status is None:
-        text = f"how the command in task {found.task_id.value!r} ended is not known"
-        raise Unavailable(f"{text}: the task has probably ended", task_id=found.task_id.value)
+        text = f"the exit status of the command in task {found.task_id.value!r} is unknown"
+        raise Unavailable(f"{text}: the task has probably terminated", task_id=found.task_id.value)
     code = os.waitstatus_to_exitcode(status)
     return code if code >= 0 else of_signal(-code)
 
 
 def words_of(command: Sequence[str]) -> list[str]:
-    """The command without what stands before it.  Raises InvalidValue."""
+    """Return the command's arguments without a leading "--". Raises InvalidValue."""
     words = list(command[1:] if command[0] == "--" else command)
     if not words:
         raise InvalidValue("COMMAND", "", "must not be empty")
     if command[0].startswith("-") and command[0] != "--":
-        raise InvalidValue("COMMAND", command[0], "is no program; options come before TASK")
+        raise InvalidValue("COMMAND", command[0], "is not a program; options come before TASK")
     return words
 
 
@@ -137,10 +136,9 @@ def command_of(
     env: Sequence[str] = (),
     directory: str | None = None,
 ) -> CommandInfo:
-    """`term`: what kind of terminal it is to know, if `env` does not say that.
+    """Build the CommandInfo for a session. `term` sets TERM unless `env` overrides it.
 
-    Raises InvalidValue for a variable that is none, a directory that cannot be, and what is
-    no text.
+    Raises InvalidValue for an invalid variable, an empty directory name or non-UTF-8 text.
     """
     from mesos_py.v1.types_pb2 import CommandInfo
 
@@ -167,48 +165,50 @@ def _as_path(directory: str) -> str:
     if not directory:
         raise InvalidValue("--workdir", directory, "must not be empty")
     require_text("--workdir", directory)
-    # "-" would be the directory before, and others could be looked for along CDPATH.
+    # "./" stops `cd` from searching CDPATH or treating "-" as the previous directory.
     return directory if directory.startswith("/") else f"./{directory}"
 
 
 def container_of(task: Task) -> ContainerID:
-    """The container that a task runs in.  Raises Conflict if it does not run, Unavailable if
-    nobody knows."""
+    """Return the container id of a running task.
+
+    Raises Conflict if the task is not running, and Unavailable if it is unreachable.
+    """
     from mesos_py.model.task_states import is_terminal, short_name
     from mesos_py.v1.types_pb2 import TASK_STAGING, TASK_UNREACHABLE
 
     name, state = task.task_id.value, short_name(task.state)
     if is_terminal(task.state):
-        raise Conflict(f"task {name!r} has ended already: {state}", task_id=name)
+        raise Conflict(f"task {name!r} has already terminated: {state}", task_id=name)
     if task.state == TASK_UNREACHABLE:
-        text = f"task {name!r} cannot be reached: its agent {task.agent_id.value!r} is away"
+        text = f"task {name!r} cannot be reached: its agent {task.agent_id.value!r} is unreachable"
         raise Unavailable(text, task_id=name)
     if task.state == TASK_STAGING:
-        raise Conflict(f"task {name!r} does not run yet: {state}", task_id=name)
+        raise Conflict(f"task {name!r} is not running yet: {state}", task_id=name)
     for status in reversed(task.statuses):
         if status.container_status.HasField("container_id"):
             return status.container_status.container_id
-    raise Conflict(f"task {name!r} ({state}): nobody has told its container", task_id=name)
+    raise Conflict(f"task {name!r} ({state}) has not reported a container id", task_id=name)
 
 
 def address_of(agents: Sequence[Response.GetAgents.Agent], task: Task) -> Address:
-    """Where the HTTP of the task's agent is.  Raises Unavailable, Refused."""
+    """Return the HTTP address of the task's agent. Raises Unavailable or Refused."""
     from mesos_py.base.address import Address
 
     agent_id = task.agent_id.value
     agent = next((each for each in agents if each.agent_info.id.value == agent_id), None)
     if agent is None or agent.state != "connected":
-        state = agent.state if agent is not None else "not known"
-        text = f"agent {agent_id!r} of task {task.task_id.value!r} is away: {state}"
+        state = agent.state if agent is not None else "unknown"
+        text = f"agent {agent_id!r} of task {task.task_id.value!r} is unavailable: {state}"
         raise Unavailable(text, agent_id=agent_id)
     info = agent.agent_info
     if not info.http_port:
-        raise Refused(f"agent {agent_id!r} has not told where its HTTP is", agent_id=agent_id)
+        raise Refused(f"agent {agent_id!r} has not reported an HTTP port", agent_id=agent_id)
     return Address(info.ip or info.hostname, info.http_port)
 
 
 def terminal_now() -> TTYInfo:
-    """One of the size of ours, if that has any."""
+    """Return a TTYInfo with the current size of the local terminal, if there is one."""
     from mesos_py.cli.commands.tasks.terminal import size
     from mesos_py.v1.types_pb2 import TTYInfo
 
@@ -241,7 +241,7 @@ async def _run(where: Address, asked: Asked, stdin: int | None, timeout_s: float
 
 @contextlib.contextmanager
 def _resizing(given: Input, wanted: bool) -> Iterator[None]:
-    """While the command's terminal is to have the size of ours."""
+    """Forward local window size changes (SIGWINCH) to the command's terminal."""
     if not wanted:
         yield
         return

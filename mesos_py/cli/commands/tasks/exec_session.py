@@ -1,4 +1,4 @@
-"""A conversation with a command within a container, over the agent's HTTP API."""
+"""Client for nested container sessions over the agent's HTTP API."""
 
 from __future__ import annotations
 
@@ -21,34 +21,34 @@ from mesos_py.v1.agent_operator_pb2 import Call, ProcessIO, Response
 
 PATH: Final = "/api/v1"
 PIECE_BYTES: Final = 65_536
-# An input on which nobody types is kept alive by something that is none.
+# Heartbeats keep an idle input stream open.
 HEARTBEAT_S: Final = 30.0
-# What a terminal takes for the end of what is typed.
+# Ctrl-D, which signals end of file on a terminal.
 _END_KEY: Final = b"\x04"
 _FORM: Final = Media.PROTOBUF
-# An agent whose machine has gone is noticed after so long.
+# Detects a dead agent host after 90 s.
 _KEEPALIVE: Final = {
     socket.TCP_KEEPIDLE: 30,
     socket.TCP_KEEPINTVL: 10,
     socket.TCP_KEEPCNT: 6,
 }
-# What is told of a piece of output: whether it is of stderr, and the piece.
+# Output callback: (is_stderr, data).
 Write = Callable[[bool, bytes], None]
 
 
 @dataclass(frozen=True)
 class Asked:
-    """What is to run, and where."""
+    """A request to launch a command in a nested container."""
 
-    # Of the new container; its parent is there already.
+    # Id of the new container. Its parent must exist.
     container_id: pb.ContainerID
     command: pb.CommandInfo
-    # With a terminal of this size, if it is to have one.
+    # Initial terminal size, or None to run without a terminal.
     terminal: pb.TTYInfo | None = None
 
 
 class Input:
-    """What goes into the command: of a descriptor, if there is one, until its end."""
+    """The input stream of a session, read from an optional file descriptor."""
 
     def __init__(self, fd: int | None, *, terminal: bool = False) -> None:
         self._fd = fd
@@ -58,12 +58,15 @@ class Input:
         self._size: pb.TTYInfo | None = None
 
     def resize(self, size: pb.TTYInfo) -> None:
-        """Tell the command's terminal its size."""
+        """Queue a window size change for the command's terminal."""
         self._size = size
         self._news.set()
 
     async def pieces(self) -> AsyncGenerator[ProcessIO, None]:
-        """As they come.  With a terminal they have no end, since its size may change."""
+        """Yield stdin data, resize and heartbeat messages.
+
+        With a terminal, the stream stays open after end of file to carry resizes.
+        """
         if self._fd is None and not self._terminal:
             yield _typed(b"")
         while self._fd is not None or self._terminal:
@@ -82,20 +85,20 @@ class Input:
                 yield ProcessIO(type=ProcessIO.CONTROL, control=control)
 
     def _read(self) -> bytes | None:
-        """Empty at the end; None: nothing now."""
+        """Read available input. Return b"" at end of file, or None if the read would block."""
         assert self._fd is not None
         try:
             data = os.read(self._fd, PIECE_BYTES)
         except BlockingIOError:
             return None
         except OSError:
-            data = b""  # a terminal that has gone
+            data = b""  # The terminal was closed.
         if not data:
             self._fd = None
         return data
 
     async def _some(self) -> bool:
-        """Whether there was news before the next heartbeat."""
+        """Wait for input or a resize. Return False if a heartbeat is due first."""
         fd = self._fd
         loop = asyncio.get_running_loop()
         self._news.clear()
@@ -103,7 +106,7 @@ class Input:
             try:
                 loop.add_reader(fd, self._can_read)
             except PermissionError:
-                # A file: it never has to be waited for.
+                # epoll rejects regular files, which are always readable.
                 self._can_read()
                 return True
         try:
@@ -127,7 +130,7 @@ def _typed(data: bytes) -> ProcessIO:
 
 @contextlib.asynccontextmanager
 async def talking(address: Address, timeout_s: float) -> AsyncIterator[Agent]:
-    """The agent whose HTTP is there; `timeout_s` is for each of its answers to begin."""
+    """Open an HTTP client for an agent. `timeout_s` limits the wait for each response to start."""
     connector = aiohttp.TCPConnector(socket_factory=_socket)
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=timeout_s)
     async with aiohttp.ClientSession(connector=connector, timeout=timeout) as http:
@@ -135,7 +138,7 @@ async def talking(address: Address, timeout_s: float) -> AsyncIterator[Agent]:
 
 
 class Agent:
-    """An agent, asked by an operator."""
+    """An HTTP client for the session calls of the agent's operator API."""
 
     def __init__(self, http: aiohttp.ClientSession, address: Address, timeout_s: float) -> None:
         self._http = http
@@ -143,10 +146,10 @@ class Agent:
         self._timeout_s = timeout_s
 
     async def run(self, asked: Asked, given: Input, write: Write) -> int | None:
-        """Run the command to its end; how it ended, as wait(2) tells it, None if that is not
-        known.  It is ended if this is.
+        """Run the command and return its wait(2) status, or None if the status is unknown.
 
-        Raises Unavailable, Refused, and what `write` does.
+        Cancelling this coroutine terminates the command. Raises Unavailable, Refused or any
+        exception from `write`.
         """
         call = Call(type=Call.LAUNCH_NESTED_CONTAINER_SESSION)
         launch = call.launch_nested_container_session
@@ -180,7 +183,7 @@ class Agent:
         try:
             async with asyncio.timeout(self._timeout_s):
                 async with await self._post(call, {"Accept": _FORM.value}) as answer:
-                    # Forgotten with its task.
+                    # The container was removed along with its task.
                     if answer.status == 404:
                         return None
                     await self._refuse_unless(200, answer)
@@ -198,7 +201,7 @@ class Agent:
             except aiohttp.ClientError as error:
                 raise self._away(error) from error
             except (InvalidValue, TooLarge) as error:
-                text = f"agent {self._address}: what it answers cannot be read: {error}"
+                text = f"agent {self._address}: invalid response: {error}"
                 raise Unavailable(text, address=str(self._address)) from error
             for each in pieces:
                 if each.type == ProcessIO.DATA:
@@ -207,13 +210,13 @@ class Agent:
                 return
 
     async def _input(self, container_id: pb.ContainerID, given: Input) -> None:
-        """Until its end, or that of the command.  Raises Refused."""
+        """Stream input until it ends or the command exits. Raises Refused."""
         headers = {"Content-Type": RECORDIO, "Message-Content-Type": _FORM.value}
         records = _records(container_id, given)
-        # If the agent has gone, the output tells it; the same breaks when the command ends.
+        # This connection breaks when the command exits. The output stream reports real failures.
         with contextlib.suppress(aiohttp.ClientError, ConnectionError):
             async with self._http.post(self._url, data=records, headers=headers) as answer:
-                # It may have ended before its input came.
+                # The command may exit before its input is attached.
                 if answer.status != 404:
                     await self._refuse_unless(200, answer)
 
@@ -237,16 +240,19 @@ class Agent:
     async def _refuse_unless(self, status: int, answer: aiohttp.ClientResponse) -> None:
         if answer.status != status:
             said = shortened(" ".join((await answer.text(errors="replace")).split()))
-            text = f"agent {self._address} refuses: {said or answer.reason} ({answer.status})"
+            text = (
+                f"agent {self._address} rejected the request: {said or answer.reason} "
+                f"({answer.status})"
+            )
             raise Refused(text, address=str(self._address), status=answer.status)
 
     def _away(self, error: Exception) -> Unavailable:
         if isinstance(error, TimeoutError):
-            said = f"does not answer within {self._timeout_s:g} s"
+            said = f"did not respond within {self._timeout_s:g} s"
         elif isinstance(error, aiohttp.ClientConnectorError):
             said = f"cannot be reached: {error.os_error.strerror or error}"
         else:
-            said = f"has broken off: {error}"
+            said = f"dropped the connection: {error}"
         return Unavailable(f"agent {self._address} {said}", address=str(self._address))
 
     @property

@@ -1,4 +1,4 @@
-"""`mesos-py kill`."""
+"""The `mesos-py kill` command."""
 
 from __future__ import annotations
 
@@ -20,22 +20,23 @@ if TYPE_CHECKING:
 @click.option(
     "--framework",
     metavar="NAME|ID",
-    help="Whose task it is, where several have one with this id.",
+    help="Framework of the task, if TASK is ambiguous.",
     shell_complete=completers.frameworks,
 )
 @click.option(
     "--grace",
     "grace_s",
     type=DURATION,
-    help="Time between SIGTERM and SIGKILL.  [default: the task's own, else the agent's]",
+    help="Time between SIGTERM and SIGKILL.  [default: the task's grace period, or the agent's]",
 )
 @with_master
 def command(
     client: OperatorClient, *, task: str, framework: str | None, grace_s: float | None
 ) -> None:
-    """End TASK (an id, a name, or the beginning of an id).
+    """Kill TASK (a name, id or id prefix).
 
-    Returns when the master has taken the order; `logs -f TASK` waits for the end.
+    Returns once the master accepts the request. Use `mesos-py logs -f TASK` to wait for the task to
+    exit.
     """
     from mesos_py.cli import find
     from mesos_py.model.task_states import is_terminal, short_name
@@ -43,6 +44,6 @@ def command(
     found = find.task(client, task, framework, prefer_live=True)
     name = found.task_id.value
     if is_terminal(found.state):
-        raise Conflict(f"task {name!r} has ended already: {short_name(found.state)}")
+        raise Conflict(f"task {name!r} has already terminated: {short_name(found.state)}")
     client.kill_task(found.framework_id.value, name, grace_s=grace_s)
     click.echo(f"killing task {name}")

@@ -1,4 +1,4 @@
-"""`mesos-py logs`: a task's output, through the master."""
+"""The `mesos-py logs` command, which reads task output through the master."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.types_pb2 import Task
 
-# How much of the end is looked at first for the last lines; doubled as needed.
+# Initial size of the window that --tail searches for line breaks. It grows as needed.
 FIRST_LOOK_BYTES = 64 * 1024
 
 
 @click.command(short_help=SUMMARIES["logs"])
 @click.argument("task", shell_complete=completers.tasks)
-@click.option("-f", "--follow", is_flag=True, help="Go on until the task has ended.")
-@click.option("--stderr", "from_stderr", is_flag=True, help="Its stderr in place of its stdout.")
-@click.option("--file", "path", metavar="NAME", help="Another file of its sandbox.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new output until the task exits.")
+@click.option("--stderr", "from_stderr", is_flag=True, help="Show stderr instead of stdout.")
+@click.option("--file", "path", metavar="NAME", help="Show this sandbox file instead of stdout.")
 @click.option(
     "--tail", "lines", type=click.IntRange(min=0), metavar="N", help="Only the last N lines."
 )
-@click.option("--bytes", "size", type=SIZE, help="Only the last so many bytes.")
+@click.option("--bytes", "size", type=SIZE, help="Only the last SIZE bytes.")
 @click.option(
     "--framework",
     metavar="NAME|ID",
-    help="Whose task it is, where several have one with this id.",
+    help="Framework of the task, if TASK is ambiguous.",
     shell_complete=completers.frameworks,
 )
 @with_master
@@ -49,10 +49,10 @@ def command(
     size: int | None,
     framework: str | None,
 ) -> int:
-    """Show what TASK (an id, a name, or the beginning of an id) has written.
+    """Print the output of TASK (a name, id or id prefix).
 
-    Works for tasks that have ended, too, for as long as their agent keeps the sandbox.
-    Bytes are passed on as they are; those of stderr also go to our stdout.
+    Output of a terminated task is available until its agent removes the sandbox. The bytes are
+    written unchanged to stdout, even with --stderr.
     """
     from mesos_py.cli import find
 
@@ -72,7 +72,7 @@ def command(
 
 
 def copy(client: OperatorClient, task: Task, name: str, *, offset: int, follow: bool) -> bool:
-    """Write the file to our stdout, report gaps on stderr and return whether it had none."""
+    """Copy a sandbox file to stdout and report gaps on stderr. Return True if it was complete."""
     parts = client.read_log(
         task.framework_id.value, task.task_id.value, name, offset=offset, follow=follow
     )
@@ -90,7 +90,7 @@ def copy(client: OperatorClient, task: Task, name: str, *, offset: int, follow: 
 
 
 def end_of(client: OperatorClient, task: Task, name: str) -> int:
-    """The size of the file now."""
+    """Return the current end offset of a sandbox file."""
     parts = list(
         client.read_log(task.framework_id.value, task.task_id.value, name, offset=-1, length=1)
     )
@@ -98,7 +98,7 @@ def end_of(client: OperatorClient, task: Task, name: str) -> int:
 
 
 def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: int) -> int:
-    """Where the last `lines` lines begin.  A line that has no end yet counts as one."""
+    """Return the offset of a file's last `lines` lines, counting an unterminated final line."""
     end = end_of(client, task, name)
     look = FIRST_LOOK_BYTES
     while True:
@@ -117,7 +117,7 @@ def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: i
 
 
 def last_lines_begin(data: bytes, lines: int) -> int | None:
-    """Where in `data` its last `lines` lines begin; None if it has no more than those."""
+    """Return the offset of the last `lines` lines, or None if `data` has no earlier line."""
     at = len(data) - data.endswith(b"\n")
     if lines == 0:
         return len(data)

@@ -1,4 +1,4 @@
-"""`mesos-py run`: a command on the cluster, as if it were here."""
+"""The `mesos-py run` command, which runs a command on the cluster and streams its output."""
 
 from __future__ import annotations
 
@@ -44,26 +44,29 @@ RETRY_DELAY_S: Final = 0.5
     default=1,
     show_default=True,
     metavar="N",
-    help="How many times to run it, side by side.",
+    help="Number of instances to run in parallel.",
 )
-@click.option("--cpus", type=float, default=1, show_default=True, help="Cores for each.")
+@click.option("--cpus", type=float, default=1, show_default=True, help="CPU cores per instance.")
 @click.option(
     "--mem",
     metavar="SIZE",
     default="128",
     show_default=True,
-    help="Memory for each: MB, or a size such as 2GB.",
+    help="Memory per instance in MB, or with a unit such as 2GB.",
 )
 @click.option(
-    "--disk", metavar="SIZE", default="0", help="Disk for each: MB, or a size such as 2GB."
+    "--disk",
+    metavar="SIZE",
+    default="0",
+    help="Disk per instance in MB, or with a unit such as 2GB.",
 )
-@click.option("--gpus", type=int, default=0, help="GPUs for each.")
+@click.option("--gpus", type=int, default=0, help="GPUs per instance.")
 @click.option(
     "--ports",
     type=click.IntRange(0),
     default=0,
     metavar="N",
-    help="How many ports for each; they are told by PORT, PORT0, PORT1 ... and PORTS.",
+    help="Number of ports per instance, passed in $PORT, $PORT0, $PORT1, ... and $PORTS.",
 )
 @click.option(
     "-e",
@@ -76,52 +79,54 @@ RETRY_DELAY_S: Final = 0.5
     "--uri",
     "uris",
     multiple=True,
-    metavar="'URI [WORD ...]'",
-    help="Have the agent fetch it into the sandbox first, unpacked if it is an archive.  "
-    "Words after it: executable, cache, keep (do not unpack), as=NAME.  Repeatable.",
+    metavar="'URI [OPTION ...]'",
+    help=(
+        "Fetch URI into the sandbox before starting, and extract archives. Options: "
+        "executable, cache, keep (do not extract), as=NAME. Repeatable."
+    ),
 )
 @click.option(
     "--own-network",
     is_flag=True,
-    help="In a network of its own, reached at the agent's address by its ports (see --ports).",
+    help="Use a private network namespace. Its --ports are reachable at the agent's address.",
 )
 @click.option(
     "--rlimit",
     "rlimits",
     multiple=True,
     metavar="NAME=SOFT[:HARD]",
-    help="A limit of its processes, as nofile=4096 or core=unlimited.  Repeatable.",
+    help="POSIX resource limit, such as nofile=4096 or core=unlimited. Repeatable.",
 )
-@click.option("--name", help="What to call it.  [default: the command's first word]")
-@click.option("--role", default="*", show_default=True, help="The role to run it under.")
-@click.option("--image", help="Run it in a docker container of this image.")
+@click.option("--name", help="Framework and task name.  [default: the program name]")
+@click.option("--role", default="*", show_default=True, help="Role to run under.")
+@click.option("--image", help="Docker image to run the command in.")
 @click.option(
     "--volume",
     "volumes",
     multiple=True,
     metavar="SOURCE:TARGET[:ro]",
-    help="With --image: a path of the agent in the container.  Repeatable.",
+    help="With --image: mount an agent path in the container. Repeatable.",
 )
 @click.option(
     "--network",
     metavar="NETWORK",
-    help="With --image: host, bridge, none, or a network of docker's.  [default: host]",
+    help="With --image: host, bridge, none or a Docker network name.  [default: host]",
 )
 @click.option("--pull", is_flag=True, help="With --image: pull it even if the agent has it.")
-@click.option("--user", help="Who it runs as on the agents.  [default: you]")
+@click.option("--user", help="User to run as on the agents.  [default: the current user]")
 @click.option(
     "--host",
     "hosts",
     multiple=True,
     metavar="HOST",
-    help="Only on agents with this host name.  Repeatable: one of them.",
+    help="Run only on agents with this host name. Repeat to allow several.",
 )
 @click.option(
     "--retry",
     type=click.IntRange(0),
     default=0,
     metavar="N",
-    help="Run an instance that fails or is lost again, up to N times.",
+    help="Maximum number of retries for each failed or lost instance.",
 )
 @click.option(
     "--retry-delay",
@@ -133,38 +138,44 @@ RETRY_DELAY_S: Final = 0.5
     "--timeout",
     "timeout_s",
     type=DURATION,
-    help="End everything when it is not done by then, with exit code 124.",
+    help="Kill all instances and exit with code 124 after this time.",
 )
 @click.option(
     "--health-cmd",
     metavar="COMMAND",
-    help="It is healthy while this command exits with 0 beside it; else it is killed.",
+    help="Health check command. An instance is killed if it repeatedly exits non-zero.",
 )
-@click.option("--health-delay", type=DURATION, help="Pause before the first.  [default: 15s]")
-@click.option("--health-interval", type=DURATION, help="Pause between two.  [default: 10s]")
-@click.option("--health-timeout", type=DURATION, help="Time for each.  [default: 20s]")
+@click.option(
+    "--health-delay", type=DURATION, help="Delay before the first health check.  [default: 15s]"
+)
+@click.option(
+    "--health-interval", type=DURATION, help="Time between health checks.  [default: 10s]"
+)
+@click.option(
+    "--health-timeout", type=DURATION, help="Timeout for each health check.  [default: 20s]"
+)
 @click.option(
     "--health-grace",
     type=DURATION,
-    help="Failures before the first success do not count so long.  [default: 10s]",
+    help="How long to ignore failed health checks before the first success.  [default: 10s]",
 )
 @click.option(
     "--health-failures",
     type=click.IntRange(1),
     metavar="N",
-    help="Kill it after so many failures in a row.  [default: 3]",
+    help="Number of consecutive failed health checks that kill an instance.  [default: 3]",
 )
 @click.option(
     "--shell/--no-shell",
     "shell",
     default=None,
-    help="Give the command to a shell.  [default: if it is a single word]",
+    help="Run COMMAND in a shell.  [default: if it is a single argument]",
 )
 @click.option(
     "--prefix/--no-prefix",
     "prefix",
     default=None,
-    help="Begin each line of output with its task's name.  [default: if there are several]",
+    help="Prefix each output line with the task name.  [default: with several instances]",
 )
 @click.option(
     "--pipe/--no-pipe",
@@ -175,18 +186,17 @@ RETRY_DELAY_S: Final = 0.5
 @click.option("-q", "--quiet", is_flag=True, help="Print no messages, except about missing output.")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def command(master: str | None, **options: Any) -> int:
-    """Run COMMAND on the cluster, show its output as it comes, and end as it ends.
+    """Run COMMAND on the cluster and stream its output.
 
-    A single word is a shell's command line ('sleep 1 && date'); several words are a
-    program and its arguments, run as they are (-- date +%s).
-
-    The exit code is the command's own (128 and the signal for one that a signal ended);
-    of several instances the first that is not 0, in their order; 4 for a task that never
-    ran or was lost; 5 if output is missing.
-    Ctrl-C ends the tasks and waits for that; a second one does not.
-
-    The command finds MESOS_PY_INSTANCE (0, 1 ...) and MESOS_PY_INSTANCES in its
+    A single argument runs in a shell ('sleep 1 && date'); several are executed directly (-- date
+    +%s). Each instance gets MESOS_PY_INSTANCE (0, 1, ...) and MESOS_PY_INSTANCES in its
     environment.
+
+    Exits with the command's exit code, or 128+N if signal N terminated it. With several instances,
+    the lowest-numbered one that failed sets the code. Code 4 means that a task never ran or was
+    lost, and 5 that output is missing.
+
+    Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
     import asyncio
 
@@ -214,7 +224,7 @@ def command(master: str | None, **options: Any) -> int:
 
 
 def spec_of(options: dict[str, Any]) -> Spec:
-    """What to run, checked.  Raises InvalidValue naming the option."""
+    """Build the job specification from the options. Raises InvalidValue naming the option."""
     from mesos_py.builders.containers import fit
     from mesos_py.cli.running.job import Spec
     from mesos_py.resources import Resources
@@ -236,7 +246,9 @@ def spec_of(options: dict[str, Any]) -> Spec:
     except InvalidValue as error:
         raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
     if not each:
-        raise InvalidValue("--cpus", 0, "it needs something of a machine: cpus, mem or others")
+        raise InvalidValue(
+            "--cpus", 0, "at least one of --cpus, --mem, --disk and --gpus must be positive"
+        )
     to_run = command_of(words, shell=shell, env=options["env"], uris=options["uris"])
     container = container_of(options)
     if container is not None:
@@ -261,7 +273,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
 
 
 def container_of(options: dict[str, Any]) -> ContainerInfo | None:
-    """What to run it in; None: nothing special.  Raises InvalidValue naming the option."""
+    """Build the ContainerInfo, or return None if no option needs one. Raises InvalidValue."""
     from mesos_py.builders.containers import (
         docker_container,
         parse_rlimit,
@@ -274,9 +286,11 @@ def container_of(options: dict[str, Any]) -> ContainerInfo | None:
         for name in ("volumes", "network", "pull"):
             if options[name]:
                 flag = f"--{name.removesuffix('s')}"
-                raise InvalidValue(flag, options[name], "is for a container: give --image")
+                raise InvalidValue(flag, options[name], "requires --image")
     elif options["own_network"]:
-        raise InvalidValue("--own-network", True, "is not for images: give --network bridge")
+        raise InvalidValue(
+            "--own-network", True, "cannot be used with --image; use --network bridge"
+        )
     try:
         limits = dict(parse_rlimit(text) for text in options["rlimits"])
         rlimits = rlimit_info(limits)
@@ -299,7 +313,7 @@ def container_of(options: dict[str, Any]) -> ContainerInfo | None:
 
 
 def health_of(options: dict[str, Any]) -> HealthCheck | None:
-    """The health check that the options describe.  Raises InvalidValue naming the option."""
+    """Build the health check from the --health-* options, if any. Raises InvalidValue."""
     from mesos_py.builders.tasks import health_command
 
     times = {
@@ -310,7 +324,7 @@ def health_of(options: dict[str, Any]) -> HealthCheck | None:
         for name, value in {**times, "failures": failures}.items():
             if value is not None:
                 option = f"--health-{name.removesuffix('_s')}"
-                raise InvalidValue(option, value, "means something with --health-cmd only")
+                raise InvalidValue(option, value, "requires --health-cmd")
         return None
     if not options["health_cmd"]:
         raise InvalidValue("--health-cmd", "", "must not be empty")
@@ -318,7 +332,7 @@ def health_of(options: dict[str, Any]) -> HealthCheck | None:
 
 
 def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
-    """How to run it, checked.  Raises InvalidValue naming the option."""
+    """Build the runner settings from the options. Raises InvalidValue naming the option."""
     from mesos_py.base.ids import check_role
     from mesos_py.cli.running.runner import FAILOVER_S, Settings
     from mesos_py.v1.types_pb2 import FrameworkInfo
@@ -349,7 +363,7 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
 def command_of(
     words: Sequence[str], *, shell: bool, env: Sequence[str], uris: Sequence[str] = ()
 ) -> CommandInfo:
-    """The words in the form of the wire."""
+    """Build a CommandInfo from the command's arguments, variables and URIs."""
     from mesos_py.v1.types_pb2 import CommandInfo
 
     if not words[0]:
@@ -366,7 +380,7 @@ def command_of(
 
 
 def uri_of(text: str) -> CommandInfo.URI:
-    """A URI and the words that say what to do with it."""
+    """Parse a --uri value, which is a URI followed by fetcher options."""
     from mesos_py.builders.tasks import uri
 
     value, *words = text.split() or [""]
@@ -392,7 +406,7 @@ def uri_of(text: str) -> CommandInfo.URI:
 
 
 def default_name(words: Sequence[str], *, shell: bool) -> str:
-    """The program's name, as far as it can be told."""
+    """Derive a task name from the program name, falling back to "run"."""
     first = words[0]
     if shell:
         try:

@@ -1,4 +1,4 @@
-"""`mesos-py tasks`."""
+"""The `mesos-py tasks` command."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ _PREFIX = "TASK_"
     "--state",
     "states",
     metavar="STATE[,...]",
-    help="Only tasks in these states, such as RUNNING,FAILED; ended ones included.",
+    help="Only tasks in these states, such as RUNNING,FAILED. Implies --all.",
 )
 @click.option(
     "--all/--active",
     "everything",
     default=None,
-    help="With or without ended tasks.  [default: active]",
+    help="Include or exclude terminated tasks.  [default: active]",
 )
 @json_option
 @with_master
@@ -57,9 +57,9 @@ def command(
     everything: bool | None,
     as_json: bool,
 ) -> None:
-    """List tasks: those that have not ended, with --all also those that have.
+    """List active tasks, or all tasks with --all.
 
-    The master keeps a bounded number of ended tasks.
+    The master keeps a limited history of terminated tasks.
     """
     from mesos_py.cli import find, rows
     from mesos_py.model.task_states import TERMINAL
@@ -79,7 +79,11 @@ def command(
     hint = "no tasks"
     if found:
         narrowed = wanted is not None or agent_id is not None
-        hint = "no such tasks" if narrowed else "no live tasks (--all lists those that have ended)"
+        hint = (
+            "no matching tasks"
+            if narrowed
+            else "no active tasks (use --all to include terminated ones)"
+        )
     output.show(listed, columns(listed, time.time()), as_json=as_json, empty=hint)
 
 
@@ -94,15 +98,15 @@ def _states(text: str | None) -> set[int] | None:
         name = _PREFIX + word.strip().upper().removeprefix(_PREFIX)
         if name not in known:
             names = ", ".join(sorted(each.removeprefix(_PREFIX) for each in known))
-            raise InvalidValue("state", word, f"is no task state; they are {names}")
+            raise InvalidValue("state", word, f"is not a valid task state; choose from {names}")
         wanted.add(TaskState.Value(name))
     return wanted
 
 
 def columns(listed: Sequence[Row], now: float) -> list[Column]:
-    """The columns of a table of tasks, as of `now`."""
+    """Return the columns of the task table, with ages relative to `now`."""
     agents = short_ids([row["agent_id"] for row in listed])
-    # For the few that have a health check.
+    # Most tasks have no health check, so show the column only when needed.
     health = [Column("HEALTH", _health)] if any(_health(row) for row in listed) else []
     return [
         Column("ID", lambda row: row["id"]),

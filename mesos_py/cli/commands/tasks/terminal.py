@@ -1,4 +1,4 @@
-"""The terminal that a person sits at: its size, and its keys passed on one by one."""
+"""Window size and raw mode for the local terminal."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from types import FrameType
 from typing import Final
 
-# By which a process that does not know better ends; Ctrl-C is typed to the other side.
+# Signals that terminate the process by default. Ctrl-C raises no SIGINT in raw mode.
 _ENDING: Final = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 
 def size(*fds: int) -> os.terminal_size | None:
-    """That of the first of these that is a terminal."""
+    """Return the window size of the first descriptor that is a terminal, or None."""
     for fd in fds:
         with contextlib.suppress(OSError):
             return os.get_terminal_size(fd)
@@ -25,22 +25,24 @@ def size(*fds: int) -> os.terminal_size | None:
 
 @contextlib.contextmanager
 def raw(fd: int) -> Iterator[None]:
-    """While every key is passed on as it is typed.  Afterwards the terminal is as it was, also
-    when a signal ends the process.  For the main thread."""
+    """Put a terminal in raw mode, and restore it on exit or on a terminating signal.
+
+    Must be used from the main thread.
+    """
     before = termios.tcgetattr(fd)
 
     def restore() -> None:
-        # It may have gone meanwhile.
+        # The terminal may have been closed.
         with contextlib.suppress(termios.error):
             termios.tcsetattr(fd, termios.TCSANOW, before)
 
     def end(number: int, _: FrameType | None) -> None:
         restore()
-        # Whoever waits for the process is to see what has ended it.
+        # Re-raise so that the parent sees the signal in the exit status.
         signal.signal(number, signal.SIG_DFL)
         signal.raise_signal(number)
 
-    # What our parent has had us ignore stays ignored.
+    # Signals that were inherited as ignored stay ignored.
     ours = [each for each in _ENDING if signal.getsignal(each) is signal.SIG_DFL]
     try:
         for each in ours:
