@@ -23,7 +23,7 @@ Word = tuple[str, str]
 Ask = Callable[["OperatorClient"], Iterable[Word]]
 
 
-def _offered(ctx: click.Context, incomplete: str, ask: Ask) -> list[CompletionItem]:
+def _complete(ctx: click.Context, incomplete: str, ask: Ask) -> list[CompletionItem]:
     master = ctx.params.get("master") or os.environ.get(MASTER_VARIABLE)
     try:
         with open_master(master, WAIT_S) as client:
@@ -61,23 +61,23 @@ def _roles(client: OperatorClient) -> Iterable[Word]:
 
 
 def frameworks(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    return _offered(ctx, incomplete, _frameworks)
+    return _complete(ctx, incomplete, _frameworks)
 
 
 def tasks(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    return _offered(ctx, incomplete, lambda client: _tasks(client, ended=True))
+    return _complete(ctx, incomplete, lambda client: _tasks(client, ended=True))
 
 
 def live_tasks(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    return _offered(ctx, incomplete, lambda client: _tasks(client, ended=False))
+    return _complete(ctx, incomplete, lambda client: _tasks(client, ended=False))
 
 
 def agents(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    return _offered(ctx, incomplete, _agents)
+    return _complete(ctx, incomplete, _agents)
 
 
 def roles(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    return _offered(ctx, incomplete, _roles)
+    return _complete(ctx, incomplete, _roles)
 
 
 def either(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
@@ -87,4 +87,4 @@ def either(ctx: click.Context, _: click.Parameter, incomplete: str) -> list[Comp
         yield from _frameworks(client)
         yield from _tasks(client, ended=False)
 
-    return _offered(ctx, incomplete, ask)
+    return _complete(ctx, incomplete, ask)

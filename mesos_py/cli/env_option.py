@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 HELP: Final = "Set an environment variable. NAME alone copies its local value. Repeatable."
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_NO_VARIABLE: Final = (
+_INVALID_VARIABLE: Final = (
     "must be NAME=VALUE, where NAME has only ASCII letters, digits and _, and no leading digit"
 )
 
@@ -23,18 +23,18 @@ def variables_of(items: Iterable[str]) -> list[Environment.Variable]:
     """Convert --env values to protobuf. Raises InvalidValue for an invalid or unset name."""
     from mesos_py.v1.types_pb2 import Environment
 
-    made = []
+    result = []
     for item in items:
         name, equals, value = item.partition("=")
         if not _NAME.fullmatch(name):
-            raise InvalidValue("--env", item, _NO_VARIABLE)
+            raise InvalidValue("--env", item, _INVALID_VARIABLE)
         if not equals:
             if name not in os.environ:
                 raise InvalidValue("--env", item, "is not set in the environment; use NAME=VALUE")
             value = os.environ[name]
         require_text("--env", f"{name}={value}")
-        made.append(Environment.Variable(name=name, type=Environment.Variable.VALUE, value=value))
-    return made
+        result.append(Environment.Variable(name=name, type=Environment.Variable.VALUE, value=value))
+    return result
 
 
 def require_text(field: str, value: str) -> None:

@@ -26,11 +26,11 @@ def framework(client: OperatorClient, text: str, *, ended: bool = True) -> Frame
     A name that is unique among registered frameworks takes precedence over completed ones.
     """
     answer = client.frameworks()
-    there = [each.framework_info for each in answer.frameworks]
+    available = [each.framework_info for each in answer.frameworks]
     if not ended:
-        return resolve("framework", text, there, _framework_name)
-    if sum(each.name == text for each in there) == 1:
-        return resolve("framework", text, there, _framework_name)
+        return resolve("framework", text, available, _framework_name)
+    if sum(each.name == text for each in available) == 1:
+        return resolve("framework", text, available, _framework_name)
     return resolve("framework", text, frameworks_of(answer), _framework_name)
 
 
@@ -52,14 +52,14 @@ def task(
     framework_id = None
     if framework_text is not None:
         framework_id = framework(client, framework_text).id.value
-    every = client.tasks(framework_id)
+    candidates = client.tasks(framework_id)
     if prefer_live:
         try:
-            live = [each for each in every if not is_terminal(each.state)]
+            live = [each for each in candidates if not is_terminal(each.state)]
             return resolve("task", text, live, _task_name)
         except NotFound:
             pass
-    return resolve("task", text, every, _task_name)
+    return resolve("task", text, candidates, _task_name)
 
 
 def _task_name(each: Task) -> Named:
@@ -74,12 +74,12 @@ def agent(client: OperatorClient, text: str) -> str:
 
 def agent_entry(client: OperatorClient, text: str) -> Response.GetAgents.Agent:
     """Find an agent by host name or id, preferring agents that are not marked gone."""
-    every = client.agents()
+    candidates = client.agents()
     try:
-        there = [each for each in every if each.state != "gone"]
-        return resolve("agent", text, there, _agent_name)
+        available = [each for each in candidates if each.state != "gone"]
+        return resolve("agent", text, available, _agent_name)
     except NotFound:
-        return resolve("agent", text, every, _agent_name)
+        return resolve("agent", text, candidates, _agent_name)
 
 
 def _agent_name(each: Response.GetAgents.Agent) -> Named:

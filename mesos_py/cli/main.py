@@ -45,24 +45,24 @@ class Commands(click.Group):
         try:
             return _load(cmd_name, found)
         except InvalidValue as error:
-            return _broken(cmd_name, error)
+            return _broken_command(cmd_name, error)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         try:
             found = super().resolve_command(ctx, args)
-            _collect_again()
+            _enable_gc()
             # The daemons log this warning themselves, in their log format.
             if found[0] not in ("master", "agent") and any(map(has_password, args)):
                 click.echo(f"mesos-py: warning: {PASSWORD_WARNING}", err=True)
             return found
         except click.UsageError as error:
-            near = difflib.get_close_matches(args[0], self.list_commands(ctx), n=1)
-            if not near or error.message.startswith("No such option"):
+            suggestions = difflib.get_close_matches(args[0], self.list_commands(ctx), n=1)
+            if not suggestions or error.message.startswith("No such option"):
                 raise
             raise click.UsageError(
-                f"no such command {args[0]!r}; did you mean {near[0]!r}?", ctx
+                f"no such command {args[0]!r}; did you mean {suggestions[0]!r}?", ctx
             ) from None
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
@@ -83,13 +83,13 @@ class Commands(click.Group):
             raise click.exceptions.Exit(Exit.NO_READER) from None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        there = self.list_commands(ctx)
+        available = self.list_commands(ctx)
         for title, part in SECTIONS.items():
-            ours = [(name, text) for name, text in part.items() if name in there]
-            if ours:
+            built_in = [(name, text) for name, text in part.items() if name in available]
+            if built_in:
                 with formatter.section(title):
-                    formatter.write_dl(ours)
-        plugins = [(name, self._summary(ctx, name)) for name in there if name not in SUMMARIES]
+                    formatter.write_dl(built_in)
+        plugins = [(name, self._summary(ctx, name)) for name in available if name not in SUMMARIES]
         if plugins:
             with formatter.section("Plug-ins"):
                 formatter.write_dl(plugins)
@@ -103,7 +103,7 @@ class Commands(click.Group):
         return command.get_short_help_str(60) if command is not None else ""
 
 
-def _collect_again() -> None:
+def _enable_gc() -> None:
     """Re-enable garbage collection after the subcommand has been imported.
 
     Freezing first excludes the imported modules from all collections, including the one at exit.
@@ -139,7 +139,7 @@ def _import_own_package(name: str) -> None:
         spec.loader.exec_module(module)
 
 
-def _broken(name: str, error: InvalidValue) -> click.Command:
+def _broken_command(name: str, error: InvalidValue) -> click.Command:
     def callback(**_: object) -> NoReturn:
         raise MesosPyError(f"the command {name!r} is broken: {error.reason}") from error
 
@@ -177,7 +177,7 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
 
 def run(args: Sequence[str] | None = None) -> int:
     """Run one command and return its exit code, printing any error as a single line."""
-    _open_closed()
+    _reopen_closed_streams()
     try:
         result = group.main(args, prog_name="mesos-py", standalone_mode=False)
         sys.stdout.flush()
@@ -195,10 +195,12 @@ def run(args: Sequence[str] | None = None) -> int:
         where = f"{error.filename}: " if error.filename else ""
         return _fail(error, f"{where}{error.strerror or error}", Exit.NEGATIVE)
     except Exception as error:
-        wrong = _no_text(sys.argv[1:] if args is None else args)
+        wrong = _find_non_utf8(sys.argv[1:] if args is None else args)
         if wrong is not None and isinstance(error, UnicodeEncodeError):
             return _fail(error, f"argument: {wrong!a}: must be UTF-8", Exit.USAGE)
-        variable = next((name for name, value in os.environ.items() if _no_text([value])), None)
+        variable = next(
+            (name for name, value in os.environ.items() if _find_non_utf8([value])), None
+        )
         if variable is not None and isinstance(error, UnicodeEncodeError):
             return _fail(error, f"environment variable {variable}: must be UTF-8", Exit.USAGE)
         text = (
@@ -208,14 +210,14 @@ def run(args: Sequence[str] | None = None) -> int:
         return _fail(error, text, Exit.INTERNAL)
 
 
-def _open_closed() -> None:
+def _reopen_closed_streams() -> None:
     """Replace closed standard streams (such as after `<&-`) with /dev/null."""
     for name, mode in {"stdin": "r", "stdout": "w", "stderr": "w"}.items():
         if getattr(sys, name) is None:
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), mode))
 
 
-def _no_text(args: Sequence[str]) -> str | None:
+def _find_non_utf8(args: Sequence[str]) -> str | None:
     """Return the first argument that is not valid UTF-8, or None."""
     return next((each for each in args if any("\ud800" <= c <= "\udfff" for c in each)), None)
 

@@ -32,15 +32,15 @@ def resolve(kind: str, text: str, things: Sequence[T], named: Callable[[T], Name
     """
     if not text:
         raise NotFound(kind, text, "must not be empty")
-    every = [(thing, named(thing)) for thing in things]
-    ways: list[Callable[[Named], bool]] = [
+    candidates = [(thing, named(thing)) for thing in things]
+    matchers: list[Callable[[Named], bool]] = [
         lambda each: each.id == text,
         lambda each: text in (each.name, each.alias),
         lambda each: tail(each.id) == text,
         lambda each: each.id.startswith(text),
     ]
-    for fits in ways:
-        found = [(thing, each) for thing, each in every if fits(each)]
+    for matches in matchers:
+        found = [(thing, each) for thing, each in candidates if matches(each)]
         if len(found) == 1:
             return found[0][0]
         if found:

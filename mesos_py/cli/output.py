@@ -121,9 +121,9 @@ def table(rows: Sequence[Row], columns: Sequence[Column]) -> Table:
     from rich.table import Table
     from rich.text import Text
 
-    made = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
+    result = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for column in columns:
-        made.add_column(
+        result.add_column(
             column.title,
             justify="right" if column.right else "left",
             overflow="ellipsis" if column.loose else "fold",
@@ -132,8 +132,8 @@ def table(rows: Sequence[Row], columns: Sequence[Column]) -> Table:
     for row in rows:
         texts = [_cell((column.narrow or column.text)(row)) for column in columns]
         # Use Text because rich would parse "[1-9]" in a plain string as markup.
-        made.add_row(*(Text(text, style=_STATE_STYLES.get(text, "")) for text in texts))
-    return made
+        result.add_row(*(Text(text, style=_STATE_STYLES.get(text, "")) for text in texts))
+    return result
 
 
 def _cell(text: str) -> str:

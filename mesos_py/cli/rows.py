@@ -53,9 +53,9 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "offered": resources(agent.offered_resources),
         "free": free(agent),
         "tasks": agent.running_tasks,
-        "registered": _moment(agent, "registered_time"),
-        "reregistered": _moment(agent, "reregistered_time"),
-        "unreachable": _moment(agent, "unreachable_time"),
+        "registered": _timestamp(agent, "registered_time"),
+        "reregistered": _timestamp(agent, "reregistered_time"),
+        "unreachable": _timestamp(agent, "unreachable_time"),
     }
 
 
@@ -93,9 +93,9 @@ def _framework(each: pb.Response.GetFrameworks.Framework, *, completed: bool) ->
         "offers": len(each.offers),
         "allocated": resources(each.allocated_resources),
         "offered": resources(each.offered_resources),
-        "registered": _moment(each, "registered_time"),
-        "reregistered": _moment(each, "reregistered_time"),
-        "unregistered": _moment(each, "unregistered_time"),
+        "registered": _timestamp(each, "registered_time"),
+        "reregistered": _timestamp(each, "reregistered_time"),
+        "unregistered": _timestamp(each, "unregistered_time"),
     }
 
 
@@ -219,7 +219,7 @@ def explain_row(each: pb.Response.Explain.Framework) -> Json:
             }
             for request in each.requests
         ],
-        "standings": [_standing(standing) for standing in each.standings],
+        "standings": [_share_row(standing) for standing in each.standings],
     }
 
 
@@ -227,11 +227,11 @@ def explain_role_row(each: pb.Response.Explain.Role) -> Json:
     return {
         "role": each.name,
         "findings": list(each.findings),
-        "standings": [_standing(standing) for standing in each.standings],
+        "standings": [_share_row(standing) for standing in each.standings],
     }
 
 
-def _standing(each: pb.Response.Explain.Standing) -> Json:
+def _share_row(each: pb.Response.Explain.Standing) -> Json:
     return {
         "role": each.role,
         "framework_id": each.framework_id.value or None,
@@ -248,7 +248,7 @@ def _standing(each: pb.Response.Explain.Standing) -> Json:
     }
 
 
-def _moment(message: Any, field: str) -> float | None:
+def _timestamp(message: Any, field: str) -> float | None:
     """Return a TimeInfo field in seconds, or None if it is unset or zero."""
     if not message.HasField(field):
         return None

@@ -14,7 +14,6 @@ VARIABLE = "_MESOS_PY_COMPLETE"
 
 @click.command(
     short_help=SUMMARIES["completion"],
-    epilog='bash: eval "$(mesos-py completion bash)" in ~/.bashrc',
 )
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 @click.pass_context

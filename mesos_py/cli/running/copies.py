@@ -48,12 +48,12 @@ class Copies:
     ) -> None:
         self._logs = logs
         self._sink = sink
-        self._say = say
-        self._unread = unread
+        self._warn = say
+        self._on_broken_pipe = unread
         self._prefix = prefix
         self.incomplete = False
         # Unfinished copies.  A task keeps its entry, so that it is followed only once.
-        self._of_task: dict[str, list[asyncio.Task[None]]] = {}
+        self._by_task: dict[str, list[asyncio.Task[None]]] = {}
         self._cancelled = False
         self._unwritable: set[str] = set()
         # The latest copy for each (instance, file). The next attempt's copy waits for it.
@@ -66,29 +66,29 @@ class Copies:
 
         `ran` means that the process is known to have started, so its log files must exist.
         """
-        if task_id in self._of_task or self._cancelled:
+        if task_id in self._by_task or self._cancelled:
             return
-        self._of_task[task_id] = []
+        self._by_task[task_id] = []
         for name in FILES:
             source = self._logs.read(framework_id, task_id, name, known=ran)
             before = self._last.get((instance, name))
             copy = asyncio.create_task(self._copy(source, before, title, name, ran=ran))
             self._last[instance, name] = copy
-            self._of_task[task_id].append(copy)
+            self._by_task[task_id].append(copy)
             copy.add_done_callback(partial(self._forget, task_id, (instance, name)))
 
     def _forget(self, task_id: str, slot: tuple[int, str], copy: asyncio.Task[None]) -> None:
-        self._of_task[task_id].remove(copy)
+        self._by_task[task_id].remove(copy)
         if self._last.get(slot) is copy:
             del self._last[slot]
 
     def give_up(self, task_id: str, title: str) -> None:
         """Abandon the remaining output of a task whose agent is lost."""
-        unfinished = [each for each in self._of_task.get(task_id, ()) if not each.done()]
+        unfinished = [each for each in self._by_task.get(task_id, ()) if not each.done()]
         for each in unfinished:
             each.cancel()
         if unfinished:
-            self._say(f"{title}: the rest of its output is lost")
+            self._warn(f"{title}: the rest of its output is lost")
 
     async def finish(self) -> None:
         """Wait until all followed output has been written or abandoned."""
@@ -108,10 +108,10 @@ class Copies:
     @property
     def pending(self) -> bool:
         """Whether any log is still being copied."""
-        return any(self._of_task.values())
+        return any(self._by_task.values())
 
     def _all(self) -> list[asyncio.Task[None]]:
-        return [each for copies in self._of_task.values() for each in copies]
+        return [each for copies in self._by_task.values() for each in copies]
 
     async def _copy(
         self,
@@ -154,11 +154,11 @@ class Copies:
                     return False
                 self._unwritable.add(name)
                 if isinstance(error, BrokenPipeError):
-                    self._unread()
+                    self._on_broken_pipe()
                 else:
                     self._report(f"cannot write to {name}: {error.strerror}")
         return name not in self._unwritable
 
     def _report(self, text: str) -> None:
         self.incomplete = True
-        self._say(text)
+        self._warn(text)

@@ -42,7 +42,7 @@ _SIGTERM: Final = 15
 MAX_RETRY_DELAY_S: Final = 60.0
 
 # Reasons that mean the offer became invalid before the task reached its agent.
-_OFFER_GONE: Final = frozenset(
+_STALE_OFFER_REASONS: Final = frozenset(
     {
         TaskStatus.REASON_INVALID_OFFERS,
         TaskStatus.REASON_AGENT_DISCONNECTED,
@@ -210,22 +210,26 @@ class Job:
 
         Offers with a maximum task duration are declined because the run time is unknown.
         """
-        rooms = [_Room(offer) for offer in offers]
+        capacities = [_OfferCapacity(offer) for offer in offers]
         waiting = self._queue
-        usable = [room for room in rooms if not room.short and room.fits(self.spec)]
+        usable = [
+            capacity
+            for capacity in capacities
+            if not capacity.time_limited and capacity.fits(self.spec)
+        ]
         while waiting and usable:
-            for room in usable:
+            for capacity in usable:
                 if not waiting:
                     break
-                room.tasks.append(self._launched(waiting.popleft(), room))
-            usable = [room for room in usable if room.fits(self.spec)]
-        return [Answer(room.offer, room.tasks) for room in rooms]
+                capacity.tasks.append(self._launch(waiting.popleft(), capacity))
+            usable = [capacity for capacity in usable if capacity.fits(self.spec)]
+        return [Answer(capacity.offer, capacity.tasks) for capacity in capacities]
 
-    def _launched(self, instance: Instance, room: _Room) -> TaskInfo:
-        resources, ports = room.take(self.spec)
-        self._move(instance, Stage.LAUNCHED)
-        instance.agent_id = self._agents[instance.task_id] = room.offer.agent_id.value
-        instance.hostname = room.offer.hostname
+    def _launch(self, instance: Instance, capacity: _OfferCapacity) -> TaskInfo:
+        resources, ports = capacity.take(self.spec)
+        self._set_stage(instance, Stage.LAUNCHED)
+        instance.agent_id = self._agents[instance.task_id] = capacity.offer.agent_id.value
+        instance.hostname = capacity.offer.hostname
         task = TaskInfo(
             name=self.title(instance),
             resources=resources.to_proto(),
@@ -271,7 +275,7 @@ class Job:
         oom = status.reason == TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
         instance.out_of_memory |= oom
         if status.state in (TASK_RUNNING, TASK_KILLING):
-            self._move(instance, Stage.RUNNING)
+            self._set_stage(instance, Stage.RUNNING)
             instance.ran = True
         elif status.HasField("exit_status") or status.state == TASK_FINISHED:
             instance.ran = True
@@ -288,11 +292,11 @@ class Job:
                 out_of_memory=oom,
             )
         oom = instance.out_of_memory and status.state != TASK_FINISHED
-        text = self._ending(status) + (" (out of memory; raise --mem)" if oom else "")
-        again = self._start_over(instance, status)
+        text = self._describe_status(status) + (" (out of memory; raise --mem)" if oom else "")
+        again = self._prepare_retry(instance, status)
         delay_s = self._retry_delay_s(attempt) if instance.attempt > attempt else 0.0
         if not again:
-            self._end(instance, code_of(status, ran=ran), text)
+            self._finish(instance, code_of(status, ran=ran), text)
         elif not delay_s:
             self.release(instance)
         own = status.state in (TASK_FINISHED, TASK_FAILED) and (
@@ -318,28 +322,28 @@ class Job:
         if instance.stage is Stage.WAITING:
             self._queue.appendleft(instance)
 
-    def _start_over(self, instance: Instance, status: TaskStatus) -> bool:
+    def _prepare_retry(self, instance: Instance, status: TaskStatus) -> bool:
         if self.given_up is not None:
             return False
         if _never_arrived(status, instance) or is_preempted(status):
             pass  # An invalid offer or a preemption does not count as an attempt.
-        elif instance.attempt < self.spec.retries and _worth_retrying(status):
+        elif instance.attempt < self.spec.retries and _is_retryable(status):
             instance.attempt += 1
         else:
             return False
         # Use a new id so that late updates for the old task cannot affect the new one.
         instance.launches += 1
-        self._move(instance, Stage.WAITING)
+        self._set_stage(instance, Stage.WAITING)
         instance.ran = instance.out_of_memory = False
         instance.task_id = self._task_id(instance.index, instance.launches)
         self._by_task[instance.task_id] = instance
         return True
 
-    def _ending(self, status: TaskStatus) -> str:
-        words = [short_name(status.state)]
+    def _describe_status(self, status: TaskStatus) -> str:
+        parts = [short_name(status.state)]
         if status.message:
-            words.append(status.message)
-        return ": ".join(words)
+            parts.append(status.message)
+        return ": ".join(parts)
 
     def give_up(self, code: int) -> list[Instance]:
         """Abort the job with exit code `code` and return the instances that must be killed."""
@@ -347,7 +351,7 @@ class Job:
             self.given_up = code
         self._queue.clear()
         for each in self.waiting:
-            self._end(each, Exit.NOT_RUN, "never ran")
+            self._finish(each, Exit.NOT_RUN, "never ran")
         return self.live
 
     def is_stray(self, status: TaskStatus) -> bool:
@@ -359,12 +363,12 @@ class Job:
             and status.state not in TERMINAL
         )
 
-    def _end(self, instance: Instance, code: int, why: str) -> None:
-        self._move(instance, Stage.ENDED)
+    def _finish(self, instance: Instance, code: int, why: str) -> None:
+        self._set_stage(instance, Stage.ENDED)
         instance.code = code
         instance.why = why
 
-    def _move(self, instance: Instance, stage: Stage) -> None:
+    def _set_stage(self, instance: Instance, stage: Stage) -> None:
         self._counts[instance.stage] -= 1
         self._counts[stage] += 1
         instance.stage = stage
@@ -374,28 +378,28 @@ class Job:
         return f"{self.spec.ids}{number}" + (f"-r{launches}" if launches else "")
 
 
-class _Room:
+class _OfferCapacity:
     """The unused part of an offer and the tasks assigned to it."""
 
     def __init__(self, offer: Offer) -> None:
         self.offer = offer
-        self.left = Resources.from_proto("offer", offer.resources)
-        self.short = offer.HasField("max_task_duration")
+        self.remaining = Resources.from_proto("offer", offer.resources)
+        self.time_limited = offer.HasField("max_task_duration")
         self.tasks: list[TaskInfo] = []
 
     def fits(self, spec: Spec) -> bool:
-        if not self.left.contains(spec.each):
+        if not self.remaining.contains(spec.each):
             return False
-        ports = self.left.ranges.get("ports", ())
+        ports = self.remaining.ranges.get("ports", ())
         return sum(end - begin + 1 for begin, end in ports) >= spec.ports
 
     def take(self, spec: Spec) -> tuple[Resources, Sequence[int]]:
         wanted = spec.each
         ports: Sequence[int] = ()
         if spec.ports:
-            ports = self.left.pick("ports", spec.ports)
+            ports = self.remaining.pick("ports", spec.ports)
             wanted = wanted + Resources.of(ports=[(port, port) for port in ports])
-        self.left = self.left - wanted
+        self.remaining = self.remaining - wanted
         return wanted, ports
 
 
@@ -405,10 +409,10 @@ def _never_arrived(status: TaskStatus, instance: Instance) -> bool:
     if status.reason == TaskStatus.REASON_RECONCILIATION:
         # A restart dropped the launch: an agent checkpoints a task before starting it.
         return status.source == TaskStatus.SOURCE_AGENT or status.message.endswith(NOT_ON_AGENT)
-    return status.source == TaskStatus.SOURCE_MASTER and status.reason in _OFFER_GONE
+    return status.source == TaskStatus.SOURCE_MASTER and status.reason in _STALE_OFFER_REASONS
 
 
-def _worth_retrying(status: TaskStatus) -> bool:
+def _is_retryable(status: TaskStatus) -> bool:
     """Return False for tasks that finished, were killed on request or were invalid."""
     if status.state == TASK_KILLED and status.HasField("healthy"):
         return not status.healthy  # Retry if the health check killed the task.

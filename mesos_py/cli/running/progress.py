@@ -41,8 +41,8 @@ class Bar:
 
     def update(self) -> None:
         counts = self._job.counts()
-        words = [f"{count} {name}" for name, count in counts.items() if count and name != "ended"]
-        self._progress.update(self._task, completed=counts["ended"], description=", ".join(words))
+        parts = [f"{count} {name}" for name, count in counts.items() if count and name != "ended"]
+        self._progress.update(self._task, completed=counts["ended"], description=", ".join(parts))
 
     def show(self, data: bytes) -> None:
         text = data.decode(errors="replace")

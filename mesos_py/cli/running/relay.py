@@ -50,10 +50,10 @@ class Relay:
         call.explain.framework_id.value = framework_id
         address = await self._detector.leader()
         try:
-            answer = await self._stub(address).Execute(call, timeout=ANSWER_S)
+            response = await self._stub(address).Execute(call, timeout=ANSWER_S)
         except grpc.aio.AioRpcError:
             return []
-        return [text for each in answer.explain.frameworks for text in each.findings]
+        return [text for each in response.explain.frameworks for text in each.findings]
 
     async def read_output(self, request: agent_pb2.OutputRequest) -> agent_pb2.OutputResponse:
         """Make one ReadOutput call to the leader.  Raises MesosPyError."""
@@ -68,7 +68,7 @@ class Relay:
         except grpc.aio.AioRpcError as raw:
             error = rpc.from_rpc_error(raw, address)
         if isinstance(error, (Unavailable, NotLeader)):
-            self._elsewhere(address, error)
+            self._update_leader(address, error)
         raise error
 
     async def read(
@@ -106,7 +106,7 @@ class Relay:
             finally:
                 stream.cancel()
             if isinstance(error, (Unavailable, NotLeader)):
-                self._elsewhere(address, error)
+                self._update_leader(address, error)
                 known = True
             elif not (known and isinstance(error, NotFound)):
                 raise error
@@ -115,7 +115,7 @@ class Relay:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, MAX_PAUSE_S)
 
-    def _elsewhere(self, address: Address, error: Unavailable | NotLeader) -> None:
+    def _update_leader(self, address: Address, error: Unavailable | NotLeader) -> None:
         if isinstance(error, NotLeader) and error.leader:
             self._detector.hint(parse_address(error.leader))
         elif not isinstance(error, Unavailable) or error.fields.get("address"):

@@ -71,7 +71,7 @@ class Runner:
             connect_timeout_s=CONNECT_S,
             election_timeout_s=ELECTION_TIMEOUT_S,
             timeouts=_TIMEOUTS,
-            on_disconnected=lambda why: self._say(f"lost the master ({why}); trying again"),
+            on_disconnected=lambda why: self._info(f"lost the master ({why}); trying again"),
         )
         self._bar = Bar(job) if settings.bar else None
         # If stdout shares the terminal with the progress bar, print output above the bar.
@@ -79,23 +79,23 @@ class Runner:
         self._sink = Sink(self._bar.show if self._bar is not None and both else None)
         self._relay = Relay(settings.master)
         self._finished = asyncio.Event()
-        self._logs = Multiplexer(self._relay, job, self._say)
+        self._logs = Multiplexer(self._relay, job, self._info)
         self._copies = Copies(
-            self._logs, self._sink, self._warn, self._nobody_reads, prefix=settings.prefix
+            self._logs, self._sink, self._warn, self._on_broken_pipe, prefix=settings.prefix
         )
         self._signalled_at: float | None = None
         self._launched_at = 0.0
-        self._said = ""
+        self._last_wait_reason = ""
         # Live tasks that the current master has not confirmed, with their agents.
         self._unconfirmed: dict[str, str] = {}
-        self._restating: asyncio.TimerHandle | None = None
+        self._needs_timer: asyncio.TimerHandle | None = None
 
     async def run(self) -> int:
         """Run the job and return its exit code. Raises MesosPyError if it cannot subscribe."""
         spec = self._job.spec
         self._launched_at = asyncio.get_running_loop().time()
         self._client.set_filters(hosts=self._settings.hosts or None, min_free=spec.each)
-        self._state_needs()
+        self._send_needs()
         helpers: list[asyncio.Task[None]] = []
         try:
             with on_ending_signals(self._on_signal):
@@ -103,7 +103,9 @@ class Runner:
                     helpers.append(asyncio.create_task(self._explain()))
                     helpers.append(asyncio.create_task(self._reconcile()))
                     if self._settings.timeout_s is not None:
-                        helpers.append(asyncio.create_task(self._limit(self._settings.timeout_s)))
+                        helpers.append(
+                            asyncio.create_task(self._enforce_timeout(self._settings.timeout_s))
+                        )
                     if self._bar is not None:
                         self._bar.start()
                     await self._until_finished()
@@ -120,7 +122,7 @@ class Runner:
         return self._job.exit_code or (Exit.INCOMPLETE if self._copies.incomplete else Exit.OK)
 
     async def _until_finished(self) -> None:
-        events = asyncio.create_task(self._events())
+        events = asyncio.create_task(self._handle_events())
         finished = asyncio.create_task(self._finished.wait())
         try:
             await asyncio.wait({events, finished}, return_when=asyncio.FIRST_COMPLETED)
@@ -133,7 +135,7 @@ class Runner:
 
     # ---- Events ----------------------------------------------------------
 
-    async def _events(self) -> None:
+    async def _handle_events(self) -> None:
         iterator = cast("AsyncGenerator[Event, None]", aiter(self._client))
         async with contextlib.aclosing(iterator) as events:
             async for event in events:
@@ -141,37 +143,37 @@ class Runner:
                     case Event.SUBSCRIBED:
                         self._unconfirmed = {each.task_id: each.agent_id for each in self._job.live}
                     case Event.OFFERS:
-                        self._offers(event.offers.offers)
+                        self._on_offers(event.offers.offers)
                     case Event.UPDATE:
-                        self._update(event.update.status)
+                        self._on_update(event.update.status)
                     case Event.REFUSED:
-                        self._say(f"the master refused a call: {event.refused.message}")
+                        self._info(f"the master refused a call: {event.refused.message}")
                 if self._bar is not None:
                     self._bar.update()
 
-    def _offers(self, offers: Sequence[Offer]) -> None:
-        for answer in self._job.on_offers(offers):
-            if answer.tasks:
+    def _on_offers(self, offers: Sequence[Offer]) -> None:
+        for response in self._job.on_offers(offers):
+            if response.tasks:
                 self._launched_at = asyncio.get_running_loop().time()
-                self._client.launch_tasks(answer.offer, answer.tasks, REFUSE_S)
+                self._client.launch_tasks(response.offer, response.tasks, REFUSE_S)
             else:
-                self._client.decline_offers(answer.offer, REFUSE_S)
-        self._state_wants()
+                self._client.decline_offers(response.offer, REFUSE_S)
+        self._update_demand()
 
-    def _state_wants(self) -> None:
+    def _update_demand(self) -> None:
         if not self._job.wants():
             self._client.set_needs_offers(False)
-        if self._restating is None:
-            self._restating = asyncio.get_running_loop().call_later(RESTATE_S, self._state_needs)
+        if self._needs_timer is None:
+            self._needs_timer = asyncio.get_running_loop().call_later(RESTATE_S, self._send_needs)
 
-    def _state_needs(self) -> None:
-        self._restating = None
+    def _send_needs(self) -> None:
+        self._needs_timer = None
         self._client.request_resources(self._job.needs())
 
     def _revive(self) -> None:
         if self._job.wants():
             self._client.set_needs_offers(True)
-        self._state_wants()
+        self._update_demand()
 
     def _release(self, instance: Instance) -> None:
         self._job.release(instance)
@@ -188,46 +190,46 @@ class Runner:
             if self._unconfirmed and self._client.connected:
                 self._client.reconcile_tasks(self._unconfirmed.items())
 
-    def _update(self, status: TaskStatus) -> None:
+    def _on_update(self, status: TaskStatus) -> None:
         if self._job.is_stray(status):
             self._client.kill_task(status.task_id, status.agent_id)
             return
         task_id = status.task_id.value
         self._unconfirmed.pop(task_id, None)
-        heard = self._job.on_status(status)
-        if heard is None:
+        outcome = self._job.on_status(status)
+        if outcome is None:
             return
-        instance, loop = heard.instance, asyncio.get_running_loop()
+        instance, loop = outcome.instance, asyncio.get_running_loop()
         title = self._job.title(instance)
         exited = status.state in (TASK_FINISHED, TASK_FAILED, TASK_KILLED)
-        lost = heard.ended and not exited and status.source == TaskStatus.SOURCE_MASTER
-        if heard.ran or (heard.ended and not lost):
+        lost = outcome.ended and not exited and status.source == TaskStatus.SOURCE_MASTER
+        if outcome.ran or (outcome.ended and not lost):
             framework_id = self._client.framework_id
-            self._copies.follow(framework_id, task_id, instance.index, title, ran=heard.ran)
-        if heard.ended or heard.out_of_memory:
-            self._tell(heard)
+            self._copies.follow(framework_id, task_id, instance.index, title, ran=outcome.ran)
+        if outcome.ended or outcome.out_of_memory:
+            self._report_outcome(outcome)
         if lost:
             loop.call_later(LOST_OUTPUT_S, self._copies.give_up, task_id, title)
-        if heard.delay_s:
-            loop.call_later(heard.delay_s, self._release, instance)
-        elif heard.again:
+        if outcome.delay_s:
+            loop.call_later(outcome.delay_s, self._release, instance)
+        elif outcome.again:
             self._revive()
-        if heard.ended:
-            self._state_wants()
+        if outcome.ended:
+            self._update_demand()
         if self._job.done:
             self._finished.set()
 
-    def _tell(self, heard: Heard) -> None:
-        instance = heard.instance
+    def _report_outcome(self, outcome: Heard) -> None:
+        instance = outcome.instance
         title = self._job.title(instance)
         where = f" (on {instance.hostname})" if instance.hostname else ""
-        if heard.again:
-            when = f" in {heard.delay_s:g} s" if heard.delay_s else ""
-            self._say(f"{title}: {heard.text}{where}; trying again{when}")
-        elif heard.out_of_memory or (
-            instance.code and (len(self._job.instances) > 1 or not heard.own_code)
+        if outcome.again:
+            when = f" in {outcome.delay_s:g} s" if outcome.delay_s else ""
+            self._info(f"{title}: {outcome.text}{where}; trying again{when}")
+        elif outcome.out_of_memory or (
+            instance.code and (len(self._job.instances) > 1 or not outcome.own_code)
         ):
-            self._say(f"{title}: {heard.text}{where}")
+            self._info(f"{title}: {outcome.text}{where}")
 
     # --- Aborting --------------------------------------------------------------------------------
 
@@ -236,24 +238,24 @@ class Runner:
         if self._signalled_at is None:
             self._signalled_at = now
             code = Exit.INTERRUPTED if number == signal.SIGINT else of_signal(number)
-            self._give_up(code, "interrupted")
+            self._abort(code, "interrupted")
         elif now - self._signalled_at > SAME_SIGNAL_S:
             self._abandon()
 
-    def _give_up(self, code: int, why: str) -> None:
+    def _abort(self, code: int, why: str) -> None:
         live = self._job.give_up(code)
         tasks = f"; killing {len(live)} task{'s' if len(live) > 1 else ''}" if live else ""
-        self._say(f"{why}{tasks}")
+        self._info(f"{why}{tasks}")
         for each in live:
             self._client.kill_task(each.task_id, each.agent_id)
-        self._state_wants()
+        self._update_demand()
         if self._job.done:
             self._finished.set()
         asyncio.get_running_loop().call_later(KILL_WAIT_S if live else LOST_OUTPUT_S, self._abandon)
 
-    def _nobody_reads(self) -> None:
+    def _on_broken_pipe(self) -> None:
         discard_stdout()
-        self._give_up(Exit.NO_READER, "output pipe closed")
+        self._abort(Exit.NO_READER, "output pipe closed")
 
     def _abandon(self) -> None:
         """Stop waiting for tasks and output. The teardown kills any remaining tasks."""
@@ -262,9 +264,9 @@ class Runner:
         self._copies.cancel()
         self._finished.set()
 
-    async def _limit(self, timeout_s: float) -> None:
+    async def _enforce_timeout(self, timeout_s: float) -> None:
         await asyncio.sleep(timeout_s)
-        self._give_up(Exit.TIMED_OUT, f"timed out after {timeout_s:g} s")
+        self._abort(Exit.TIMED_OUT, f"timed out after {timeout_s:g} s")
 
     # --- Progress messages -----------------------------------------------------------------------
 
@@ -279,18 +281,18 @@ class Runner:
                 continue
             pause_s = EXPLAIN_AGAIN_S
             if self._job.wants() and self._client.connected:
-                await self._say_why()
+                await self._print_wait_reason()
 
-    async def _say_why(self) -> None:
+    async def _print_wait_reason(self) -> None:
         findings = await self._relay.explain(self._client.framework_id)
         text = findings[0] if findings else "no offer so far"
         waiting = len(self._job.waiting)
-        if waiting and text != self._said:
-            self._said = text
+        if waiting and text != self._last_wait_reason:
+            self._last_wait_reason = text
             which = "" if len(self._job.instances) == 1 else f" for {waiting} more"
-            self._say(f"waiting{which}: {text}")
+            self._info(f"waiting{which}: {text}")
 
-    def _say(self, text: str) -> None:
+    def _info(self, text: str) -> None:
         if not self._settings.quiet:
             self._warn(text)
 

@@ -129,7 +129,7 @@ def test_ctrl_c_in_a_terminal_is_the_commands_to_act_on(tmp_path):
 
 @pytest.mark.parametrize(
     ("command", "sign", "code"),
-    [([], b"Ctrl-C ends", 0), (["--", "sh", "-c", "echo up; exec sleep 600"], b"up", 129)],
+    [([], b"Ctrl-C to stop", 0), (["--", "sh", "-c", "echo up; exec sleep 600"], b"up", 129)],
 )
 def test_a_terminal_that_is_closed_ends_everything(tmp_path, command, sign, code):
     pid, terminal = in_a_terminal(tmp_path, "--agents", "1", *command)
@@ -220,7 +220,7 @@ def test_a_daemon_that_dies_ends_it_and_the_end_of_its_log_is_shown(tmp_path, na
         _, err = cluster.process.communicate(timeout=LIMIT_S)
         assert cluster.process.returncode == 1
         last = err.decode().splitlines()[-1]
-        assert last == f"mesos-py: error: {name} was ended by SIGKILL"
+        assert last == f"mesos-py: error: {name} was terminated by SIGKILL"
         assert f"\n{name}: " in err.decode()
 
 
@@ -273,7 +273,7 @@ def test_a_port_in_use_is_named(tmp_path):
         port = str(taken.getsockname()[1])
         ended = local(tmp_path, "--port", port, "--", "true")
     assert ended.code == 1
-    assert ended.err.splitlines()[-1] == "mesos-py: error: master ended with exit status 1"
+    assert ended.err.splitlines()[-1] == "mesos-py: error: master exited with status 1"
     assert f"port {port} on 127.0.0.1 is in use" in ended.err
 
 

@@ -85,7 +85,7 @@ def test_a_reader_that_goes_away_ends_the_task(cluster, tmp_path):
     process.stdout.close()
     assert process.wait(LIMIT_S) == 141
     assert process.stderr is not None
-    assert b"nobody reads the output" in process.stderr.read()
+    assert b"output pipe closed" in process.stderr.read()
     process.stderr.close()
     assert gone(pid_in(tmp_path / "pid"))
 
@@ -230,7 +230,7 @@ def test_an_interrupted_run_ends_its_tasks_before_it_ends(cluster, tmp_path, num
     _, err = process.communicate(timeout=LIMIT_S)
     assert process.returncode == code
     assert gone(pid)
-    assert b"interrupted; ending 1 task" in err
+    assert b"interrupted; killing 1 task" in err
 
 
 def test_a_second_interrupt_does_not_wait(cluster, tmp_path):
@@ -253,7 +253,7 @@ def test_a_run_that_takes_too_long_is_ended(cluster, tmp_path):
     process, pid = running(cluster, tmp_path, "--timeout", "6s")
     _, err = process.communicate(timeout=LIMIT_S)
     assert process.returncode == 124
-    assert b"not done within 6 s; ending 1 task" in err
+    assert b"timed out after 6 s; killing 1 task" in err
     assert gone(pid)
 
 

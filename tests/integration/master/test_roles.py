@@ -34,7 +34,7 @@ def test_what_was_said_is_shown_and_outlives_the_master(cluster):
         *("roles", "set", "eng/web", "--weight", "2", "--priority", "-3", "--limit", "cpus:3"),
         *("--guarantee", "cpus:1.5;mem:64", "--need-limit", "cpus:1", "--agents", "a,later"),
     )
-    assert (said.code, said.err) == (0, "note: no agent is known as later (it may come)\n")
+    assert (said.code, said.err) == (0, "note: no agent is known as later (it may register later)\n")
     assert cluster.cli("roles", "set", "ops", "--limit", "cpus:0").code == 0
     before = rows(cluster)
     assert list(before) == ["eng", "eng/web", "ops"]
@@ -45,7 +45,7 @@ def test_what_was_said_is_shown_and_outlives_the_master(cluster):
     cluster.restart_master()
     cluster.wait_for_agent("a", "connected")
     assert rows(cluster) == before
-    assert cluster.cli("roles", "unset", "eng/web").out == b"eng/web: nothing is said of it\n"
+    assert cluster.cli("roles", "unset", "eng/web").out == b"eng/web: no policy\n"
     cluster.restart_master()
     assert list(rows(cluster)) == ["ops"]
     assert b"  limit:       cpus:0\n" in cluster.cli("roles", "show", "ops").out

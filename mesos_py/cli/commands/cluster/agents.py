@@ -43,8 +43,8 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("HOST", lambda row: agent_name(row["hostname"])),
         Column("STATE", state),
         Column("TASKS", lambda row: str(row["tasks"]), right=True),
-        Column("CPUS", lambda row: _of_total(row, "cpus"), right=True),
-        Column("MEM", lambda row: _of_total(row, "mem"), right=True),
+        Column("CPUS", lambda row: _format_usage(row, "cpus"), right=True),
+        Column("MEM", lambda row: _format_usage(row, "mem"), right=True),
         Column("ATTRIBUTES", lambda row: output.amounts(row["attributes"]), loose=True),
         Column("AGE", lambda row: output.age(row["registered"], now), right=True),
     ]
@@ -58,6 +58,6 @@ def state(row: Row) -> str:
     return service if row["state"] == "connected" else f"{row['state']}, {service}"
 
 
-def _of_total(row: Row, name: str) -> str:
+def _format_usage(row: Row, name: str) -> str:
     used = row["allocated"].get(name, 0.0)
     return f"{output.amount(used)}/{output.amount(row['total'].get(name, 0.0))}"

@@ -42,9 +42,9 @@ def command(
             raise click.UsageError("specify a framework or task, or --role, but not both")
         if not role:
             raise click.BadParameter("must not be empty", param_hint="--role")
-        _tell_role(rows.explain_role_row(client.explain_role(role)), as_json)
+        _print_role(rows.explain_role_row(client.explain_role(role)), as_json)
         return
-    listed = [rows.explain_row(each) for each in _answers(client, subject)]
+    listed = [rows.explain_row(each) for each in _fetch_explanations(client, subject)]
     if as_json:
         output.show_json(listed)
     elif not listed:
@@ -52,10 +52,12 @@ def command(
     else:
         now = time.time()
         for row in listed:
-            _tell(row, now)
+            _print_framework(row, now)
 
 
-def _answers(client: OperatorClient, subject: str | None) -> Sequence[Response.Explain.Framework]:
+def _fetch_explanations(
+    client: OperatorClient, subject: str | None
+) -> Sequence[Response.Explain.Framework]:
     from mesos_py.cli import find
 
     if subject is None:
@@ -79,7 +81,7 @@ def _answers(client: OperatorClient, subject: str | None) -> Sequence[Response.E
     return client.explain(found.framework_id.value, found.task_id.value)
 
 
-def _tell_role(row: Row, as_json: bool) -> None:
+def _print_role(row: Row, as_json: bool) -> None:
     if as_json:
         output.show_json([row])
         return
@@ -88,58 +90,58 @@ def _tell_role(row: Row, as_json: bool) -> None:
         click.echo(f"  * {finding}")
     if row["standings"]:
         click.echo("")
-        _table("allocation order", row["standings"], _STANDINGS)
+        _print_table("allocation order", row["standings"], _SHARE_COLUMNS)
 
 
-def _tell(row: Row, now: float) -> None:
+def _print_framework(row: Row, now: float) -> None:
     click.secho(f"{row['name']} ({row['framework_id']})", bold=True)
     for finding in row["findings"]:
         click.echo(f"  * {finding}")
     if row["standings"]:
         click.echo("")
-        _table("allocation order", row["standings"], _STANDINGS)
+        _print_table("allocation order", row["standings"], _SHARE_COLUMNS)
     if row["requests"]:
         click.echo("")
-        _table("requests", row["requests"], _REQUESTS)
+        _print_table("requests", row["requests"], _REQUEST_COLUMNS)
     if row["refusals"]:
         click.echo("")
-        _table("skipped or rejected", row["refusals"], _refusals(now))
+        _print_table("skipped or rejected", row["refusals"], _refusal_columns(now))
     click.echo("")
 
 
-def _table(title: str, listed: Sequence[Row], columns: Sequence[Column]) -> None:
+def _print_table(title: str, listed: Sequence[Row], columns: Sequence[Column]) -> None:
     click.echo(f"  {title}:")
     output.show(listed, columns, as_json=False, empty="")
 
 
-_REQUESTS = [
-    Column("WHAT", lambda row: row["name"] or ""),
+_REQUEST_COLUMNS = [
+    Column("NAME", lambda row: row["name"] or ""),
     Column("COUNT", lambda row: str(row["count"]), right=True),
     Column("EACH", lambda row: output.amounts(row["resources"])),
 ]
 
 
-def _place(row: Row) -> str:
+def _format_rank(row: Row) -> str:
     return f"{row['position']}/{row['contenders']}" if row["position"] else "-"
 
 
-_STANDINGS = [
+_SHARE_COLUMNS = [
     Column("ROLE", lambda row: row["role"]),
     Column("FRAMEWORK", lambda row: row["framework_id"] or ""),
-    Column("PLACE", _place, right=True),
+    Column("RANK", _format_rank, right=True),
     Column("SHARE", lambda row: f"{row['share']:.3f}", right=True),
     Column("WEIGHT", lambda row: f"{row['weight']:g}", right=True),
     Column("HELD", lambda row: output.amounts(row["held"])),
     Column("GUARANTEED", lambda row: output.amounts(row["guarantee"])),
-    Column("LACKS", lambda row: output.amounts(row["lacking"])),
+    Column("UNMET", lambda row: output.amounts(row["lacking"])),
 ]
 
 
-def _refusals(now: float) -> list[Column]:
+def _refusal_columns(now: float) -> list[Column]:
     return [
         Column("REASON", lambda row: row["code"]),
         Column("COUNT", lambda row: str(row["count"]), right=True),
         Column("LAST", lambda row: output.age(row["last"], now), right=True),
         Column("AGENT", lambda row: row["agent_id"] or "", lambda row: tail(row["agent_id"] or "")),
-        Column("WHY", lambda row: row["message"]),
+        Column("MESSAGE", lambda row: row["message"]),
     ]

@@ -25,7 +25,7 @@ MIN_INTERVAL_S: Final = 0.1
 # Timeout for agent responses. Must be shorter than the default --timeout.
 AGENTS_S: Final = 2.0
 _GROUPS: Final = ("container", "framework", "agent")
-_ORDERS: Final = (
+_SORT_KEYS: Final = (
     *("cpu", "mem", "peak", "pids", "throttled", "read", "write", "rx", "tx", "disk", "name"),
 )
 
@@ -54,7 +54,7 @@ _ORDERS: Final = (
 @click.option(
     "--sort",
     "order",
-    type=click.Choice(_ORDERS),
+    type=click.Choice(_SORT_KEYS),
     default="cpu",
     show_default=True,
     help="Column to sort by.",
@@ -165,18 +165,18 @@ def watch(looks: Looks, console: Console, pause: Callable[[], None]) -> None:
                 except Unavailable as error:
                     # The master may recover, so keep showing the last sample.
                     looks.remarks = [str(error)]
-                live.update(_screen(looks, console), refresh=True)
+                live.update(_render(looks, console), refresh=True)
                 pause()
     except KeyboardInterrupt:
         pass
 
 
-def _screen(looks: Looks, console: Console) -> RenderableType:
+def _render(looks: Looks, console: Console) -> RenderableType:
     from rich.console import Group
     from rich.text import Text
 
-    room = max(1, console.height - 3 - len(looks.remarks))
-    shown = looks.rows[:room]
+    max_rows = max(1, console.height - 3 - len(looks.remarks))
+    shown = looks.rows[:max_rows]
     lines: list[RenderableType] = [_headline(looks, len(shown))]
     lines.append(output.table(shown, columns(looks.rows, looks.group)))
     lines += [Text(line, style="yellow") for line in looks.remarks]
@@ -209,7 +209,7 @@ def columns(listed: Sequence[Row], group: str) -> list[Column]:
         ("cpus", Column("/CPUS", lambda row: output.amount(row["cpus"]), right=True)),
         ("throttled", Column("THR", lambda row: percent(row["throttled"]), right=True)),
         ("memory", Column("MEM", lambda row: size(row["memory"]), right=True)),
-        ("mem", Column("/MEM", lambda row: size(_bytes(row["mem"])), right=True)),
+        ("mem", Column("/MEM", lambda row: size(_mb_to_bytes(row["mem"])), right=True)),
         ("memory_peak", Column("PEAK", lambda row: size(row["memory_peak"]), right=True)),
         ("pids", Column("PIDS", lambda row: output.amount(row["pids"]), right=True)),
         ("io_read", Column("READ/s", lambda row: size(row["io_read"]), right=True)),
@@ -226,7 +226,7 @@ def columns(listed: Sequence[Row], group: str) -> list[Column]:
     ]
 
 
-def _bytes(mem_mb: float | None) -> float | None:
+def _mb_to_bytes(mem_mb: float | None) -> float | None:
     return None if mem_mb is None else mem_mb * 2**20
 
 

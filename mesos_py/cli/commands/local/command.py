@@ -72,7 +72,12 @@ class Plan:
     context_settings={"allow_interspersed_args": False},
 )
 @click.option(
-    "--agents", type=click.IntRange(0, MAX_AGENTS), default=1, show_default=True, metavar="N", help="Number of agents."
+    "--agents",
+    type=click.IntRange(0, MAX_AGENTS),
+    default=1,
+    show_default=True,
+    metavar="N",
+    help="Number of agents.",
 )
 @click.option(
     "--resources",
@@ -168,7 +173,7 @@ def command(
         _daemon_flags("--master-flag", master_flags, _MANAGED_MASTER),
         _daemon_flags("--agent-flag", agent_flags, _MANAGED_AGENT),
     )
-    return kept(lambda control: _with_directory(plan, Keeper(control)))
+    return kept(lambda control: _run_in_work_dir(plan, Keeper(control)))
 
 
 def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) -> tuple[str, ...]:
@@ -183,7 +188,7 @@ def _daemon_flags(option: str, given: Sequence[str], managed: dict[str, str]) ->
     return tuple(f"--{each.removeprefix('--')}" for each in given)
 
 
-def _with_directory(plan: Plan, keeper: Keeper) -> int:
+def _run_in_work_dir(plan: Plan, keeper: Keeper) -> int:
     if plan.work_dir is not None:
         # Creates the directory, and fails if another local cluster is using it.
         DirectoryLock(plan.work_dir)
@@ -202,7 +207,7 @@ class Cluster:
 
     def __init__(self, plan: Plan, keeper: Keeper, directory: Path) -> None:
         self._plan = plan
-        self._keeper = keeper
+        self._supervisor = keeper
         self._directory = directory
         self._daemons: list[Child] = []
         self._command: Child | None = None
@@ -213,13 +218,15 @@ class Cluster:
         """Start the cluster, wait for a signal or COMMAND, shut down and return the exit code."""
         try:
             master = self._start_all()
-            if self._keeper.asked is not None:
-                return of_signal(self._keeper.asked)
+            if self._supervisor.asked is not None:
+                return of_signal(self._supervisor.asked)
             self._show_flag_warnings()
             click.echo(f"ready master={master}", err=bool(self._plan.command))
-            return self._run_command(master) if self._plan.command else self._stay(master)
+            return (
+                self._run_command(master) if self._plan.command else self._wait_for_signal(master)
+            )
         finally:
-            self._end()
+            self._shut_down()
 
     # --- Start-up --------------------------------------------------------------------------------
 
@@ -234,8 +241,8 @@ class Cluster:
         # The machine's own name may not resolve, or not to the loopback address.
         self._start("master", [*ports, "--hostname", LOOPBACK, *self._plan.master_flags])
         self._wait_for_port_files()
-        master = f"{LOOPBACK}:{_port_in(self._port_file('master'))}"
-        if self._keeper.asked is None:
+        master = f"{LOOPBACK}:{_read_port(self._port_file('master'))}"
+        if self._supervisor.asked is None:
             for number, part in enumerate(parts, 1):
                 first = self._plan.agent_http_port
                 flags = ["--port", "0", "--http-port", str(first + number - 1 if first else 0)]
@@ -259,7 +266,7 @@ class Cluster:
         argv += ["--work-dir", str(self._directory / name), "--port-file", str(port_file), *flags]
         log = self._directory / f"{name}.log"
         self._log_starts[log] = log.stat().st_size if log.exists() else 0
-        self._daemons.append(self._keeper.start(name, argv, log=log))
+        self._daemons.append(self._supervisor.start(name, argv, log=log))
 
     def _show_flag_warnings(self) -> None:
         """Print the daemons' warnings about settings, which would be lost with the logs."""
@@ -278,13 +285,17 @@ class Cluster:
             return [d.name for d in self._daemons if not self._port_file(d.name).exists()]
 
         limit_s = READY_WITHIN_S + READY_EACH_S * len(self._daemons)
-        self._keeper.wait_within(
-            lambda: not missing() or self._broken() is not None or self._keeper.asked is not None,
+        self._supervisor.wait_within(
+            lambda: (
+                not missing()
+                or self._exited_daemon() is not None
+                or self._supervisor.asked is not None
+            ),
             limit_s,
             poll_s=LOOK_EVERY_S,
         )
-        self._raise_if_broken()
-        if self._keeper.asked is None and (late := missing()):
+        self._check_daemons()
+        if self._supervisor.asked is None and (late := missing()):
             raise MesosPyError(f"not ready within {limit_s:.0f} s: {', '.join(late)}")
 
     def _port_file(self, name: str) -> Path:
@@ -295,27 +306,29 @@ class Cluster:
         return self._directory / "master.http-port"
 
     @property
-    def _http(self) -> str:
+    def _http_address(self) -> str:
         """The HOST:PORT address of the master's HTTP API."""
-        return f"{LOOPBACK}:{_port_in(self._http_port_file)}"
+        return f"{LOOPBACK}:{_read_port(self._http_port_file)}"
 
     # ---- Waiting ---------------------------------------------------------
 
-    def _stay(self, master: str) -> int:
+    def _wait_for_signal(self, master: str) -> int:
         agents = f"{self._plan.agents} agent{'s' if self._plan.agents != 1 else ''}"
         click.echo(
             f"A master and {agents} are running; their logs are in {self._directory}.\nIn another "
             f"terminal: export {MASTER_VARIABLE}={master}\nThe Mesos v1 HTTP API is at "
-            f"{self._http}.\nPress Ctrl-C to stop the cluster.",
+            f"{self._http_address}.\nPress Ctrl-C to stop the cluster.",
             err=True,
         )
-        self._keeper.wait(lambda: self._keeper.asked is not None or self._broken() is not None)
-        self._raise_if_broken()
+        self._supervisor.wait(
+            lambda: self._supervisor.asked is not None or self._exited_daemon() is not None
+        )
+        self._check_daemons()
         return Exit.OK
 
     def _run_command(self, master: str) -> int:
-        keeper = self._keeper
-        env = {**os.environ, MASTER_VARIABLE: master, HTTP_VARIABLE: self._http}
+        keeper = self._supervisor
+        env = {**os.environ, MASTER_VARIABLE: master, HTTP_VARIABLE: self._http_address}
         try:
             child = keeper.start(self._plan.command[0], self._plan.command, env=env)
         except OSError as error:
@@ -325,28 +338,28 @@ class Cluster:
         self._command = child
         # The terminal sends Ctrl-C to the command directly; let the command handle it.
         keeper.on_terminal_signal = lambda number: None
-        keeper.on_signal = lambda number: self._pass_on(child, number)
+        keeper.on_signal = lambda number: self._forward_signal(child, number)
         keeper.wait(
-            lambda: not child.alive or keeper.asked is not None or self._broken() is not None
+            lambda: not child.alive or keeper.asked is not None or self._exited_daemon() is not None
         )
         if child.alive and keeper.asked is not None:
             keeper.wait_within(lambda: not child.alive, COMMAND_GRACE_S)
         if child.alive:
-            self._raise_if_broken()
+            self._check_daemons()
             keeper.end([child], COMMAND_GRACE_S)
         code = child.code if child.code is not None else -signal.SIGKILL
         return code if code >= 0 else of_signal(-code)
 
-    def _pass_on(self, child: Child, number: int) -> None:
+    def _forward_signal(self, child: Child, number: int) -> None:
         child.signal(number)
-        if self._keeper.asked is None:
-            self._keeper.asked = number
+        if self._supervisor.asked is None:
+            self._supervisor.asked = number
 
-    def _broken(self) -> Child | None:
+    def _exited_daemon(self) -> Child | None:
         return next((daemon for daemon in self._daemons if not daemon.alive), None)
 
-    def _raise_if_broken(self) -> None:
-        daemon = self._broken()
+    def _check_daemons(self) -> None:
+        daemon = self._exited_daemon()
         if daemon is None:
             return
         if daemon.log is not None:
@@ -357,18 +370,18 @@ class Cluster:
 
     # --- Shutdown --------------------------------------------------------------------------------
 
-    def _end(self) -> None:
+    def _shut_down(self) -> None:
         # Stop the command first because it may need to kill tasks, and the master last because
         # agents report to it.
         if self._command is not None:
-            self._keeper.end([self._command], COMMAND_GRACE_S)
+            self._supervisor.end([self._command], COMMAND_GRACE_S)
         agents = [daemon for daemon in self._daemons if daemon.name != "master"]
-        self._keeper.end(agents, DAEMON_GRACE_S)
-        self._keeper.end(self._daemons, DAEMON_GRACE_S)
-        self._keeper.sweep()
+        self._supervisor.end(agents, DAEMON_GRACE_S)
+        self._supervisor.end(self._daemons, DAEMON_GRACE_S)
+        self._supervisor.sweep()
 
 
-def _port_in(file: Path) -> int:
+def _read_port(file: Path) -> int:
     try:
         return int(file.read_text().rpartition(":")[2])
     except FileNotFoundError:

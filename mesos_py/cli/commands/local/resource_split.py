@@ -38,12 +38,12 @@ def this_machine(work_dir: Path) -> Machine:
     pages = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return Machine(
         cpus=len(os.sched_getaffinity(0)),
-        mem_mb=_usable(pages >> 20),
+        mem_mb=_usable_memory(pages >> 20),
         disk_mb=shutil.disk_usage(work_dir).free >> 21,
     )
 
 
-def _usable(mem_mb: int) -> int:
+def _usable_memory(mem_mb: int) -> int:
     # As in Mesos, leave 1 GB for the system, or half the memory of a small machine.
     return mem_mb - 1024 if mem_mb > 2048 else mem_mb // 2
 
@@ -59,10 +59,10 @@ def shares(machine: Machine, agents: int, text: str = "") -> list[str]:
     Raises InvalidValue if `text` is invalid or there are fewer ports than agents.
     """
     absent, named = agent_flag.parse(text)
-    said = {*absent, *map(plain_name, named.names())}
-    found = _part(machine, agents)
-    scalars = {name: amount for name, amount in found.scalars.items() if name not in said}
-    if "ports" not in said:
+    specified = {*absent, *map(plain_name, named.names())}
+    found = _equal_share(machine, agents)
+    scalars = {name: amount for name, amount in found.scalars.items() if name not in specified}
+    if "ports" not in specified:
         ranges = {**named.ranges, "ports": _default_ports(agents)}
     else:
         ranges = dict(named.ranges)
@@ -81,7 +81,7 @@ def _to_json(resources: Resources, absent: set[str]) -> str:
     return json.dumps(items)
 
 
-def _part(machine: Machine, agents: int) -> Resources:
+def _equal_share(machine: Machine, agents: int) -> Resources:
     count = max(agents, 1)
     return Resources.of(
         cpus=max(MIN_CPUS, machine.cpus // count),
@@ -101,7 +101,7 @@ def with_own_ports(each: Resources, agents: int) -> list[Resources]:
     agents.
     """
     ports = {key: spans for key, spans in each.ranges.items() if plain_name(key) == "ports"}
-    divided = {key: _divided(key, spans, agents) for key, spans in ports.items()}
+    divided = {key: _split_ranges(key, spans, agents) for key, spans in ports.items()}
     return [
         Resources(
             dict(each.scalars),
@@ -112,7 +112,7 @@ def with_own_ports(each: Resources, agents: int) -> list[Resources]:
     ]
 
 
-def _divided(key: str, spans: Ranges, agents: int) -> list[Ranges]:
+def _split_ranges(key: str, spans: Ranges, agents: int) -> list[Ranges]:
     count = rng.count(spans) // max(agents, 1)
     if agents and not count:
         raise InvalidValue(

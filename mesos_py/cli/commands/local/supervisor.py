@@ -25,7 +25,7 @@ _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _SI_KERNEL: Final = 0x80
 _SWEEP_S: Final = 5.0
-_ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_TERMINATION_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -76,17 +76,17 @@ class Keeper:
         # The signal that requested shutdown, if any.
         self.asked: int | None = None
         # Replaced with a no-op while a foreground command handles terminal signals.
-        self.on_terminal_signal: Callable[[int], None] = self._ask
-        self.on_signal: Callable[[int], None] = self._ask
+        self.on_terminal_signal: Callable[[int], None] = self._request_shutdown
+        self.on_signal: Callable[[int], None] = self._request_shutdown
         self._control_fd: int | None = control_fd
         self._wakeup_fd, wakeup_write = os.pipe()
         os.set_blocking(self._wakeup_fd, False)
         os.set_blocking(wakeup_write, False)
-        for number in (*_ENDING, signal.SIGCHLD):
+        for number in (*_TERMINATION_SIGNALS, signal.SIGCHLD):
             # Use a no-op handler because children would inherit SIG_IGN.
             signal.signal(number, lambda *_: None)
         signal.set_wakeup_fd(wakeup_write, warn_on_full_buffer=False)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, (*_ENDING, signal.SIGCHLD))
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, (*_TERMINATION_SIGNALS, signal.SIGCHLD))
         _libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
     def start(
@@ -127,7 +127,7 @@ class Keeper:
     def wait(self, done: Callable[[], bool]) -> None:
         """Handle signals and child exits until `done()` returns true."""
         while not done():
-            self._events(None)
+            self._handle_events(None)
 
     def wait_within(
         self, done: Callable[[], bool], seconds: float, *, poll_s: float = math.inf
@@ -136,12 +136,12 @@ class Keeper:
 
         `done` is checked after each event and at least every `poll_s` seconds.
         """
-        until = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds
         while not done():
-            left = until - time.monotonic()
-            if left <= 0:
+            remaining_s = deadline - time.monotonic()
+            if remaining_s <= 0:
                 return False
-            self._events(min(left, poll_s))
+            self._handle_events(min(remaining_s, poll_s))
         return True
 
     def end(self, children: Sequence[Child], grace_s: float) -> None:
@@ -155,22 +155,22 @@ class Keeper:
 
     def sweep(self) -> None:
         """Kill all remaining descendants with SIGKILL."""
-        until = time.monotonic() + _SWEEP_S
-        while below := _children_of_this_process():
-            for pid in below:
+        deadline = time.monotonic() + _SWEEP_S
+        while pids := _children_of_this_process():
+            for pid in pids:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
-            if time.monotonic() > until:
+            if time.monotonic() > deadline:
                 return
-            self._events(0.05)
+            self._handle_events(0.05)
 
     # ---- Events ----------------------------------------------------------
 
-    def _ask(self, number: int) -> None:
+    def _request_shutdown(self, number: int) -> None:
         if self.asked is None:
             self.asked = number
 
-    def _events(self, timeout_s: float | None) -> None:
+    def _handle_events(self, timeout_s: float | None) -> None:
         watched = [self._wakeup_fd]
         if self._control_fd is not None:
             watched.append(self._control_fd)
@@ -179,18 +179,18 @@ class Keeper:
             for number in os.read(self._wakeup_fd, 4096):
                 if number == signal.SIGCHLD:
                     self._reap()
-                elif number in _ENDING:
+                elif number in _TERMINATION_SIGNALS:
                     self.on_terminal_signal(number)
         if self._control_fd in ready and self._control_fd is not None:
-            told = os.read(self._control_fd, 64)
-            for number in told:
+            signals = os.read(self._control_fd, 64)
+            for number in signals:
                 self.on_signal(number)
-            if not told:
+            if not signals:
                 self._control_fd = None
-                self._ask(signal.SIGTERM)
+                self._request_shutdown(signal.SIGTERM)
 
     def _reap(self) -> None:
-        ours = {child.process.pid: child for child in self.children if child.alive}
+        by_pid = {child.process.pid: child for child in self.children if child.alive}
         while True:
             try:
                 # WNOWAIT leaves the exit status for Popen to collect.
@@ -199,7 +199,7 @@ class Keeper:
                 return
             if ended is None:
                 return
-            child = ours.get(ended.si_pid)
+            child = by_pid.get(ended.si_pid)
             if child is not None:
                 child.process.wait()
             else:
@@ -220,7 +220,7 @@ def kept(body: Callable[[int], int]) -> int:
     `body` must create a `Keeper` from the descriptor. The parent only forwards signals, so the
     child can still clean up if the parent is killed.
     """
-    signals = {*_ENDING, signal.SIGCHLD}
+    signals = {*_TERMINATION_SIGNALS, signal.SIGCHLD}
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     # The child unblocks these after installing handlers; the parent uses sigwaitinfo().
     signal.pthread_sigmask(signal.SIG_BLOCK, signals)

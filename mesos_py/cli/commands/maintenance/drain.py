@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.operator_pb2 import Response
 
-_LOOK_S: Final = 0.5
+_POLL_INTERVAL_S: Final = 0.5
 # How long to tolerate an unreachable master. A drain survives leader failover.
-_PATIENCE_S: Final = 60.0
+_MASTER_TIMEOUT_S: Final = 60.0
 
 
 @click.command(short_help=SUMMARIES["drain"])
@@ -52,35 +52,35 @@ def command(
 
 
 def _wait(client: OperatorClient, agent_id: str) -> None:
-    told = ""
-    silent_since_s: float | None = None
+    last_blocker = ""
+    unreachable_since_s: float | None = None
     while True:
         try:
-            left = _what_is_left(client, agent_id)
-            silent_since_s = None
+            remaining = _poll_drain(client, agent_id)
+            unreachable_since_s = None
         except (MasterUnreachable, NotLeader, Unavailable):
             now_s = time.monotonic()
-            silent_since_s = now_s if silent_since_s is None else silent_since_s
-            if now_s - silent_since_s > _PATIENCE_S:
+            unreachable_since_s = now_s if unreachable_since_s is None else unreachable_since_s
+            if now_s - unreachable_since_s > _MASTER_TIMEOUT_S:
                 raise
-            left = "no master is reachable"
-        if not left:
+            remaining = "no master is reachable"
+        if not remaining:
             return
-        if left != told:
-            click.echo(f"mesos-py drain: waiting: {left}", err=True)
-            told = left
-        time.sleep(_LOOK_S)
+        if remaining != last_blocker:
+            click.echo(f"mesos-py drain: waiting: {remaining}", err=True)
+            last_blocker = remaining
+        time.sleep(_POLL_INTERVAL_S)
 
 
-def _what_is_left(client: OperatorClient, agent_id: str) -> str:
+def _poll_drain(client: OperatorClient, agent_id: str) -> str:
     """Describe what blocks the agent's drain, or return "" if the drain is complete."""
     for each in client.agents():
         if each.agent_info.id.value == agent_id:
-            return _left_on(each)
+            return _drain_blocker(each)
     raise NotFound("agent", agent_id, "left the cluster before it was drained")
 
 
-def _left_on(agent: Response.GetAgents.Agent) -> str:
+def _drain_blocker(agent: Response.GetAgents.Agent) -> str:
     from mesos_py.v1.types_pb2 import DRAINED
 
     if agent.drain_info.state == DRAINED:

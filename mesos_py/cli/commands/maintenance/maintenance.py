@@ -28,7 +28,13 @@ def command() -> None:
 
 @command.command(short_help="Update or print the maintenance schedule.")
 @click.argument("file", type=click.File("rb"), required=False)
-@click.option("--machine", "machines", multiple=True, metavar="MACHINE", help="Machine to schedule. Repeatable.")
+@click.option(
+    "--machine",
+    "machines",
+    multiple=True,
+    metavar="MACHINE",
+    help="Machine to schedule. Repeatable.",
+)
 @click.option(
     "--start",
     metavar="WHEN",
@@ -124,8 +130,8 @@ def status(client: OperatorClient, *, as_json: bool) -> None:
     """List scheduled machines and how frameworks responded to their inverse offers."""
     from mesos_py.cli.commands.maintenance import windows
 
-    now, answered = client.maintenance_schedule(), client.maintenance_status()
-    listed = windows.rows(now, answered)
+    now, responses = client.maintenance_schedule(), client.maintenance_status()
+    listed = windows.rows(now, responses)
     output.show(listed, columns(time.time()), as_json=as_json, empty="nothing is scheduled")
 
 
@@ -134,24 +140,24 @@ def columns(now: float) -> list[Column]:
     return [
         Column("MACHINE", lambda row: row["machine"]),
         Column("STATE", lambda row: row["state"]),
-        Column("START", lambda row: _moment(row["start"])),
-        Column("IN", lambda row: _until(row["start"], now), right=True),
-        Column("FOR", lambda row: _length(row["duration"]), right=True),
-        Column("ANSWERS", _answers),
+        Column("START", lambda row: _format_timestamp(row["start"])),
+        Column("IN", lambda row: _format_countdown(row["start"], now), right=True),
+        Column("FOR", lambda row: _format_duration(row["duration"]), right=True),
+        Column("RESPONSES", _format_responses),
     ]
 
 
-def _moment(seconds: float) -> str:
+def _format_timestamp(seconds: float) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(seconds))
 
 
-def _until(start: float, now: float) -> str:
+def _format_countdown(start: float, now: float) -> str:
     return output.age(now, start) if start > now else ""
 
 
-def _length(seconds: float | None) -> str:
+def _format_duration(seconds: float | None) -> str:
     return "" if seconds is None else output.age(0, seconds)
 
 
-def _answers(row: Row) -> str:
+def _format_responses(row: Row) -> str:
     return ", ".join(f"{each['framework_id']} {each['answer']}" for each in row["answers"])

@@ -16,7 +16,7 @@ from mesos_py.http import jsonpb
 from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Schedule, Window
 from mesos_py.v1.types_pb2 import MachineID
 
-_WORDS = {
+_RESPONSE_NAMES = {
     InverseOfferStatus.UNKNOWN: "has not answered",
     InverseOfferStatus.ACCEPT: "leaves",
     InverseOfferStatus.DECLINE: "stays",
@@ -58,7 +58,7 @@ def entry_of(schedule: Schedule, text: str) -> MachineID:
     wanted = machine_of(text)
     entries = [machine for window in schedule.windows for machine in window.machine_ids]
     exact = [each for each in entries if _key(each) == _key(wanted)]
-    found = exact or [each for each in entries if _fits(wanted, each)]
+    found = exact or [each for each in entries if _matches(wanted, each)]
     if not found:
         raise NotFound("machine", text, "is not in the maintenance schedule")
     if len(found) > 1:
@@ -71,7 +71,7 @@ def _key(machine: MachineID) -> tuple[str, str]:
     return machine.hostname.lower(), machine.ip
 
 
-def _fits(wanted: MachineID, entry: MachineID) -> bool:
+def _matches(wanted: MachineID, entry: MachineID) -> bool:
     pairs = zip(_key(wanted), _key(entry), strict=True)
     return all(given in ("", known) for given, known in pairs)
 
@@ -107,20 +107,20 @@ def window_of(machines: Collection[MachineID], start_s: float, length_s: float |
 
 def with_window(schedule: Schedule, window: Window) -> Schedule:
     """Return a copy of the schedule with `window` added and its machines in no other window."""
-    made = without(schedule, window.machine_ids)
-    made.windows.append(window)
-    return made
+    result = without(schedule, window.machine_ids)
+    result.windows.append(window)
+    return result
 
 
 def without(schedule: Schedule, machines: Collection[MachineID]) -> Schedule:
     """Return a copy of the schedule without `machines`, dropping windows that become empty."""
     keys = {_key(each) for each in machines}
-    made = Schedule()
+    result = Schedule()
     for window in schedule.windows:
-        left = [each for each in window.machine_ids if _key(each) not in keys]
-        if left:
-            made.windows.add(machine_ids=left, unavailability=window.unavailability)
-    return made
+        remaining = [each for each in window.machine_ids if _key(each) not in keys]
+        if remaining:
+            result.windows.add(machine_ids=remaining, unavailability=window.unavailability)
+    return result
 
 
 # --- JSON and table rows -------------------------------------------------------------------------
@@ -175,7 +175,7 @@ def rows(schedule: Schedule, status: ClusterStatus) -> list[dict[str, Any]]:
             "answers": [
                 {
                     "framework_id": each.framework_id.value,
-                    "answer": _WORDS.get(each.status, str(each.status)),
+                    "answer": _RESPONSE_NAMES.get(each.status, str(each.status)),
                     "time": each.timestamp.nanoseconds / 1e9,
                 }
                 for each in answers.get(_key(machine), ())

@@ -74,10 +74,10 @@ def has(agent: Response.GetAgents.Agent) -> Resources:
 def by_stack(resources: Resources) -> dict[Stack, Resources]:
     """Group reserved resources, including volumes, by reservation stack."""
     stacks = dict.fromkeys(stack_of(key) for key in resources.names() if is_reserved(key))
-    return {stack: _of(resources, stack) for stack in stacks}
+    return {stack: _with_stack(resources, stack) for stack in stacks}
 
 
-def _of(resources: Resources, stack: Stack) -> Resources:
+def _with_stack(resources: Resources, stack: Stack) -> Resources:
     return resources.only(lambda key: stack_of(key) == stack)
 
 
@@ -92,11 +92,11 @@ def label_text(labels: Iterable[Label]) -> str:
 def described(stack: Stack) -> str:
     """Describe a reservation briefly for an error message."""
     last = stack[-1]
-    said = [f"principal {last.principal}"] if last.principal is not None else []
-    said += [f"labels {label_text(last.labels)}"] if last.labels else []
+    parts = [f"principal {last.principal}"] if last.principal is not None else []
+    parts += [f"labels {label_text(last.labels)}"] if last.labels else []
     if len(stack) > 1:
-        said.append(f"within {stack[-2].role}")
-    more = f" ({', '.join(said)})" if said else ""
+        parts.append(f"within {stack[-2].role}")
+    more = f" ({', '.join(parts)})" if parts else ""
     return f"{last.kind} for {last.role}{more}"
 
 
@@ -109,28 +109,30 @@ def to_unreserve(where: str, resources: Resources, wanted: Wanted, amounts: Reso
     Raises NotFound if no reservation matches, InsufficientResources if none is large enough, and
     Conflict if several are.
     """
-    found = _dynamic(where, resources, wanted)
-    stack = _the_one(where, found, amounts)
+    found = _dynamic_reservations(where, resources, wanted)
+    stack = _select_reservation(where, found, amounts)
     return amounts.renamed(lambda name: key_of(name, stack))
 
 
 def all_to_unreserve(where: str, resources: Resources, wanted: Wanted) -> Resources:
     """Return all matching dynamic reservations, excluding volumes. Raises NotFound if none."""
-    return total(_dynamic(where, resources, wanted).values())
+    return total(_dynamic_reservations(where, resources, wanted).values())
 
 
-def _dynamic(where: str, resources: Resources, wanted: Wanted) -> dict[Stack, Resources]:
-    every = {
+def _dynamic_reservations(
+    where: str, resources: Resources, wanted: Wanted
+) -> dict[Stack, Resources]:
+    matching = {
         stack: part
         for stack, part in by_stack(resources).items()
         if stack[-1].kind == "dynamic" and wanted.fits(stack[-1])
     }
-    found = {stack: rest for stack, part in every.items() if (rest := without_volumes(part))}
+    found = {stack: rest for stack, part in matching.items() if (rest := without_volumes(part))}
     if not found:
         reason = f"no matching dynamic reservation on {where}"
-        if every:
+        if matching:
             reason = f"all matching resources on {where} are volumes; destroy them first"
-        raise NotFound("reservation", _text(wanted), reason)
+        raise NotFound("reservation", _describe_filter(wanted), reason)
     return found
 
 
@@ -142,12 +144,14 @@ def disk_for_volume(where: str, resources: Resources, wanted: Wanted, mb: Resour
         if wanted.fits(stack[-1]) and (disks := part.only(lambda key: plain_name(key) == "disk"))
     }
     if not found:
-        raise NotFound("reservation", _text(wanted), f"no matching disk reservation on {where}")
-    stack = _the_one(where, found, mb)
+        raise NotFound(
+            "reservation", _describe_filter(wanted), f"no matching disk reservation on {where}"
+        )
+    stack = _select_reservation(where, found, mb)
     return mb.renamed(lambda name: key_of(name, stack))
 
 
-def _the_one(where: str, found: dict[Stack, Resources], amounts: Resources) -> Stack:
+def _select_reservation(where: str, found: dict[Stack, Resources], amounts: Resources) -> Stack:
     enough = [stack for stack, part in found.items() if part.plain.contains(amounts)]
     if len(enough) == 1:
         return enough[0]
@@ -155,17 +159,17 @@ def _the_one(where: str, found: dict[Stack, Resources], amounts: Resources) -> S
         kinds = "; ".join(map(described, enough[:_MAX_LISTED]))
         text = f"{amounts}: {len(enough)} reservations on {where} match: {kinds}"
         raise Conflict(text, field="resources", value=str(amounts))
-    most = max(found.values(), key=lambda part: -len(part.plain.shortfalls(amounts)))
-    name, asked, there = most.plain.shortfalls(amounts)[0]
-    text = f"{name}: {asked} requested, {there} reserved on {where}"
-    raise InsufficientResources(text, field=name, value=asked)
+    closest = max(found.values(), key=lambda part: -len(part.plain.shortfalls(amounts)))
+    name, requested, available = closest.plain.shortfalls(amounts)[0]
+    text = f"{name}: {requested} requested, {available} reserved on {where}"
+    raise InsufficientResources(text, field=name, value=requested)
 
 
-def _text(wanted: Wanted) -> str:
-    said = [wanted.role]
-    said += [f"principal {wanted.principal}"] if wanted.principal is not None else []
-    said += [f"labels {label_text(wanted.labels)}"] if wanted.labels else []
-    return ", ".join(said)
+def _describe_filter(wanted: Wanted) -> str:
+    parts = [wanted.role]
+    parts += [f"principal {wanted.principal}"] if wanted.principal is not None else []
+    parts += [f"labels {label_text(wanted.labels)}"] if wanted.labels else []
+    return ", ".join(parts)
 
 
 # ---- Volumes ---------------------------------------------------------------------------------

@@ -46,9 +46,9 @@ def command(
     from mesos_py.resources import Resources
 
     wanted = Resources.parse_reserved(resources)
-    said = lookup.new_labels(labels) or None
-    made = reserved_for(wanted, role, principal=principal, labels=said)
+    parsed_labels = lookup.new_labels(labels) or None
+    requested = reserved_for(wanted, role, principal=principal, labels=parsed_labels)
     info = find.agent_entry(client, agent).agent_info
-    client.reserve_resources(info.id.value, made)
+    client.reserve_resources(info.id.value, requested)
     where = f"agent {info.id.value} ({info.hostname})"
     output.tell_ordered(f"reserve {wanted} on {where} for {role}")

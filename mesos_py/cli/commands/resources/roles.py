@@ -27,7 +27,11 @@ if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
     from mesos_py.v1.types_pb2 import Role, RolePolicy
 
-_AMOUNTS: Final = {"guarantee": "guarantees", "limit": "limits", "need_limit": "need_limits"}
+_QUANTITY_FIELDS: Final = {
+    "guarantee": "guarantees",
+    "limit": "limits",
+    "need_limit": "need_limits",
+}
 
 
 @click.group(short_help=SUMMARIES["roles"], invoke_without_command=True)
@@ -150,8 +154,8 @@ def set_(client: OperatorClient, /, *, role: str, force: bool, **options: Any) -
     policy, fields = changes_of(options)
     client.update_role(role, policy, fields, force=force)
     click.echo(f"{role}: {_summary(client, role)}")
-    _warn_of_unknown(client, policy.agents)
-    _warn_of_unknown_resources(client, {*policy.guarantees, *policy.limits, *policy.need_limits})
+    _warn_unknown_agents(client, policy.agents)
+    _warn_unknown_resources(client, {*policy.guarantees, *policy.limits, *policy.need_limits})
 
 
 @command.command(short_help="Remove a role's policy.")
@@ -178,7 +182,7 @@ def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
     from mesos_py.v1.types_pb2 import RolePolicy
 
     policy, fields = RolePolicy(), []
-    for name in ("weight", "priority", *_AMOUNTS, "agents"):
+    for name in ("weight", "priority", *_QUANTITY_FIELDS, "agents"):
         value, cleared = options[name], options[f"no_{name}"]
         option = f"--{name.replace('_', '-')}"
         if value is not None and cleared:
@@ -186,12 +190,12 @@ def changes_of(options: dict[str, Any]) -> tuple[RolePolicy, list[str]]:
             raise InvalidValue(option, value, f"cannot be given together with {cleared_by}")
         if value is None and not cleared:
             continue
-        fields.append(_AMOUNTS.get(name, name))
+        fields.append(_QUANTITY_FIELDS.get(name, name))
         if cleared:
             continue
-        if name in _AMOUNTS:
+        if name in _QUANTITY_FIELDS:
             for scalar, milli in parse_amounts(option, value).items():
-                getattr(policy, _AMOUNTS[name])[scalar].value = milli / MILLI
+                getattr(policy, _QUANTITY_FIELDS[name])[scalar].value = milli / MILLI
         elif name == "agents":
             policy.agents.extend(_hosts(option, value))
         else:
@@ -211,16 +215,16 @@ def _hosts(option: str, text: str) -> list[str]:
     return hosts
 
 
-def _warn_of_unknown(client: OperatorClient, named: Iterable[str]) -> None:
+def _warn_unknown_agents(client: OperatorClient, named: Iterable[str]) -> None:
     """Warn about unknown agent names, which may be typos or agents yet to register."""
-    unknown = _unknown(client, named)
+    unknown = _unknown_agents(client, named)
     if unknown:
         click.echo(
             f"note: no agent is known as {', '.join(unknown)} (it may register later)", err=True
         )
 
 
-def _warn_of_unknown_resources(client: OperatorClient, names: set[str]) -> None:
+def _warn_unknown_resources(client: OperatorClient, names: set[str]) -> None:
     custom = names.difference(STANDARD)
     if custom:
         custom -= {each.name for agent in client.agents() for each in agent.total_resources}
@@ -229,7 +233,7 @@ def _warn_of_unknown_resources(client: OperatorClient, names: set[str]) -> None:
         click.echo(f"note: no agent has a resource named {name!r}{hint}", err=True)
 
 
-def _unknown(client: OperatorClient, named: Iterable[str]) -> list[str]:
+def _unknown_agents(client: OperatorClient, named: Iterable[str]) -> list[str]:
     wanted = set(named)
     if not wanted:
         return []
@@ -253,7 +257,7 @@ def show(client: OperatorClient, *, role: str, as_json: bool) -> None:
     if as_json:
         output.show_json([row])
         return
-    unknown = _unknown(client, row["agents"])
+    unknown = _unknown_agents(client, row["agents"])
     agents = [host if host not in unknown else f"{host} (unknown)" for host in row["agents"]]
     lines = {
         "weight": output.amount(row["weight"]),

@@ -26,14 +26,14 @@ def reservation_rows(agents: Iterable[Agent]) -> list[Json]:
     """Return one row per distinct reservation on each agent."""
     return [
         _reservation(agent, stack, part)
-        for agent in _in_order(agents)
+        for agent in _sorted_agents(agents)
         for stack, part in sorted(lookup.by_stack(lookup.has(agent)).items(), key=_role_first)
     ]
 
 
-def _in_order(agents: Iterable[Agent]) -> list[Agent]:
-    there = [each for each in agents if each.state != "gone"]
-    return sorted(there, key=lambda each: (each.agent_info.hostname, each.agent_info.id.value))
+def _sorted_agents(agents: Iterable[Agent]) -> list[Agent]:
+    present = [each for each in agents if each.state != "gone"]
+    return sorted(present, key=lambda each: (each.agent_info.hostname, each.agent_info.id.value))
 
 
 def _role_first(item: tuple[Stack, Resources]) -> tuple[str, str]:
@@ -41,8 +41,8 @@ def _role_first(item: tuple[Stack, Resources]) -> tuple[str, str]:
 
 
 def _reservation(agent: Agent, stack: Stack, part: Resources) -> Json:
-    used = _same(Resources.from_proto("allocated", agent.allocated_resources), stack)
-    offered = _same(Resources.from_proto("offered", agent.offered_resources), stack)
+    used = _with_stack(Resources.from_proto("allocated", agent.allocated_resources), stack)
+    offered = _with_stack(Resources.from_proto("offered", agent.offered_resources), stack)
     last = stack[-1]
     return {
         "role": last.role,
@@ -61,7 +61,7 @@ def _reservation(agent: Agent, stack: Stack, part: Resources) -> Json:
     }
 
 
-def _same(resources: Resources, stack: Stack) -> Resources:
+def _with_stack(resources: Resources, stack: Stack) -> Resources:
     return lookup.by_stack(resources).get(stack, EMPTY)
 
 
@@ -89,22 +89,22 @@ def volume_rows(agents: Iterable[Agent], tasks: Iterable[Task]) -> list[Json]:
             running.setdefault(task.agent_id.value, []).append(task)
     return [
         row
-        for agent in _in_order(agents)
+        for agent in _sorted_agents(agents)
         for row in _volumes(agent, running.get(agent.agent_info.id.value, []))
     ]
 
 
 def _volumes(agent: Agent, tasks: list[Task]) -> list[Json]:
-    there = lookup.has(agent)
-    volumes = lookup.volumes_of(there)
+    present = lookup.has(agent)
+    volumes = lookup.volumes_of(present)
     if not volumes:
         return []
     used = Resources.from_proto("allocated", agent.allocated_resources)
     offered = Resources.from_proto("offered", agent.offered_resources)
-    users = {task.task_id.value: _names(there, task) for task in tasks}
+    users = {task.task_id.value: _resource_keys(present, task) for task in tasks}
     return [
         {
-            **_described(key, each),
+            **_volume_fields(key, each),
             "agent_id": agent.agent_info.id.value,
             "hostname": agent.agent_info.hostname,
             "used": key in used.scalars,
@@ -115,16 +115,16 @@ def _volumes(agent: Agent, tasks: list[Task]) -> list[Json]:
     ]
 
 
-def _names(there: Resources, task: Task) -> set[str]:
+def _resource_keys(present: Resources, task: Task) -> set[str]:
     """Return the task's resource keys, with volumes keyed as in the agent's total."""
     try:
         resources = Resources.from_proto("task", task.resources)
-        return set(with_volumes_as(there, resources).names())
+        return set(with_volumes_as(present, resources).names())
     except InvalidResources:
         return set()
 
 
-def _described(key: str, volume: Resources) -> Json:
+def _volume_fields(key: str, volume: Resources) -> Json:
     found = volume_of(key)
     assert found is not None
     return {

@@ -55,11 +55,11 @@ def command(
     amounts = Resources.parse(resources) if resources is not None else None
     wanted = lookup.Wanted(role, principal, lookup.labels_of(labels))
     found = find.agent_entry(client, agent)
-    info, there = found.agent_info, lookup.has(found)
+    info, total = found.agent_info, lookup.has(found)
     where = f"agent {info.id.value} ({info.hostname})"
     if amounts is None:
-        meant = lookup.all_to_unreserve(where, there, wanted)
+        selected = lookup.all_to_unreserve(where, total, wanted)
     else:
-        meant = lookup.to_unreserve(where, there, wanted, amounts)
-    client.unreserve_resources(info.id.value, meant)
-    output.tell_ordered(f"unreserve {meant.plain} on {where}")
+        selected = lookup.to_unreserve(where, total, wanted, amounts)
+    client.unreserve_resources(info.id.value, selected)
+    output.tell_ordered(f"unreserve {selected.plain} on {where}")

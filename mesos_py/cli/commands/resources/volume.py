@@ -92,8 +92,8 @@ def create(
     info = found.agent_info
     where = f"agent {info.id.value} ({info.hostname})"
     disk = lookup.disk_for_volume(where, lookup.has(found), wanted, size)
-    made = volume_on(disk, volume_id, path, principal=principal)
-    client.create_volumes(info.id.value, made)
+    requested = volume_on(disk, volume_id, path, principal=principal)
+    client.create_volumes(info.id.value, requested)
     output.tell_ordered(f"create volume {volume_id} for {role}, {output.amount(mb)} MB, on {where}")
 
 
@@ -138,7 +138,7 @@ def grow(
     agent_id, where, volume = _find_unused(client, agent, volume_id, role)
     (key,) = volume.names()
     client.grow_volume(agent_id, volume, size.renamed(lambda _: disk_of(key)))
-    _tell_size(volume_id, volume.scalar(key) + mb, where)
+    _report_resize(volume_id, volume.scalar(key) + mb, where)
 
 
 @command.command(short_help="Reduce the size of a volume.")
@@ -158,10 +158,10 @@ def shrink(
     agent_id, where, volume = _find_unused(client, agent, volume_id, role)
     (key,) = volume.names()
     client.shrink_volume(agent_id, volume, mb)
-    _tell_size(volume_id, volume.scalar(key) - mb, where)
+    _report_resize(volume_id, volume.scalar(key) - mb, where)
 
 
-def _tell_size(volume_id: str, mb: float, where: str) -> None:
+def _report_resize(volume_id: str, mb: float, where: str) -> None:
     output.tell_ordered(f"{output.amount(mb)} MB for volume {volume_id} on {where}")
 
 

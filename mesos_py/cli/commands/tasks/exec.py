@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _STDIN: Final = 0
 _STDOUT: Final = 1
 # Takes a directory and a command. A bad directory gives 126, since 127 means "command not found".
-_WITHIN: Final = 'cd -- "$1" || exit 126; shift; exec "$@"'
+_CHDIR_SCRIPT: Final = 'cd -- "$1" || exit 126; shift; exec "$@"'
 
 
 @click.command(
@@ -96,7 +96,7 @@ def command(
     words = words_of(command)
     if terminal and interactive and not os.isatty(_STDIN):
         raise InvalidValue("--tty", True, "cannot be used with -i: stdin is not a terminal")
-    made = command_of(
+    result = command_of(
         words,
         user=user,
         term=os.environ.get("TERM") if terminal else None,
@@ -108,8 +108,8 @@ def command(
     where = address_of(client.agents(), found)
     # The session may be long and needs only the agent.
     client.close()
-    asked = Asked(container_id, made, terminal_now() if terminal else None)
-    with _keys_passed_on(terminal and interactive):
+    asked = Asked(container_id, result, terminal_now() if terminal else None)
+    with _raw_stdin(terminal and interactive):
         status = asyncio.run(_run(where, asked, _STDIN if interactive else None, client.timeout_s))
     if status is None:
         text = f"the exit status of the command in task {found.task_id.value!r} is unknown"
@@ -146,19 +146,19 @@ def command_of(
         require_text("COMMAND", word)
     if directory is not None:
         line = ["/bin/sh", "-c", words[0]] if len(words) == 1 else words
-        arguments = ["sh", "-c", _WITHIN, "sh", _as_path(directory), *line]
-        made = CommandInfo(shell=False, value="/bin/sh", arguments=arguments)
+        arguments = ["sh", "-c", _CHDIR_SCRIPT, "sh", _as_path(directory), *line]
+        result = CommandInfo(shell=False, value="/bin/sh", arguments=arguments)
     elif len(words) == 1:
-        made = CommandInfo(shell=True, value=words[0])
+        result = CommandInfo(shell=True, value=words[0])
     else:
-        made = CommandInfo(shell=False, value=words[0], arguments=words)
+        result = CommandInfo(shell=False, value=words[0], arguments=words)
     if user is not None:
         require_text("--user", user)
-        made.user = user
+        result.user = user
     if term is not None:
-        made.environment.variables.add(name="TERM", value=term)
-    made.environment.variables.extend(variables_of(env))
-    return made
+        result.environment.variables.add(name="TERM", value=term)
+    result.environment.variables.extend(variables_of(env))
+    return result
 
 
 def _as_path(directory: str) -> str:
@@ -212,15 +212,15 @@ def terminal_now() -> TTYInfo:
     from mesos_py.cli.commands.tasks.terminal import size
     from mesos_py.v1.types_pb2 import TTYInfo
 
-    made = TTYInfo()
+    result = TTYInfo()
     if (found := size(_STDOUT, _STDIN)) is not None:
-        made.window_size.rows = found.lines
-        made.window_size.columns = found.columns
-    return made
+        result.window_size.rows = found.lines
+        result.window_size.columns = found.columns
+    return result
 
 
 @contextlib.contextmanager
-def _keys_passed_on(wanted: bool) -> Iterator[None]:
+def _raw_stdin(wanted: bool) -> Iterator[None]:
     if not wanted:
         yield
         return
@@ -235,12 +235,12 @@ async def _run(where: Address, asked: Asked, stdin: int | None, timeout_s: float
 
     given = Input(stdin, terminal=asked.terminal is not None)
     async with talking(where, timeout_s) as agent:
-        with _resizing(given, asked.terminal is not None):
+        with _forward_resizes(given, asked.terminal is not None):
             return await agent.run(asked, given, _write)
 
 
 @contextlib.contextmanager
-def _resizing(given: Input, wanted: bool) -> Iterator[None]:
+def _forward_resizes(given: Input, wanted: bool) -> Iterator[None]:
     """Forward local window size changes (SIGWINCH) to the command's terminal."""
     if not wanted:
         yield

@@ -24,8 +24,8 @@ PIECE_BYTES: Final = 65_536
 # Heartbeats keep an idle input stream open.
 HEARTBEAT_S: Final = 30.0
 # Ctrl-D, which signals end of file on a terminal.
-_END_KEY: Final = b"\x04"
-_FORM: Final = Media.PROTOBUF
+_EOF_KEY: Final = b"\x04"
+_MEDIA_TYPE: Final = Media.PROTOBUF
 # Detects a dead agent host after 90 s.
 _KEEPALIVE: Final = {
     socket.TCP_KEEPIDLE: 30,
@@ -53,14 +53,14 @@ class Input:
     def __init__(self, fd: int | None, *, terminal: bool = False) -> None:
         self._fd = fd
         self._terminal = terminal
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._readable = False
         self._size: pb.TTYInfo | None = None
 
     def resize(self, size: pb.TTYInfo) -> None:
         """Queue a window size change for the command's terminal."""
         self._size = size
-        self._news.set()
+        self._wakeup.set()
 
     async def pieces(self) -> AsyncGenerator[ProcessIO, None]:
         """Yield stdin data, resize and heartbeat messages.
@@ -68,7 +68,7 @@ class Input:
         With a terminal, the stream stays open after end of file to carry resizes.
         """
         if self._fd is None and not self._terminal:
-            yield _typed(b"")
+            yield _stdin_message(b"")
         while self._fd is not None or self._terminal:
             if self._size is not None:
                 size, self._size = self._size, None
@@ -78,8 +78,8 @@ class Input:
                 self._readable = False
                 data = self._read()
                 if data is not None:
-                    yield _typed(data or (_END_KEY if self._terminal else b""))
-            elif not await self._some():
+                    yield _stdin_message(data or (_EOF_KEY if self._terminal else b""))
+            elif not await self._wait_for_input():
                 control = ProcessIO.Control(type=ProcessIO.Control.HEARTBEAT)
                 control.heartbeat.interval.nanoseconds = int(HEARTBEAT_S * 1e9)
                 yield ProcessIO(type=ProcessIO.CONTROL, control=control)
@@ -97,21 +97,21 @@ class Input:
             self._fd = None
         return data
 
-    async def _some(self) -> bool:
+    async def _wait_for_input(self) -> bool:
         """Wait for input or a resize. Return False if a heartbeat is due first."""
         fd = self._fd
         loop = asyncio.get_running_loop()
-        self._news.clear()
+        self._wakeup.clear()
         if fd is not None:
             try:
-                loop.add_reader(fd, self._can_read)
+                loop.add_reader(fd, self._on_readable)
             except PermissionError:
                 # epoll rejects regular files, which are always readable.
-                self._can_read()
+                self._on_readable()
                 return True
         try:
             async with asyncio.timeout(HEARTBEAT_S):
-                await self._news.wait()
+                await self._wakeup.wait()
         except TimeoutError:
             return False
         finally:
@@ -119,19 +119,19 @@ class Input:
                 loop.remove_reader(fd)
         return True
 
-    def _can_read(self) -> None:
+    def _on_readable(self) -> None:
         self._readable = True
-        self._news.set()
+        self._wakeup.set()
 
 
-def _typed(data: bytes) -> ProcessIO:
+def _stdin_message(data: bytes) -> ProcessIO:
     return ProcessIO(type=ProcessIO.DATA, data=ProcessIO.Data(type=ProcessIO.Data.STDIN, data=data))
 
 
 @contextlib.asynccontextmanager
 async def talking(address: Address, timeout_s: float) -> AsyncIterator[Agent]:
     """Open an HTTP client for an agent. `timeout_s` limits the wait for each response to start."""
-    connector = aiohttp.TCPConnector(socket_factory=_socket)
+    connector = aiohttp.TCPConnector(socket_factory=_keepalive_socket)
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=timeout_s)
     async with aiohttp.ClientSession(connector=connector, timeout=timeout) as http:
         yield Agent(http, address, timeout_s)
@@ -158,11 +158,11 @@ class Agent:
         if asked.terminal is not None:
             launch.container.type = pb.ContainerInfo.MESOS
             launch.container.tty_info.CopyFrom(asked.terminal)
-        headers = {"Accept": RECORDIO, "Message-Accept": _FORM.value}
-        answer = await self._answer(call, headers)
+        headers = {"Accept": RECORDIO, "Message-Accept": _MEDIA_TYPE.value}
+        response = await self._open_stream(call, headers)
         try:
-            reading = asyncio.create_task(self._output(answer, write))
-            writing = asyncio.create_task(self._input(asked.container_id, given))
+            reading = asyncio.create_task(self._copy_output(response, write))
+            writing = asyncio.create_task(self._copy_input(asked.container_id, given))
             both = {reading, writing}
             try:
                 await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
@@ -174,32 +174,34 @@ class Agent:
                     each.cancel()
                 await asyncio.gather(*both, return_exceptions=True)
         finally:
-            answer.close()
-        return await self._ending(asked.container_id)
+            response.close()
+        return await self._wait_for_exit(asked.container_id)
 
-    async def _ending(self, container_id: pb.ContainerID) -> int | None:
+    async def _wait_for_exit(self, container_id: pb.ContainerID) -> int | None:
         call = Call(type=Call.WAIT_NESTED_CONTAINER)
         call.wait_nested_container.container_id.CopyFrom(container_id)
         try:
             async with asyncio.timeout(self._timeout_s):
-                async with await self._post(call, {"Accept": _FORM.value}) as answer:
+                async with await self._post(call, {"Accept": _MEDIA_TYPE.value}) as response:
                     # The container was removed along with its task.
-                    if answer.status == 404:
+                    if response.status == 404:
                         return None
-                    await self._refuse_unless(200, answer)
-                    ended = _FORM.loads(Response, await answer.read()).wait_nested_container
+                    await self._expect_status(200, response)
+                    ended = _MEDIA_TYPE.loads(Response, await response.read()).wait_nested_container
         except (aiohttp.ClientError, TimeoutError) as error:
-            raise self._away(error) from error
+            raise self._unavailable(error) from error
         return ended.exit_status if ended.HasField("exit_status") else None
 
-    async def _output(self, answer: aiohttp.ClientResponse, write: Write) -> None:
+    async def _copy_output(self, response: aiohttp.ClientResponse, write: Write) -> None:
         reader = Reader()
         while True:
             try:
-                data = await answer.content.readany()
-                pieces = [_FORM.loads(ProcessIO, each, "record") for each in reader.feed(data)]
+                data = await response.content.readany()
+                pieces = [
+                    _MEDIA_TYPE.loads(ProcessIO, each, "record") for each in reader.feed(data)
+                ]
             except aiohttp.ClientError as error:
-                raise self._away(error) from error
+                raise self._unavailable(error) from error
             except (InvalidValue, TooLarge) as error:
                 text = f"agent {self._address}: invalid response: {error}"
                 raise Unavailable(text, address=str(self._address)) from error
@@ -209,51 +211,51 @@ class Agent:
             if not data:
                 return
 
-    async def _input(self, container_id: pb.ContainerID, given: Input) -> None:
+    async def _copy_input(self, container_id: pb.ContainerID, given: Input) -> None:
         """Stream input until it ends or the command exits. Raises Refused."""
-        headers = {"Content-Type": RECORDIO, "Message-Content-Type": _FORM.value}
+        headers = {"Content-Type": RECORDIO, "Message-Content-Type": _MEDIA_TYPE.value}
         records = _records(container_id, given)
         # This connection breaks when the command exits. The output stream reports real failures.
         with contextlib.suppress(aiohttp.ClientError, ConnectionError):
-            async with self._http.post(self._url, data=records, headers=headers) as answer:
+            async with self._http.post(self._url, data=records, headers=headers) as response:
                 # The command may exit before its input is attached.
-                if answer.status != 404:
-                    await self._refuse_unless(200, answer)
+                if response.status != 404:
+                    await self._expect_status(200, response)
 
-    async def _answer(self, call: Call, headers: dict[str, str]) -> aiohttp.ClientResponse:
+    async def _open_stream(self, call: Call, headers: dict[str, str]) -> aiohttp.ClientResponse:
         try:
             async with asyncio.timeout(self._timeout_s):
-                answer = await self._post(call, headers)
+                response = await self._post(call, headers)
                 try:
-                    await self._refuse_unless(200, answer)
+                    await self._expect_status(200, response)
                 except BaseException:
-                    answer.close()
+                    response.close()
                     raise
-                return answer
+                return response
         except (aiohttp.ClientError, TimeoutError) as error:
-            raise self._away(error) from error
+            raise self._unavailable(error) from error
 
     async def _post(self, call: Call, headers: dict[str, str]) -> aiohttp.ClientResponse:
-        given = {"Content-Type": _FORM.value, **headers}
-        return await self._http.post(self._url, data=_FORM.dumps(call), headers=given)
+        given = {"Content-Type": _MEDIA_TYPE.value, **headers}
+        return await self._http.post(self._url, data=_MEDIA_TYPE.dumps(call), headers=given)
 
-    async def _refuse_unless(self, status: int, answer: aiohttp.ClientResponse) -> None:
-        if answer.status != status:
-            said = shortened(" ".join((await answer.text(errors="replace")).split()))
+    async def _expect_status(self, status: int, response: aiohttp.ClientResponse) -> None:
+        if response.status != status:
+            detail = shortened(" ".join((await response.text(errors="replace")).split()))
             text = (
-                f"agent {self._address} rejected the request: {said or answer.reason} "
-                f"({answer.status})"
+                f"agent {self._address} rejected the request: {detail or response.reason} "
+                f"({response.status})"
             )
-            raise Refused(text, address=str(self._address), status=answer.status)
+            raise Refused(text, address=str(self._address), status=response.status)
 
-    def _away(self, error: Exception) -> Unavailable:
+    def _unavailable(self, error: Exception) -> Unavailable:
         if isinstance(error, TimeoutError):
-            said = f"did not respond within {self._timeout_s:g} s"
+            detail = f"did not respond within {self._timeout_s:g} s"
         elif isinstance(error, aiohttp.ClientConnectorError):
-            said = f"cannot be reached: {error.os_error.strerror or error}"
+            detail = f"cannot be reached: {error.os_error.strerror or error}"
         else:
-            said = f"dropped the connection: {error}"
-        return Unavailable(f"agent {self._address} {said}", address=str(self._address))
+            detail = f"dropped the connection: {error}"
+        return Unavailable(f"agent {self._address} {detail}", address=str(self._address))
 
     @property
     def _url(self) -> str:
@@ -264,22 +266,22 @@ async def _records(container_id: pb.ContainerID, given: Input) -> AsyncGenerator
     call = Call(type=Call.ATTACH_CONTAINER_INPUT)
     call.attach_container_input.type = Call.AttachContainerInput.CONTAINER_ID
     call.attach_container_input.container_id.CopyFrom(container_id)
-    yield framed(_FORM.dumps(call))
+    yield framed(_MEDIA_TYPE.dumps(call))
     async with contextlib.aclosing(given.pieces()) as pieces:
         async for piece in pieces:
             call = Call(type=Call.ATTACH_CONTAINER_INPUT)
             call.attach_container_input.type = Call.AttachContainerInput.PROCESS_IO
             call.attach_container_input.process_io.CopyFrom(piece)
-            yield framed(_FORM.dumps(call))
+            yield framed(_MEDIA_TYPE.dumps(call))
 
 
-def _socket(found: tuple[Any, ...]) -> socket.socket:
+def _keepalive_socket(found: tuple[Any, ...]) -> socket.socket:
     family, kind, protocol = found[:3]
-    made = socket.socket(family, kind, protocol)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    result = socket.socket(family, kind, protocol)
+    result.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in _KEEPALIVE.items():
-        made.setsockopt(socket.IPPROTO_TCP, option, value)
-    return made
+        result.setsockopt(socket.IPPROTO_TCP, option, value)
+    return result
 
 
 __all__ = ["Agent", "Asked", "Input", "talking"]

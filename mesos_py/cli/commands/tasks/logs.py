@@ -100,9 +100,9 @@ def end_of(client: OperatorClient, task: Task, name: str) -> int:
 def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: int) -> int:
     """Return the offset of a file's last `lines` lines, counting an unterminated final line."""
     end = end_of(client, task, name)
-    look = FIRST_LOOK_BYTES
+    window_bytes = FIRST_LOOK_BYTES
     while True:
-        start = max(0, end - look)
+        start = max(0, end - window_bytes)
         ids = task.framework_id.value, task.task_id.value
         parts = list(client.read_log(*ids, name, offset=start, length=end - start or 1))
         # Rotation may have discarded the bytes at `start`.
@@ -113,7 +113,7 @@ def offset_of_last_lines(client: OperatorClient, task: Task, name: str, lines: i
             return first + begin
         if start == 0 or first > start:
             return 0
-        look *= 4
+        window_bytes *= 4
 
 
 def last_lines_begin(data: bytes, lines: int) -> int | None:

@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from mesos_py.cli.running.runner import Settings
     from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo, HealthCheck
 
-_NOT_IN_IDS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
+_INVALID_ID_CHARS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
-_OWN_STREAMS: Final = re.compile(r"/dev/std(out|err)|/(dev|proc/self)/fd/[12]")
+_STDIO_PATHS: Final = re.compile(r"/dev/std(out|err)|/(dev|proc/self)/fd/[12]")
 MAX_NAME: Final = 100
 MAX_INSTANCES: Final = 10_000
 RETRY_DELAY_S: Final = 0.5
@@ -259,7 +259,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
     piped = options.get("pipe")
     return Spec(
         name=name,
-        ids=f"{_NOT_IN_IDS.sub('_', name)}-{secrets.token_hex(3)}",
+        ids=f"{_INVALID_ID_CHARS.sub('_', name)}-{secrets.token_hex(3)}",
         command=to_run,
         container=container,
         each=each,
@@ -267,7 +267,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         ports=options["ports"],
         retries=options["retry"],
         retry_delay_s=RETRY_DELAY_S if delay_s is None else delay_s,
-        piped=any(map(_OWN_STREAMS.search, words)) if piped is None else piped,
+        piped=any(map(_STDIO_PATHS.search, words)) if piped is None else piped,
         health=health_of(options),
     )
 
@@ -414,5 +414,5 @@ def default_name(words: Sequence[str], *, shell: bool) -> str:
         except ValueError:
             parts = words[0].split()
         first = next((part for part in parts if not _ASSIGNMENT.match(part)), "")
-    name = PurePath(first).name if _NOT_IN_IDS.sub("", first) else ""
+    name = PurePath(first).name if _INVALID_ID_CHARS.sub("", first) else ""
     return (name or "run")[:MAX_NAME]

@@ -12,7 +12,7 @@ from types import FrameType
 from typing import Final
 
 # Signals that terminate the process by default. Ctrl-C raises no SIGINT in raw mode.
-_ENDING: Final = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+_TERMINATION_SIGNALS: Final = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 
 def size(*fds: int) -> os.terminal_size | None:
@@ -43,15 +43,15 @@ def raw(fd: int) -> Iterator[None]:
         signal.raise_signal(number)
 
     # Signals that were inherited as ignored stay ignored.
-    ours = [each for each in _ENDING if signal.getsignal(each) is signal.SIG_DFL]
+    handled = [each for each in _TERMINATION_SIGNALS if signal.getsignal(each) is signal.SIG_DFL]
     try:
-        for each in ours:
+        for each in handled:
             signal.signal(each, end)
         tty.setraw(fd, termios.TCSANOW)
         yield
     finally:
         restore()
-        for each in ours:
+        for each in handled:
             signal.signal(each, signal.SIG_DFL)
 
 

@@ -144,7 +144,7 @@ def test_kill_of_a_task_that_has_ended_is_refused(master, cli):
     master.tasks += [fake.task("web-1", state=TASK_KILLED)]
     ended = cli("kill", "web-1")
     assert ended.code == 1
-    assert ended.err == "mesos-py: error: task 'web-1' has ended already: KILLED\n"
+    assert ended.err == "mesos-py: error: task 'web-1' has already terminated: KILLED\n"
     assert pb.Call.KILL_TASK not in [call.type for call in master.calls]
 
 
@@ -170,7 +170,7 @@ def test_teardown_of_an_ambiguous_name_changes_nothing(master, cli):
     master.frameworks += [fake.framework(0, "one"), fake.framework(1, "one")]
     ended = cli("teardown", "one")
     assert ended.code == 1
-    assert f"framework 'one' means 2: {F0} (one), {F1} (one)" in ended.err
+    assert f"framework 'one' has 2 matches: {F0} (one), {F1} (one)" in ended.err
     assert pb.Call.TEARDOWN not in [call.type for call in master.calls]
 
 
@@ -243,7 +243,7 @@ def test_findings_come_first(explained, cli):
     assert lines[0] == f"one ({F0})"
     assert lines[1] == "  * needs 100 cpus, largest agent has 2"
     assert lines[2] == "  * second"
-    assert lines[3:5] == ["", "  asked for:"]
+    assert lines[3:5] == ["", "  requests:"]
 
 
 def test_a_task_is_explained_by_framework_and_id(explained, cli):
@@ -267,12 +267,12 @@ def test_a_role_is_explained_with_the_order_beside_and_below_it(explained, cli):
     assert table[0] == [
         "ROLE",
         "FRAMEWORK",
-        "PLACE",
+        "RANK",
         "SHARE",
         "WEIGHT",
         "HELD",
         "GUARANTEED",
-        "LACKS",
+        "UNMET",
     ]
     assert table[1] == ["web", "-", "1/3", "0.500", "2", "-", "-", "-"]
     assert table[2] == ["web", F0, "-", "0.250", "1", "cpus:2", "-", "mem:100"]

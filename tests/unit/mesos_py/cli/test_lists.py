@@ -161,7 +161,7 @@ def test_tasks_are_filtered(master, cli, args, ids):
 def test_an_unknown_state_lists_the_known_ones(master, cli):
     ended = cli("tasks", "--state", "DONE")
     assert ended.code == 2
-    assert "'DONE': is no task state; they are DROPPED, ERROR, FAILED" in ended.err
+    assert "'DONE': is not a valid task state; choose from DROPPED, ERROR, FAILED" in ended.err
 
 
 def test_an_unknown_framework_is_a_negative_answer(master, cli):
@@ -182,8 +182,8 @@ def test_no_tasks_is_said_on_stderr(master, cli):
 
 def test_ended_tasks_are_hinted_at(master, cli):
     master.tasks.append(fake.task("f0", state=TASK_FINISHED))
-    assert cli("tasks").err == "no live tasks (--all lists those that have ended)\n"
-    assert cli("tasks", "--state", "FAILED").err == "no such tasks\n"
+    assert cli("tasks").err == "no active tasks (use --all to include terminated ones)\n"
+    assert cli("tasks", "--state", "FAILED").err == "no matching tasks\n"
 
 
 # --- the others ---------------------------------------------------------------
@@ -353,7 +353,7 @@ def test_the_option_counts_before_the_variable(master, cli, monkeypatch):
 def test_a_master_that_was_not_named_is_said_to_be_the_default(cli):
     ended = cli("tasks", "--timeout", "2s")
     assert ended.code == 3
-    assert "(the default address; give --master or set MESOS_PY_MASTER)" in ended.err
+    assert "(the default address; use --master or set MESOS_PY_MASTER)" in ended.err
 
 
 @pytest.mark.parametrize("text", ["-1", "soon", "1x"])

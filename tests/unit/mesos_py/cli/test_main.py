@@ -194,7 +194,8 @@ def test_no_traceback_unless_asked_for(monkeypatch, cli):
     raising(monkeypatch, ZeroDivisionError("oops"))
     ended = cli("boom")
     assert ended.err == (
-        "mesos-py: error: internal error: ZeroDivisionError: oops (MESOS_PY_DEBUG=1 shows where)\n"
+        "mesos-py: error: internal error: ZeroDivisionError: oops "
+        "(set MESOS_PY_DEBUG=1 for a traceback)\n"
     )
     monkeypatch.setenv("MESOS_PY_DEBUG", "1")
     assert "Traceback" in cli("boom").err

@@ -47,7 +47,7 @@ def test_a_beginning_that_only_one_id_has_is_enough():
 def test_several_are_listed_and_none_is_taken():
     with pytest.raises(Conflict) as caught:
         meant("aaaa-")
-    assert str(caught.value) == "framework 'aaaa-' means 2: aaaa-0000 (old), aaaa-0001"
+    assert str(caught.value) == "framework 'aaaa-' has 2 matches: aaaa-0000 (old), aaaa-0001"
 
 
 def test_a_tail_that_two_have_is_ambiguous():

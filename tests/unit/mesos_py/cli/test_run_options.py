@@ -85,7 +85,7 @@ def test_an_impossible_amount_names_its_option(value):
 
 
 def test_nothing_at_all_is_too_little():
-    with pytest.raises(InvalidValue, match="needs something"):
+    with pytest.raises(InvalidValue, match="at least one of --cpus"):
         spec("--cpus", "0", "--mem", "0", "true")
 
 

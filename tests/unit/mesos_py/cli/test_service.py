@@ -81,8 +81,8 @@ def test_drain_waits_until_it_is_drained_and_says_what_for(agent, looks, cli):
     assert ended.err.splitlines() == [
         "mesos-py drain: waiting: 2 tasks left",
         "mesos-py drain: waiting: 1 task left",
-        "mesos-py drain: waiting: executors, or ends of tasks that their frameworks have not"
-        " acknowledged",
+        "mesos-py drain: waiting: executors are still running or terminal status updates are"
+        " unacknowledged",
     ]
 
 
@@ -95,7 +95,7 @@ def test_drain_waits_for_an_agent_that_is_away(agent, looks, cli):
     looks[:] = [over]
     ended = cli("drain", "host0", "--wait")
     assert ended.code == 0
-    assert "the agent is unreachable; it is drained when it is back" in ended.err
+    assert "the agent is unreachable; it will be drained when it reconnects" in ended.err
 
 
 def test_an_agent_that_is_gone_has_been_drained(agent, looks, cli):
@@ -117,7 +117,7 @@ def test_waiting_survives_a_change_of_leader(master, agent, looks, cli):
     looks[:] = [nobody, lambda: None, next_leader]
     ended = cli("drain", "host0", "--wait")
     assert ended.code == 0
-    assert "waiting: no master answers" in ended.err
+    assert "waiting: no master is reachable" in ended.err
 
 
 def test_waiting_ends_when_no_master_comes_back(master, agent, looks, cli):
@@ -134,14 +134,14 @@ def test_waiting_ends_when_somebody_takes_the_agent_back(agent, looks, cli):
     looks[:] = [lambda: agent.ClearField("drain_info")]
     ended = cli("drain", "host0", "--wait")
     assert ended.code == 1
-    assert f"agent {A0}: was reactivated meanwhile" in ended.err
+    assert f"agent {A0} was reactivated while waiting" in ended.err
 
 
 def test_waiting_ends_when_the_agent_leaves(master, agent, looks, cli):
     looks[:] = [master.agents.clear]
     ended = cli("drain", "host0", "--wait")
     assert ended.code == 1
-    assert "has left the cluster before it was drained" in ended.err
+    assert "left the cluster before it was drained" in ended.err
 
 
 # ---- deactivate, reactivate, gone ------------------------------------------------------------
@@ -170,7 +170,9 @@ def test_what_the_master_refuses_is_told(master, agent, cli):
 def test_gone_is_not_said_by_accident(master, agent, cli):
     ended = cli("gone", "host0")
     assert ended.code == 2
-    assert ended.err == ("mesos-py: error: yes: 'not given': must be, where nobody can be asked\n")
+    assert ended.err == (
+        "mesos-py: error: yes: 'not given': is required when stdin is not a terminal\n"
+    )
     assert master.calls[-1].type == pb.Call.GET_AGENTS
 
 

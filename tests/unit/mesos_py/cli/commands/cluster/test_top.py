@@ -81,7 +81,7 @@ def test_what_is_missing_is_said_on_stderr(used, cli):
     assert ended.code == 0
     assert ended.err.splitlines() == [
         "mesos-py top: missing: agent host1 (S1) did not answer within 2 s",
-        "mesos-py top: 7 more containers; ask for one framework or agent",
+        "mesos-py top: 7 more containers; filter with --framework or --agent",
     ]
 
 

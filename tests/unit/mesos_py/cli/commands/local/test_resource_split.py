@@ -116,7 +116,7 @@ def test_ports_of_each_reservation_are_divided_by_themselves():
 
 
 def test_fewer_ports_of_a_role_than_agents_is_an_error():
-    with pytest.raises(InvalidValue, match=r"agents: 3: there are 2 ports\(web\)"):
+    with pytest.raises(InvalidValue, match=r"agents: 3: only 2 ports\(web\)"):
         shares(MACHINE, 3, "ports:[1-9];ports(web):[11-12]")
 
 

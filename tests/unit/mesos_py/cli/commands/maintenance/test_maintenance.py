@@ -87,7 +87,7 @@ def test_a_file_that_is_none_is_refused_and_nothing_changed(planned, cli, tmp_pa
     file.write_bytes(text.encode("latin-1"))
     ended = cli("maintenance", "schedule", str(file))
     assert ended.code == 2
-    assert ended.err.startswith("mesos-py: error: schedule: 'the file': is none: ")
+    assert ended.err.startswith("mesos-py: error: schedule: 'the file': is invalid: ")
     assert len(planned.schedule.windows) == 2
 
 
@@ -96,7 +96,7 @@ def test_a_file_that_is_none_is_refused_and_nothing_changed(planned, cli, tmp_pa
     [
         (["--start", "now"], "machine: '': must be given with --start and --duration"),
         (["--machine", "a", "--start", "soon"], "start: 'soon': must be +DURATION from now"),
-        (["--machine", "a,b"], "machine: 'a,b': 'b' is no IP address"),
+        (["--machine", "a,b"], "machine: 'a,b': 'b' is not a valid IP address"),
         (["--machine", ","], "machine: ',': must be a host name"),
         (["-", "--machine", "a"], "machine: 'a': cannot be given together with a file"),
     ],
@@ -143,7 +143,7 @@ def test_the_machine_is_named_as_it_is_in_the_schedule(planned, cli, word, said)
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        ("db1", "machine 'db1' means 2: db1,10.0.0.1 db1,10.0.0.2"),
+        ("db1", "machine 'db1' has 2 matches: db1,10.0.0.1 db1,10.0.0.2"),
         ("web2", "machine 'web2': is not in the maintenance schedule"),
         ("web1,10.0.0.1", "is not in the maintenance schedule"),
     ],

@@ -57,7 +57,7 @@ def resources(messages) -> Resources:
 
 def ordered(what: str) -> str:
     """What is said of it: the master's word is not yet the agent's."""
-    return f"ordered: {what}; if the agent cannot, its log says why\n"
+    return f"requested: {what}; check the agent log if it does not take effect\n"
 
 
 # ---- reserve ---------------------------------------------------------------------------------
@@ -65,7 +65,7 @@ def ordered(what: str) -> str:
 
 def test_reserve_says_what_of_which_agent_for_whom(master, has, cli):
     ended = cli("reserve", "host0", "cpus:2;ports:[1000-1001]", "--role", "ads")
-    said = ordered(f"reserve cpus:2;ports:[1000-1001] of {NODE} for ads")
+    said = ordered(f"reserve cpus:2;ports:[1000-1001] on {NODE} for ads")
     assert (ended.code, ended.out, ended.err) == (0, said, "")
     kind, fields = asked(master)
     assert kind == "RESERVE_RESOURCES"
@@ -128,7 +128,7 @@ def test_what_the_master_refuses_is_a_negative_answer(master, has, cli):
 def test_unreserve_finds_who_has_reserved_it_and_with_which_labels(master, has, cli):
     has(PLAIN + STATIC + amount(ALICE, cpus=2, disk=9) + ORDERS + amount(by("web"), cpus=2))
     ended = cli("unreserve", "host0", "cpus:1;disk:9", "--role", "ads")
-    assert (ended.code, ended.out) == (0, ordered(f"unreserve cpus:1;disk:9 of {NODE}"))
+    assert (ended.code, ended.out) == (0, ordered(f"unreserve cpus:1;disk:9 on {NODE}"))
     kind, fields = asked(master)
     assert kind == "UNRESERVE_RESOURCES"
     assert resources(fields.resources) == amount(ALICE, cpus=1, disk=9)
@@ -143,7 +143,7 @@ def test_unreserve_is_told_which_of_several_it_may_be(master, has, cli, given):
     ended = cli("unreserve", "host0", "cpus:1", "--role", "ads")
     assert ended.code == 1
     assert ended.err == (
-        f"mesos-py: error: cpus:1: 2 kinds of reservation on {NODE} have as much: "
+        f"mesos-py: error: cpus:1: 2 reservations on {NODE} match: "
         "dynamic for ads (principal alice, labels b,for=db); dynamic for ads (principal bob)\n"
     )
     assert cli("unreserve", "host0", "cpus:1", "--role", "ads", *given).code == 0
@@ -168,11 +168,11 @@ def test_all_that_is_reserved_so_is_given_back_but_volumes(master, has, cli):
 @pytest.mark.parametrize(
     ("args", "code", "error"),
     [
-        (["cpus:1"], 1, f"reservation 'ads': nothing on {NODE} was reserved so while"),
-        (["cpus:1", "--label", "a"], 1, "reservation 'ads, labels a': nothing on"),
-        (["--all", "--principal", "x"], 1, "reservation 'ads, principal x': nothing on"),
-        ([], 2, "resources: '': either amounts or --all must be given"),
-        (["cpus:1", "--all"], 2, "resources: 'cpus:1': either amounts or --all must be given"),
+        (["cpus:1"], 1, f"reservation 'ads': no matching dynamic reservation on {NODE}"),
+        (["cpus:1", "--label", "a"], 1, "reservation 'ads, labels a': no matching dynamic"),
+        (["--all", "--principal", "x"], 1, "reservation 'ads, principal x': no matching dynamic"),
+        ([], 2, "resources: '': specify either RESOURCES or --all"),
+        (["cpus:1", "--all"], 2, "resources: 'cpus:1': specify either RESOURCES or --all"),
         (["cpus(ads):1"], 2, "resources"),
     ],
 )
@@ -188,14 +188,14 @@ def test_what_is_not_reserved_as_much_is_said_by_name(has, cli):
     has(PLAIN + amount(ALICE, cpus=2, mem=64) + amount(BOB, mem=64))
     ended = cli("unreserve", "host0", "cpus:3;mem:64", "--role", "ads")
     assert ended.code == 1
-    assert ended.err == f"mesos-py: error: cpus: 3 wanted, 2 reserved so on {NODE}\n"
+    assert ended.err == f"mesos-py: error: cpus: 3 requested, 2 reserved on {NODE}\n"
 
 
 def test_volumes_have_to_be_destroyed_first(has, cli):
     has(PLAIN + ORDERS)
     ended = cli("unreserve", "host0", "disk:64", "--role", "ads")
     assert ended.code == 1
-    assert "are volumes, which have to be destroyed" in ended.err
+    assert "are volumes; destroy them first" in ended.err
 
 
 # ---- reservations ----------------------------------------------------------------------------
@@ -284,7 +284,7 @@ def test_a_volume_is_made_of_the_disk_that_is_reserved(master, has, cli):
     has(PLAIN + STATIC + amount(ALICE, cpus=2, disk=128))
     ended = cli(*MAKE, "--disk", 64, "--principal", "carol")
     assert (ended.code, ended.err) == (0, "")
-    assert ended.out == ordered(f"make volume v1 of ads, 64 MB, on {NODE}")
+    assert ended.out == ordered(f"create volume v1 for ads, 64 MB, on {NODE}")
     kind, fields = asked(master)
     assert kind == "CREATE_VOLUMES"
     assert resources(fields.volumes) == volume(ALICE, 64, principal="carol")
@@ -302,7 +302,7 @@ def test_of_several_reservations_one_is_named(master, has, cli, given):
     has(PLAIN + amount(ALICE, disk=128) + amount(BOB, disk=128))
     ended = cli(*MAKE, "--disk", 64)
     assert ended.code == 1
-    assert f"disk:64: 2 kinds of reservation on {NODE} have as much" in ended.err
+    assert f"disk:64: 2 reservations on {NODE} match" in ended.err
     assert cli(*MAKE, "--disk", 64, *given).code == 0
     assert resources(asked(master)[1].volumes) == volume(ALICE, 64)
 
@@ -310,10 +310,10 @@ def test_of_several_reservations_one_is_named(master, has, cli, given):
 @pytest.mark.parametrize(
     ("total", "args", "code", "error"),
     [
-        (PLAIN, ["--disk", 1], 1, f"reservation 'ads': no disk of {NODE} is reserved so"),
-        (amount(ALICE, cpus=1), ["--disk", 1], 1, "is reserved so"),
-        (ORDERS, ["--disk", 1], 1, "is reserved so"),
-        (amount(ALICE, disk=9), ["--disk", 10], 1, f"disk: 10 wanted, 9 reserved so on {NODE}"),
+        (PLAIN, ["--disk", 1], 1, f"reservation 'ads': no matching disk reservation on {NODE}"),
+        (amount(ALICE, cpus=1), ["--disk", 1], 1, "no matching disk reservation"),
+        (ORDERS, ["--disk", 1], 1, "no matching disk reservation"),
+        (amount(ALICE, disk=9), ["--disk", 10], 1, f"disk: 10 requested, 9 reserved on {NODE}"),
         (amount(ALICE, disk=9), ["--disk", 0], 2, "--disk: 0.0: must be above zero"),
         (amount(ALICE, disk=9), ["--disk", "x"], 2, "'x' is not a size"),
         (amount(ALICE, disk=9), ["--disk", 1, "--id", "a/b"], 2, "volume_id: 'a/b': must not"),
@@ -342,7 +342,7 @@ def test_what_create_cannot_take_is_said(master, has, cli, total, args, code, er
 def test_a_volume_is_destroyed_as_the_agent_has_it(master, has, cli):
     has(PLAIN + ORDERS)
     ended = cli("volume", "destroy", "host0", "orders", "--yes")
-    assert (ended.code, ended.out) == (0, ordered(f"erase volume orders on {NODE}"))
+    assert (ended.code, ended.out) == (0, ordered(f"destroy volume orders on {NODE}"))
     kind, fields = asked(master)
     assert kind == "DESTROY_VOLUMES"
     assert resources(fields.volumes) == ORDERS
@@ -352,7 +352,9 @@ def test_nothing_is_erased_unasked(master, has, cli):
     has(PLAIN + ORDERS)
     ended = cli("volume", "destroy", "host0", "orders")
     assert ended.code == 2
-    assert ended.err == ("mesos-py: error: yes: 'not given': must be, where nobody can be asked\n")
+    assert ended.err == (
+        "mesos-py: error: yes: 'not given': is required when stdin is not a terminal\n"
+    )
     assert orders(master) == []
 
 
@@ -363,7 +365,7 @@ def test_nothing_is_erased_or_given_up_where_stdin_is_closed(master, has, cli, m
         ended = cli(*words)
         sys.stdin.close()
         assert ended.code == 2
-        assert ended.err.endswith("yes: 'not given': must be, where nobody can be asked\n")
+        assert ended.err.endswith("yes: 'not given': is required when stdin is not a terminal\n")
     assert orders(master) == []
 
 
@@ -393,9 +395,9 @@ def test_a_volume_shrinks(master, has, cli):
         (
             ["destroy", "host0", "v9", "--yes"],
             1,
-            f"volume 'v9': there is none of that id on {NODE}",
+            f"volume 'v9': no such volume on {NODE}",
         ),
-        (["grow", "host0", "orders", "--by", 1, "--role", "web"], 1, "none of that id of the role"),
+        (["grow", "host0", "orders", "--by", 1, "--role", "web"], 1, "no such volume for role"),
         (["grow", "host0", "orders"], 2, "Missing option '--by'"),
         (["grow", "host0", "orders", "--by", -1], 2, "'--by': '-1' must not be negative"),
         (
@@ -436,7 +438,9 @@ def test_an_id_that_two_roles_have_is_told_by_the_role(master, has, cli):
     has(PLAIN + ORDERS + other)
     ended = cli("volume", "destroy", "host0", "orders", "--yes")
     assert ended.code == 1
-    assert f"volume 'orders' means 2 on {NODE}, of the roles ads, web: give --role" in ended.err
+    assert (
+        f"volume 'orders' has 2 matches on {NODE}, in roles ads, web: specify --role" in ended.err
+    )
     assert cli("volume", "destroy", "host0", "orders", "--yes", "--role", "web").code == 0
     assert resources(asked(master)[1].volumes) == other
 

@@ -94,7 +94,7 @@ def test_no_roles(master, cli):
 def test_options_of_the_list_are_not_those_of_a_sub_command(cli, args, option):
     ended = cli("roles", *args, "show", "dev")
     assert ended.code == 2
-    assert f"give {option} behind 'show'" in ended.err
+    assert f"{option} must come after 'show'" in ended.err
 
 
 # --- show ---------------------------------------------------------------------
@@ -110,7 +110,7 @@ def test_one_role_is_shown_whole(master, cli):
         "  guarantee:   cpus:1.5",
         "  limit:       cpus:4;mem:0",
         "  need limit:  cpus:1",
-        "  agents:      host0, host9 (not known)",
+        "  agents:      host0, host9 (unknown)",
         "  share:       25.0%",
         "  held:        -",
         f"  frameworks:  {F0}",
@@ -122,9 +122,7 @@ def test_one_role_is_shown_whole(master, cli):
 def test_a_role_that_nobody_knows(master, cli):
     ended = cli("roles", "show", "nobody")
     assert ended.code == 1
-    assert ended.err == (
-        "mesos-py: error: role 'nobody': no framework is in it, and nothing was said of it\n"
-    )
+    assert ended.err == ("mesos-py: error: role 'nobody': has no frameworks and no policy\n")
 
 
 # --- set ----------------------------------------------------------------------
@@ -191,7 +189,10 @@ def test_agents_that_are_not_known_are_said(master, cli):
     master.agents.append(fake.agent(0))
     agent_id = f"{fake.CLUSTER}-S0"
     ended = cli("roles", "set", "web", "--agents", f"host0,typo,{agent_id}")
-    assert (ended.code, ended.err) == (0, "note: no agent is known as typo (it may come)\n")
+    assert (ended.code, ended.err) == (
+        0,
+        "note: no agent is known as typo (it may register later)\n",
+    )
 
 
 @pytest.mark.parametrize(
@@ -233,7 +234,7 @@ def test_what_the_master_refuses_is_said_in_its_words(master, cli):
 def test_all_of_it_is_taken_back(master, cli):
     master.roles.append(dev())
     ended = cli("roles", "unset", "dev")
-    assert (ended.code, ended.out) == (0, "dev: nothing is said of it\n")
+    assert (ended.code, ended.out) == (0, "dev: no policy\n")
     (change,) = said(master).changes
     assert (list(change.fields), change.policy) == ([], types_pb2.RolePolicy())
 

@@ -70,7 +70,7 @@ async def test_what_the_agent_refuses_is_a_negative_answer(agent, cli):
     agent.refusals[Call.LAUNCH_NESTED_CONTAINER_SESSION] = (403, "off")
     ended = await asyncio.to_thread(cli, "exec", "--user", "root", "web", "id")
     assert ended.code == 1
-    assert ended.err == f"mesos-py: error: agent {agent.address} refuses: off (403)\n"
+    assert ended.err == f"mesos-py: error: agent {agent.address} rejected the request: off (403)\n"
     assert agent.calls[0].launch_nested_container_session.command.user == "root"
 
 
@@ -79,7 +79,7 @@ async def test_an_end_that_nobody_knows_is_no_success(agent, cli):
     agent.status = None
     ended = await asyncio.to_thread(cli, "exec", "web", "id")
     assert ended.code == 1
-    assert "command in task 'web-1' ended is not known" in ended.err
+    assert "command in task 'web-1' is unknown" in ended.err
 
 
 def test_one_word_is_a_line_for_a_shell_and_a_terminal_has_a_kind():
@@ -132,12 +132,12 @@ async def test_what_is_asked_for_reaches_the_agent(agent, cli):
         (["-e", "1A=x"], "--env: '1A=x': must be NAME=VALUE"),
         (
             ["-e", "a.b=x"],
-            "--env: 'a.b=x': must be NAME=VALUE, the NAME of letters (A to Z), digits",
+            "--env: 'a.b=x': must be NAME=VALUE, where NAME has only ASCII letters, digits",
         ),
         (["-e", "A=\udcff"], r"--env: 'A=\udcff': must be UTF-8"),
         (["-w", "\udcff"], r"--workdir: '\udcff': must be UTF-8"),
         (["--user", "\udcff"], r"--user: '\udcff': must be UTF-8"),
-        (["-e", "NOT_SET_HERE"], "is not in this environment"),
+        (["-e", "NOT_SET_HERE"], "is not set in the environment"),
         (["-w", ""], "--workdir: '': must not be empty"),
     ],
 )
@@ -170,9 +170,9 @@ def test_words_that_are_no_text_are_named(master, cli, command, words):
 @pytest.mark.parametrize(
     ("state", "text"),
     [
-        (TASK_KILLED, "task 'web-1' has ended already: KILLED"),
-        (TASK_STAGING, "task 'web-1' does not run yet: STAGING"),
-        (TASK_UNREACHABLE, f"cannot be reached: its agent '{fake.CLUSTER}-S0' is away"),
+        (TASK_KILLED, "task 'web-1' has already terminated: KILLED"),
+        (TASK_STAGING, "task 'web-1' is not running yet: STAGING"),
+        (TASK_UNREACHABLE, f"cannot be reached: its agent '{fake.CLUSTER}-S0' is unreachable"),
     ],
 )
 def test_a_task_that_does_not_run_has_no_container(master, cli, state, text):
@@ -184,7 +184,7 @@ def test_a_task_that_does_not_run_has_no_container(master, cli, state, text):
 
 def test_a_container_that_nobody_has_told_is_said_to_be_so(master, cli):
     master.tasks.append(fake.task("web-1"))
-    assert "nobody has told its container" in cli("exec", "web-1", "id").err
+    assert "has not reported a container id" in cli("exec", "web-1", "id").err
 
 
 def test_the_container_is_that_of_the_last_status_that_has_one():
@@ -198,28 +198,28 @@ def test_an_agent_that_is_away_is_said_to_be_so(master, cli, state):
     master.tasks.append(fake.task("web-1", statuses=[in_container("c")]))
     ended = cli("exec", "web-1", "id")
     assert ended.code == 1
-    assert ended.err.endswith(f"-S0' of task 'web-1' is away: {state}\n")
+    assert ended.err.endswith(f"-S0' of task 'web-1' is unavailable: {state}\n")
 
 
 def test_an_agent_that_nobody_knows_or_that_has_no_http_is_told(master, cli):
     master.tasks.append(fake.task("web-1", statuses=[in_container("c")]))
-    assert "is away: not known" in cli("exec", "web-1", "id").err
+    assert "is unavailable: unknown" in cli("exec", "web-1", "id").err
     master.agents.append(fake.agent(0))
-    assert "has not told where its HTTP is" in cli("exec", "web-1", "id").err
+    assert "has not reported an HTTP port" in cli("exec", "web-1", "id").err
 
 
 def test_tasks_are_found_as_by_the_other_commands(master, cli):
     assert "no task has this id" in cli("exec", "nope", "id").err
     master.tasks += [fake.task("a-1", name="a"), fake.task("a-2", name="a")]
-    assert "task 'a' means 2: a-1" in cli("exec", "a", "id").err
+    assert "task 'a' has 2 matches: a-1" in cli("exec", "a", "id").err
 
 
 @pytest.mark.parametrize(
     ("args", "text"),
     [
-        (["web", "-i", "--", "sh"], "COMMAND: '-i': is no program; options come before TASK"),
+        (["web", "-i", "--", "sh"], "COMMAND: '-i': is not a program; options come before TASK"),
         (["web", "--"], "COMMAND: '': must not be empty"),
-        (["-it", "web", "sh"], "--tty: True: cannot go with -i: stdin is no terminal"),
+        (["-it", "web", "sh"], "--tty: True: cannot be used with -i: stdin is not a terminal"),
     ],
 )
 def test_wrong_usage_is_told(master, no_terminal, cli, args, text):

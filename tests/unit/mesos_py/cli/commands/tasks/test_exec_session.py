@@ -145,7 +145,9 @@ async def test_a_silent_input_has_heartbeats(agent, pipe, monkeypatch):
 
 async def test_what_the_agent_refuses_is_told_in_its_words(agent):
     agent.refusals[LAUNCH] = (403, "not\nhere")
-    with pytest.raises(Refused, match=rf"agent {agent.address} refuses: not here \(403\)"):
+    with pytest.raises(
+        Refused, match=rf"agent {agent.address} rejected the request: not here \(403\)"
+    ):
         await run(agent)
 
 
@@ -179,7 +181,7 @@ async def test_an_agent_that_is_not_there_is_away():
 async def test_an_agent_that_breaks_off_is_away(agent):
     agent.write(Data.STDOUT, b"x")
     agent.says.put_nowait(b"")
-    with pytest.raises(Unavailable, match="has broken off"):
+    with pytest.raises(Unavailable, match="dropped the connection"):
         await run(agent)
 
 
@@ -192,7 +194,7 @@ async def test_an_agent_that_does_not_answer_is_away(agent):
 
 async def test_what_is_no_record_is_told(agent):
     agent.says.put_nowait(b"<html>")
-    with pytest.raises(Unavailable, match="cannot be read"):
+    with pytest.raises(Unavailable, match="invalid response"):
         await run(agent)
 
 
