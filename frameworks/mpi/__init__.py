@@ -1,10 +1,8 @@
-"""MPI jobs on the cluster, with the MPICH or Open MPI that is installed, unmodified.
-
-::
+"""A framework that runs MPI jobs with an unmodified MPICH or Open MPI installation.
 
     mesos-py mpi run -n 8 ./program args
 
-`cli` takes a job from a person; `runner` subscribes, holds offers until there is room for
-all ranks (`frameworks.common.gang`), has the launcher (`backends`) say what is to run on
-each host, and launches that as tasks; `core` decides when the job has ended, and how.
+`cli` parses the options. `runner` holds offers until all ranks fit (`frameworks.common.gang`),
+obtains each host's proxy command from the MPI launcher (`backends`) and runs the proxies as tasks.
+`core` determines when the job is finished and its exit code.
 """

@@ -1,6 +1,6 @@
-"""Started by path, in place of ssh: `agent.py SOCKET HOST COMMAND...` has it run on the host.
+"""An ssh replacement for Open MPI, run as `agent.py SOCKET HOST COMMAND...`.
 
-It asks the runner, by the Unix socket, and ends with 0 once that has the order.
+It sends the command to the runner over a Unix socket and exits with 0 if it is accepted.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""One launch of a job: the launcher, a task for each host, and what becomes of both."""
+"""A single launch attempt of an MPI job."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from frameworks.runtime.addresses import own_address
 from mesos_py import CommandInfo, MesosPyError, TaskInfo, TaskStatus, command_task
 from mesos_py.base.local_hosts import agent_name
 
-# For the launcher to say what it wants: much, as machines may be starved.  Offers that do not
-# last so long are not missed here, but when they are to be used.
+# Timeout for the launcher to produce its proxy commands, generous for overloaded machines. Offers
+# may expire meanwhile; the runner checks them again before launching.
 ASK_S: Final = 30.0
 _WATCH_EVERY_S: Final = 1.5
 _WATCH_WITHIN_S: Final = 1.5
@@ -33,7 +33,11 @@ _SILENT_S: Final = 4.0
 
 
 class Attempt:
-    """See the module.  `tasks` says what to launch, `job` is told what happens then."""
+    """An MPI launcher process and one proxy task per host.
+
+    Call `tasks` to start the launcher, then `begin` when launching the tasks. Events are forwarded
+    to `job`.
+    """
 
     def __init__(
         self,
@@ -58,22 +62,21 @@ class Attempt:
         self._helpers: list[asyncio.Task[None]] = []
         self._asked: list[TaskInfo] | None = None
         self.job: job.Job | None = None
-        # Set whenever the job may have come to its end.
+        # Set whenever the job may have finished.
         self.news = asyncio.Event()
         self._unexplained = asyncio.Event()
 
     async def tasks(self) -> list[TaskInfo]:
-        """Start the launcher; a task for each share, in their order.  At once and the same
-        ones, if it was asked before.
+        """Start the launcher and return one task per agent. Later calls return the same tasks.
 
-        Raises MesosPyError if the launcher is not here, ends, or does not say what it wants.
+        Raises MesosPyError if the launcher is not installed, exits early or times out.
         """
         if self._asked is None:
             self._asked = await self._ask()
         return self._asked
 
     def is_for(self, shares: Sequence[AgentSlots]) -> bool:
-        """Whether it is for as many slots of the same agents, on whatever offers."""
+        """Return whether this attempt uses the same agents and slot counts, ignoring offer ids."""
         return [(each.agent_id, each.slots) for each in shares] == [
             (each.agent_id, each.slots) for each in self.shares
         ]
@@ -98,7 +101,7 @@ class Attempt:
         return [self._task(number, command) for number, command in enumerate(commands)]
 
     def begin(self, tasks: Sequence[TaskInfo]) -> job.Job:
-        """The tasks are being launched."""
+        """Create the job state and start monitoring the launcher and the agents."""
         hosts = [
             job.Host(share.agent_id, agent.hostname, task.task_id.value, share.slots)
             for share, agent, task in zip(self.shares, self._agents, tasks, strict=True)
@@ -119,13 +122,13 @@ class Attempt:
         return self.job
 
     def status(self, status: TaskStatus) -> None:
-        """An update of a task has come."""
+        """Forward a task status update to the job."""
         if self.job is not None:
             self.job.status(status, self._now_s())
             self.news.set()
 
     async def close(self) -> None:
-        """End the launcher, and all that goes with it.  Idempotent."""
+        """Kill the launcher and stop its monitors and servers. Idempotent."""
         for helper in self._helpers:
             helper.cancel()
         await asyncio.gather(*self._helpers, return_exceptions=True)
@@ -134,7 +137,7 @@ class Attempt:
         self._requests.close()
         self._files.close()
 
-    # ---- Its parts -------------------------------------------------------
+    # --- Launcher and agent monitoring -----------------------------------------------------------
 
     async def _commands(self, launcher: Launcher) -> list[str]:
         said = asyncio.create_task(self._requests.all())
@@ -145,8 +148,8 @@ class Attempt:
                 return said.result()
             if ended.done():
                 code = ended.result()
-                raise MesosPyError(f"the launcher has ended with {code} before it began")
-            raise MesosPyError(f"the launcher has not said within {ASK_S:g} s what it wants")
+                raise MesosPyError(f"the launcher exited with code {code} during start-up")
+            raise MesosPyError(f"the launcher produced no proxy commands within {ASK_S:g} s")
         finally:
             for each in (said, ended):
                 each.cancel()
@@ -198,7 +201,7 @@ class Attempt:
             await self._output.write(stream, text)
 
     def _without_states(self, text: Text) -> Text:
-        """What the launcher itself says, without what it says to us."""
+        """Apply the rank state lines in the launcher's stderr and return the other lines."""
         backend, kept_lines = self._settings.backend, []
         for line in text.data.splitlines(keepends=True):
             entered, failed = backend.entered(line), backend.failed(line)
@@ -212,16 +215,16 @@ class Attempt:
         return Text(None, b"".join(kept_lines))
 
     async def _watch(self, agent: Agent) -> None:
-        """The master allows an agent a minute to come back.  A job does not."""
+        """Probe an agent to detect its loss sooner than the master's one-minute timeout would."""
         assert self.job is not None
         if not agent.port or not await answers(agent, _WATCH_WITHIN_S):
-            return  # not reached from here: it is the master that will tell
+            return  # Not reachable from this host, so rely on the master.
         heard_s = self._now_s()
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_WATCH_EVERY_S):
                     await self._unexplained.wait()
-            # Else what was explained since would let this look without a pause, for ever.
+            # A stale event would turn this into a busy loop.
             self._unexplained.clear()
             patience_s = 0.0 if self.job.unexplained else _SILENT_S
             if await answers(agent, _WATCH_WITHIN_S):
@@ -229,13 +232,13 @@ class Attempt:
                 if self.job.unexplained:
                     return
             elif self._now_s() - heard_s >= patience_s:
-                self.job.agent_lost(agent.agent_id, "does not answer any more", self._now_s())
+                self.job.agent_lost(agent.agent_id, "stopped responding", self._now_s())
                 self.news.set()
                 return
 
 
 def host_names(agents: Sequence[Agent]) -> list[str]:
-    """A name for each, unique: the address, by which others find it, where that will do."""
+    """Return a unique name per agent: addresses if distinct, otherwise host names or ids."""
     for names in ([a.address for a in agents], [agent_name(a.hostname) for a in agents]):
         if all(names) and len(set(names)) == len(names):
             return names

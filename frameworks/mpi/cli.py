@@ -1,4 +1,4 @@
-"""`mesos-py mpi run`."""
+"""The `mesos-py mpi` command."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MAX_RANKS: Final = 10_000
 
 @click.group(short_help=SUMMARIES["mpi"])
 def command() -> None:
-    """Run MPI programs on the cluster, with the MPICH or Open MPI of this machine."""
+    """Run MPI programs built with MPICH or Open MPI."""
 
 
 @command.command("run", context_settings={"allow_interspersed_args": False})
@@ -33,38 +33,41 @@ def command() -> None:
     type=click.IntRange(1, MAX_RANKS),
     required=True,
     metavar="N",
-    help="How many ranks.",
+    help="Number of ranks.",
 )
 @click.option(
-    "--ppn", type=click.IntRange(1), metavar="N", help="At most so many ranks on one agent."
+    "--ppn", type=click.IntRange(1), metavar="N", help="Maximum number of ranks per agent."
 )
-@click.option("--cpus", type=float, default=1, show_default=True, help="Cores for each rank.")
+@click.option("--cpus", type=float, default=1, show_default=True, help="CPU cores per rank.")
 @click.option(
-    "--mem", type=MEGABYTES, default=128, show_default=True, help="Memory per rank: MB, or 2GB."
+    "--mem",
+    type=MEGABYTES,
+    default=128,
+    show_default=True,
+    help="Memory per rank in MB, or with a unit such as 2GB.",
 )
 @click.option(
     "--placement",
     type=click.Choice(["pack", "spread", "one-per-agent"]),
     default="pack",
     show_default=True,
-    help="On as few agents as possible, as many as possible, or one rank on each.",
+    help="Use as few agents as possible, as many as possible, or exactly one per rank.",
 )
 @click.option(
     "--backend",
     type=click.Choice(["mpich", "openmpi"]),
     default="mpich",
     show_default=True,
-    help="What the program was built with.",
+    help="MPI implementation that the program was built with.",
 )
-@click.option("--image", help="Run ranks in docker containers of this image, with its MPI.")
-@click.option("--role", default="*", show_default=True, help="The role to run it under.")
-@click.option("--user", help="Who it runs as on the agents.  [default: you]")
+@click.option("--image", help="Docker image to run the ranks in. It must include MPI.")
+@click.option("--role", default="*", show_default=True, help="Role to run under.")
+@click.option("--user", help="User to run as on the agents.  [default: the current user]")
 @click.option(
     "--beyond-guarantee",
     "beyond",
     is_flag=True,
-    help="Run also with more than is guaranteed: what is above that may be taken back, and "
-    "the job ends then.",
+    help="Allow the job to exceed its guaranteed share. It fails if the excess is revoked.",
 )
 @click.option(
     "--start-timeout",
@@ -72,14 +75,16 @@ def command() -> None:
     type=DURATION,
     default="30s",
     show_default=True,
-    help="All ranks have to start within this time; one that leaves before MPI_Init ends "
-    "the job after it.",
+    help=(
+        "Time limit for all ranks to start. The job also fails this long after a rank exits "
+        "before MPI_Init."
+    ),
 )
 @click.option(
     "--timeout",
     "timeout_s",
     type=DURATION,
-    help="End everything when it is not done by then, with exit code 124.",
+    help="Kill the job and exit with code 124 after this time.",
 )
 @click.option(
     "-l/--no-prefix",
@@ -87,7 +92,7 @@ def command() -> None:
     "prefix",
     default=True,
     show_default=True,
-    help="Begin each line of output with its rank: [3] ...",
+    help="Prefix each output line with its rank, such as [3].",
 )
 @click.option(
     "-e",
@@ -95,35 +100,46 @@ def command() -> None:
     "env",
     multiple=True,
     metavar="NAME[=VALUE]",
-    help="A variable for ranks; without a value, that of this environment.  Repeatable.",
+    help=(
+        "Set an environment variable for the ranks. NAME alone copies its local value. Repeatable."
+    ),
 )
 @click.option(
     "--uri",
     "uris",
     multiple=True,
-    metavar="'URI [WORD ...]'",
-    help="Have each agent fetch it into the sandbox first, where ranks run.  "
-    "Words after it: executable, cache, keep (do not unpack), as=NAME.  Repeatable.",
+    metavar="'URI [OPTION ...]'",
+    help=(
+        "Fetch URI into each sandbox before starting. Options: executable, cache, keep (do "
+        "not extract), as=NAME. Repeatable."
+    ),
 )
 @click.option(
     "--file",
     "files",
     multiple=True,
     metavar="PATH",
-    help="A file of this machine, sent along to where ranks run, under its name.  Repeatable.",
+    help="Copy a local file into each sandbox. Repeatable.",
 )
-@click.option("--wdir", "directory", default="", help="Where ranks run.  [default: the sandbox]")
+@click.option(
+    "--wdir",
+    "directory",
+    default="",
+    help="Working directory of the ranks.  [default: the sandbox]",
+)
 @click.option(
     "--address",
     default="",
-    help="An IPv4 address of this machine that all agents can reach.  [default: the one "
-    "from which this machine reaches them]",
+    help=(
+        "IPv4 address of this machine that all agents can reach.  [default: from the route "
+        "to the first agent]"
+    ),
 )
-@click.option("--name", help="What to call the job.  [default: the program's name]")
-@click.option("-q", "--quiet", is_flag=True, help="Nothing on stderr but the ranks' own.")
+@click.option("--name", help="Job name.  [default: the program name]")
+@click.option("-q", "--quiet", is_flag=True, help="Suppress mesos-py's own status messages.")
 @click.argument("program", nargs=-1, required=True, type=click.UNPROCESSED)
 def run(master: str | None, **options: Any) -> None:
-    """Run PROGRAM as an MPI job of N ranks, show its output, and end as it ends.
+    """Run PROGRAM as an MPI job and stream its output.
 
     \b
     mesos-py mpi run -n 8 /shared/bin/ring
@@ -132,17 +148,16 @@ def run(master: str | None, **options: Any) -> None:
     mesos-py mpi run -n 4 --backend openmpi --placement one-per-agent --file hpccinf.txt hpcc
     mesos-py mpi run -n 2 sh -c 'echo "$PMI_RANK on $(hostname)"'
 
-    PROGRAM is on all agents (a package, a shared file system), or sent along with --file, or
-    fetched with --uri; the last two are in the ranks' directory then, so it is ./PROGRAM.  Stdin
-    goes to rank 0.  It takes the MPI that a program was built with (--backend).
+    PROGRAM must exist on every agent, or be copied with --file or --uri and run as ./PROGRAM.
+    --backend must match the MPI that it was built with, which must also be installed on this
+    machine. Stdin goes to rank 0.
 
-    Nothing is started before there is room for all ranks; until then nothing is kept from
-    others.  The end of any rank by a signal or with another code than 0, or of any other
-    part, ends the whole job.
+    The job starts only when all ranks fit, and holds offers only briefly while it waits. If a rank,
+    proxy, agent or the launcher fails, the whole job is terminated.
 
-    The exit code is that of the first rank that failed (128 and the signal for one that a
-    signal ended); 4 when another part was lost, 5 for a job that this cluster, role or
-    guarantee has no room for, 124 after --timeout, 130 after Ctrl-C.
+    Exits with the code of the first failed rank (128+N for signal N), 4 if a proxy or agent was
+    lost, 5 if the job exceeds the cluster, role limit or guarantee, 124 after --timeout, or 130
+    after Ctrl-C.
     """
     import asyncio
 
@@ -162,7 +177,7 @@ def run(master: str | None, **options: Any) -> None:
 
 
 def settings_of(master: str, options: dict[str, Any]) -> Settings:
-    """What to run, checked.  Raises InvalidValue naming the option."""
+    """Build the job settings from the options. Raises InvalidValue naming the option."""
     import ipaddress
 
     from frameworks.common.gang import GangRequest, Placement
@@ -182,11 +197,11 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
     except InvalidValue as error:
         raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
     if not each:
-        raise InvalidValue("--cpus", 0, "a rank needs something of a machine: cpus or mem")
+        raise InvalidValue("--cpus", 0, "at least one of --cpus and --mem must be positive")
     files = checked(options["files"])
     here = "/" in program[0] and not program[0].startswith("/")
     if here and not (files or options["uris"] or options["directory"] or options["image"]):
-        why = "is not where ranks run: send it along (--file), or give a path from the root on"
+        why = "will not exist in the sandbox: copy it with --file or use an absolute path"
         raise InvalidValue("PROGRAM", program[0], why)
     if options["address"]:
         try:
@@ -217,7 +232,7 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
 
 
 def env_of(items: Sequence[str]) -> dict[str, str]:
-    """The variables that --env names.  Raises InvalidValue."""
+    """Parse --env values into a dictionary. Raises InvalidValue."""
     import os
 
     env = {}
@@ -226,6 +241,6 @@ def env_of(items: Sequence[str]) -> dict[str, str]:
         if not _ENV_NAME.fullmatch(name):
             raise InvalidValue("--env", item, "must be NAME=VALUE")
         if not equals and name not in os.environ:
-            raise InvalidValue("--env", item, "is not in this environment; give NAME=VALUE")
+            raise InvalidValue("--env", item, "is not set in the environment; use NAME=VALUE")
         env[name] = value if equals else os.environ[name]
     return env

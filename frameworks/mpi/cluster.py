@@ -1,4 +1,4 @@
-"""What the master and the agents say beside the subscription: sizes, addresses, reasons."""
+"""Queries for agent capacity, agent reachability, role limits and wait reasons."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ANSWER_S: Final = 10.0
 
 @dataclass(frozen=True)
 class Agent:
-    """One agent, as registered."""
+    """The address and total resources of a registered agent."""
 
     agent_id: str
     hostname: str
@@ -36,7 +36,7 @@ class Agent:
 
 @dataclass(frozen=True)
 class Limits:
-    """What an operator has set for a role, or one above it."""
+    """The limit and guarantee of one role."""
 
     role: str
     limit: Resources
@@ -44,13 +44,13 @@ class Limits:
 
 
 class Master:
-    """Questions to the master; each waits for its answer on a thread."""
+    """An async wrapper that runs blocking operator API calls on background threads."""
 
     def __init__(self, where: str) -> None:
         self._where = where
 
     async def agents(self) -> dict[str, Agent]:
-        """The active agents, by id.  Raises MasterUnreachable."""
+        """Return the active agents by id. Raises MasterUnreachable."""
         return await _in_background(self._agents)
 
     async def awaits_agents(self) -> bool:
@@ -58,11 +58,11 @@ class Master:
         return await _in_background(self._awaits_agents)
 
     async def limits(self, role: str) -> list[Limits]:
-        """Of the role and those above it, as far as something is set."""
+        """Return the limits and guarantees of a role and its ancestors."""
         return await _in_background(lambda: self._limits(role))
 
     async def reasons(self, framework_id: str) -> list[str]:
-        """Why the framework gets nothing, what matters most first; nothing if it cannot be had."""
+        """Return the master's explain findings, most important first, or [] on failure."""
         return await _in_background(lambda: self._reasons(framework_id))
 
     def _connect(self) -> OperatorClient:
@@ -121,12 +121,12 @@ async def _in_background(call: Callable[[], T]) -> T:
 def refusal(
     ask: GangRequest, agents: Mapping[str, Agent], limits: Sequence[Limits], *, beyond: bool
 ) -> str:
-    """Why the job can never run on this cluster as it is, with numbers; "" if it can."""
+    """Explain why the job cannot fit the cluster or its role, or return "" if it can."""
     found = never_fits(ask, [agent.size for agent in agents.values()])
     for each in limits:
         found = found or exceeds_limit(ask, each.limit, f"role {each.role!r} is limited to")
         if not beyond:
-            words = f"role {each.role!r} is guaranteed (--beyond-guarantee takes more)"
+            words = f"without --beyond-guarantee, role {each.role!r} is guaranteed"
             found = found or exceeds_limit(ask, each.guarantee, words)
     return found
 
@@ -136,7 +136,7 @@ def _amounts(found: Mapping[str, Value.Scalar]) -> Resources:
 
 
 async def answers(agent: Agent, within_s: float) -> bool:
-    """Whether something listens where the agent does."""
+    """Return whether the agent accepts a TCP connection in time."""
     try:
         async with asyncio.timeout(within_s):
             _, writer = await asyncio.open_connection(agent.address, agent.port)

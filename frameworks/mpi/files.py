@@ -1,6 +1,6 @@
-"""Files that go with a job: served by HTTP to the agents that fetch them for its tasks.
+"""The HTTP server from which agents fetch a job's --file arguments.
 
-Who knows the path of one may read it, so each has a path that nobody can guess.
+There is no authentication, so each file gets an unguessable URL.
 """
 
 from __future__ import annotations
@@ -17,30 +17,30 @@ from typing import Final
 
 from mesos_py import CommandInfo, InvalidValue, uri
 
-# A client that stands still is given up.
+# Socket timeout for stalled clients.
 _STALLED_S: Final = 60.0
 _LOOK_S: Final = 0.1
 
 
 def checked(paths: Sequence[str]) -> list[Path]:
-    """The files, which are there and called differently.  Raises InvalidValue."""
+    """Return absolute paths, or raise InvalidValue for an unreadable file or a duplicate name."""
     names = set()
     found = []
     for text in paths:
         path = Path(text)
         if not path.is_file():
-            raise InvalidValue("--file", text, "is no file here")
+            raise InvalidValue("--file", text, "does not exist or is not a file")
         if not os.access(path, os.R_OK):
             raise InvalidValue("--file", text, "cannot be read")
         if path.name in names:
-            raise InvalidValue("--file", text, f"is the second one called {path.name}")
+            raise InvalidValue("--file", text, f"duplicates the file name {path.name}")
         names.add(path.name)
         found.append(path.absolute())
     return found
 
 
 class Files:
-    """Serves files from `start` to `close`; anyone may call these from an event loop."""
+    """An HTTP file server that runs on a background thread between `start` and `close`."""
 
     def __init__(self, paths: Sequence[Path]) -> None:
         self._paths = {f"/{secrets.token_urlsafe(16)}/{n}": path for n, path in enumerate(paths)}
@@ -48,8 +48,7 @@ class Files:
         self._thread: threading.Thread | None = None
 
     def start(self, address: str) -> list[CommandInfo.URI]:
-        """What fetches them, for hosts that reach this one at the address.  Nothing is
-        started where there are none."""
+        """Start the server if there are files, and return fetcher URIs that use `address`."""
         if not self._paths:
             return []
         if self._server is None:
@@ -70,7 +69,7 @@ class Files:
         ]
 
     def close(self) -> None:
-        """Serve no more.  Idempotent."""
+        """Stop the server. Idempotent."""
         if self._server is not None and self._thread is not None:
             self._server.shutdown()
             self._thread.join()
@@ -79,7 +78,7 @@ class Files:
 
 
 class _Server(ThreadingHTTPServer):
-    # All agents of a large job may come at once.
+    # All agents of a large job may connect at once.
     request_queue_size = 1024
     daemon_threads = True
 
@@ -88,7 +87,7 @@ class _Server(ThreadingHTTPServer):
         super().__init__(("", 0), _Handler)
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """A client that has gone; its agent says so if it matters."""
+        """Ignore client disconnects; the agent reports failed fetches."""
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -112,4 +111,4 @@ class _Handler(BaseHTTPRequestHandler):
             self.send_error(500, error.strerror)
 
     def log_message(self, format: str, *args: object) -> None:
-        """Not on the terminal of a job."""
+        """Suppress the access log, which would mix with the job's output."""

@@ -1,4 +1,4 @@
-"""The launcher as a child process: what it wants to be run, and what ranks have written."""
+"""Management of the MPI launcher (mpiexec) child process and its output."""
 
 from __future__ import annotations
 
@@ -18,17 +18,16 @@ from mesos_py import MesosPyError
 
 TETHER: Final = Path(__file__).with_name("tether.py")
 _CHUNK: Final = 256 * 1024
-# Whoever still holds its pipes when it has ended.
+# How long to wait for end of file, since descendants may keep the launcher's pipes open.
 _DRAIN_S: Final = 2.0
 
 OnText = Callable[[str, Text], Awaitable[None]]
 
 
 class Launcher:
-    """One launcher; it cannot outlive this process.
+    """An MPI launcher process, which is killed if this process dies.
 
-    on_text: gets what is written to "stdout" and "stderr", in order, and holds it back while it
-    is not done.
+    `on_text` receives stdout and stderr chunks in order. Reading pauses until it returns.
     """
 
     def __init__(self, backend: Backend, launch: Launch, requests: Requests, on_text: OnText):
@@ -40,16 +39,16 @@ class Launcher:
         self._pumps: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
-        """Raises MesosPyError if its program is not here."""
+        """Start the launcher. Raises MesosPyError if it is not installed."""
         argv = self._backend.argv(self._launch)
         self._process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-I", "-S", str(TETHER), str(os.getpid()), *argv),
             stdin=_stdin(),
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
-            # Its own files go with us, however it ends.
+            # Use the attempt's temporary directory so that its files are always removed.
             env={**os.environ, **self._backend.environment(), "TMPDIR": self._requests.directory},
-            # Ctrl-C is for us: we end it, and say so.
+            # Shield the launcher from Ctrl-C, which the runner handles.
             start_new_session=True,
         )
         assert self._process.stdout is not None
@@ -60,7 +59,7 @@ class Launcher:
         ]
 
     async def wait(self) -> int:
-        """Its exit code, as subprocess has it, once all that it wrote was taken in."""
+        """Wait for the launcher to exit, drain its output and return its return code."""
         assert self._process is not None
         code = await self._process.wait()
         done, late = await asyncio.wait(self._pumps, timeout=_DRAIN_S)
@@ -72,7 +71,7 @@ class Launcher:
         return code
 
     async def kill(self) -> None:
-        """End it and its children at once, and drop what has not been read.  Idempotent."""
+        """Kill the launcher's process group and discard unread output. Idempotent."""
         if self._process is None:
             return
         if self._process.returncode is None:
@@ -80,7 +79,7 @@ class Launcher:
                 os.killpg(self._process.pid, signal.SIGKILL)
         for pump in self._pumps:
             pump.cancel()
-        # Helpers of the launcher's may still hold its pipes; that is not waited for.
+        # Descendants may keep the pipes open, so limit the wait.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_DRAIN_S):
                 await self._process.wait()
@@ -91,7 +90,7 @@ class Launcher:
         while last is not None:
             line = await stream.readline()
             if not line:
-                raise MesosPyError("the launcher has ended before it said what is to be run")
+                raise MesosPyError("the launcher exited before printing its proxy commands")
             proxy = self._backend.printed(line)
             if proxy is not None:
                 self._requests.put(proxy)
@@ -111,7 +110,7 @@ class Launcher:
 
 
 def _stdin() -> int | None:
-    """Ours; nothing, if that is a terminal at which we are in the background."""
+    """Return None to inherit stdin, or DEVNULL if it is closed or this is a background job."""
     try:
         if sys.stdin is None or sys.stdin.closed:
             return asyncio.subprocess.DEVNULL

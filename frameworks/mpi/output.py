@@ -1,4 +1,4 @@
-"""What ranks have written, on our stdout and stderr."""
+"""Forwarding of rank output to the local stdout and stderr."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from mesos_py.cli.running.sink import Prefixed, Sink
 
 
 class Output:
-    """With prefix: whole lines, each with its rank; else bytes as they come.
+    """A writer for rank output that can prefix each line with its rank.
 
-    Writing raises BrokenPipeError when nobody reads.
+    The first write to a closed pipe raises BrokenPipeError and sets `broken`.
     """
 
     def __init__(self, *, prefix: bool) -> None:
@@ -19,7 +19,7 @@ class Output:
         self.broken = False
 
     async def write(self, stream: str, text: Text) -> None:
-        """Of the launcher itself as it is."""
+        """Write a chunk to "stdout" or "stderr". Launcher output is never prefixed."""
         data = text.data
         if self._prefix and text.rank is not None:
             key = stream, text.rank
@@ -29,7 +29,7 @@ class Output:
         await self._put(stream, data)
 
     async def end(self) -> None:
-        """What has no end of line gets one."""
+        """Flush unterminated lines, adding a newline to each."""
         lines, self._lines = self._lines, {}
         for (stream, _), each in lines.items():
             await self._put(stream, each.end())

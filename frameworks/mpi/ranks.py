@@ -1,13 +1,11 @@
-"""What each rank runs under: a keeper in sh that says when it starts and how it ends.
+"""Shell wrappers that report when each rank starts and how it exits.
 
-Launchers do not tell who has ended, and hydra waits for ever when a rank leaves before
-MPI_Init.  So the program of a rank is started by a few lines of shell, which an agent or an
-image has anyway.  What it has to say it writes as one line to stderr, that of the rank,
-where the launcher carries it: there is no other way that is open wherever MPI itself is.
+Launchers do not report rank exits, and Hydra hangs if a rank exits before MPI_Init. Each rank
+therefore runs under a short `sh` script, which works on any agent or image. The script reports on
+the rank's stderr, the only channel that is available wherever MPI works.
 
-Whether a rank has left MPI in peace (MPI_Finalize) is told by its end of the wire to the
-process manager (PMI_FD): the manager closes the other end when the rank finalizes, and only
-then; so what is read there afterwards is the end of the file, or nothing at all.
+MPI_Finalize is detected on PMI_FD, the connection to the process manager. The manager closes it
+only when the rank finalizes, so a later read either returns end of file or blocks.
 """
 
 from __future__ import annotations
@@ -18,9 +16,9 @@ from typing import Final
 
 from frameworks.mpi.core.job import VANISHED
 
-# $0: the secret word; $1: the directory to work in; $2: the launcher's address as
-# /proc/net/route has it.  UCX, libfabric and Open MPI are told the device that leads there:
-# left alone they may pick one that no other host can reach.
+# $0 is the report token, $1 the working directory and $2 the launcher's address in /proc/net/route
+# format. The script pins UCX, libfabric and Open MPI to the interface that routes to the launcher,
+# since they might otherwise pick one that other hosts cannot reach.
 _KEEPER: Final = """\
 word=$0 dir=$1 launcher=$2
 shift 2
@@ -65,9 +63,8 @@ rm -f "$note"
 exit "$code"
 """
 
-# What runs a proxy as a task: it looks every now and then whether the keepers, each of which
-# has left its pid, are still there (and not only waiting to be reaped).  Of one that was killed
-# nobody else would know.
+# Runs a proxy and polls the pid files of its rank wrappers. A killed wrapper cannot report its own
+# death, so a missing or zombie wrapper fails the task.
 _WATCHED: Final = """\
 mkdir -p .ranks
 %s </dev/null &
@@ -91,21 +88,22 @@ exit "$code"
 
 
 def kept(program: Sequence[str], *, word: bytes, directory: str, launcher: str) -> list[str]:
-    """The command of a rank: the program under its keeper.
+    """Return a command that runs `program` under the reporting wrapper.
 
-    word: what its reports begin with.  directory: where the program runs ("": the sandbox).
-    launcher: the IPv4 address of the launcher, which all hosts reach.
+    Args:
+        token: The prefix of report lines.
+        directory: The working directory, or "" for the sandbox.
+        launcher: The launcher's IPv4 address, reachable from all hosts.
     """
     routed = route_form(launcher)
     return ["sh", "-c", _KEEPER, word.decode("ascii"), directory, routed, *program]
 
 
 def route_form(address: str) -> str:
-    """An IPv4 address as /proc/net/route writes it, the last byte first."""
+    """Format an IPv4 address as little-endian hex, as in /proc/net/route."""
     return ipaddress.IPv4Address(address).packed[::-1].hex().upper()
 
 
 def watched(proxy: str) -> str:
-    """The command line of a task that runs a proxy; VANISHED is its exit code when a keeper was
-    killed."""
+    """Return a task command that runs `proxy` and exits with `VANISHED` if a wrapper dies."""
     return _WATCHED % (proxy, VANISHED)

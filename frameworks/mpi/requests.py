@@ -1,4 +1,4 @@
-"""What is to be run on each host, as the launcher says it, collected."""
+"""Collection of the proxy commands that the launcher generates for each host."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _LONGEST: Final = 1024 * 1024
 
 
 class Requests:
-    """One command line for each of so many hosts."""
+    """A collector that waits for one proxy command per host."""
 
     def __init__(self, backend: Backend, hosts: int) -> None:
         self._backend = backend
@@ -27,7 +27,7 @@ class Requests:
         self._directory: tempfile.TemporaryDirectory[str] | None = None
 
     async def listen(self) -> list[str]:
-        """The command by which a launcher can ask, HOST and COMMAND following."""
+        """Start the Unix socket server and return the ssh replacement command that calls it."""
         self._directory = tempfile.TemporaryDirectory(prefix="mesos-py-mpi-")
         path = f"{self._directory.name}/ask"
         self._server = await asyncio.start_unix_server(self._asked, path, limit=_LONGEST)
@@ -35,12 +35,12 @@ class Requests:
 
     @property
     def directory(self) -> str:
-        """Nobody else's, and gone after `close`."""
+        """A private temporary directory, which `close` removes."""
         assert self._directory is not None
         return self._directory.name
 
     def put(self, proxy: Proxy) -> bool:
-        """A launcher has said what to run on a host; the first word counts."""
+        """Store the first command for a host. Return False if the host index is invalid."""
         if not 0 <= proxy.host < len(self._commands):
             return False
         if self._commands[proxy.host] is None:
@@ -50,12 +50,12 @@ class Requests:
         return True
 
     async def all(self) -> list[str]:
-        """The command lines, in the order of the hosts, once all are there."""
+        """Wait for all proxy commands and return them in host order."""
         await self._complete.wait()
         return [command for command in self._commands if command is not None]
 
     def close(self) -> None:
-        """Take no more.  Idempotent."""
+        """Stop the server and remove the temporary directory. Idempotent."""
         if self._server is not None:
             self._server.close()
         if self._directory is not None:

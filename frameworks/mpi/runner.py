@@ -1,4 +1,4 @@
-"""Runs a job: subscribes, holds offers until all ranks fit, launches them, ends."""
+"""The MPI scheduler, which holds offers until all ranks fit and then launches them together."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.v1.scheduler_pb2 import Event
 
-# The exit code of a job that this cluster, role or guarantee has no room for.
+# The exit code of a job that exceeds the cluster, role limit or guarantee.
 TOO_LARGE: Final = 5
 CONNECT_S: Final = 10.0
-# A wrapper that is killed leaves its tasks for so long; a link that is lost for less costs none.
+# Tasks survive a disconnection of this length, and outlive a SIGKILLed runner by as much.
 FAILOVER_S: Final = 5.0
 LOOK_EVERY_S: Final = 0.2
 EXPLAIN_EVERY_S: Final = 5.0
 EXPLAIN_AFTER_S: Final = 3.0
-# When nothing is wanted, and for what never will be.
+# Filter duration for offers that are unneeded or unusable.
 REFUSE_S: Final = 3600.0
 KILLED_WITHIN_S: Final = 8.0
 ENDED_WITHIN_S: Final = 3.0
@@ -43,7 +43,7 @@ MOST_ATTEMPTS: Final = 10
 
 
 class Runner:
-    """One job, from subscription to exit code."""
+    """A scheduler that runs one MPI job to completion."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -64,7 +64,7 @@ class Runner:
         self._agents: dict[str, Agent] = {}
         self._output = Output(prefix=settings.prefix)
         self._attempt: Attempt | None = None
-        # Its launcher has said what it wants, but an offer had gone by then.
+        # An attempt whose launcher is ready but whose offers expired, kept for reuse.
         self._prepared: Attempt | None = None
         self._attempts = 0
         self._starting: asyncio.Task[None] | None = None
@@ -76,7 +76,7 @@ class Runner:
         self._unconfirmed: dict[str, str] = {}
 
     async def run(self) -> int:
-        """Returns the exit code; raises what keeps it from running at all."""
+        """Run the job and return its exit code. Raises MesosPyError if it cannot be submitted."""
         settings = self._settings
         settings.backend.program()
         self._begun_s = self._now_s()
@@ -84,7 +84,7 @@ class Runner:
             async with asyncio.timeout(settings.timeout_s):
                 why = await self._refusal()
         except TimeoutError:
-            self._say(f"not done within {settings.timeout_s:g} s: waiting for the master")
+            self._say(f"timed out after {settings.timeout_s:g} s: waiting for the master")
             return Exit.TIMED_OUT
         if why:
             self._say(why)
@@ -127,7 +127,9 @@ class Runner:
                 await asyncio.sleep(failover.POLL_S)
 
     async def _reconcile(self) -> None:
-        """Ask until answered: a new master does not report tasks lost during the failover."""
+        """Reconcile unconfirmed tasks, since a new master does not report those lost in
+        failover.
+        """
         while True:
             await asyncio.sleep(RECONCILE_EVERY_S)
             if self._unconfirmed and self._client.connected:
@@ -207,7 +209,7 @@ class Runner:
         ):
             self._over(Verdict(TOO_LARGE, answer.message))
 
-    # ---- Gathering -------------------------------------------------------
+    # --- Collecting offers -----------------------------------------------------------------------
 
     def _needs(self) -> list[Need]:
         ask = self._settings.ask
@@ -226,14 +228,14 @@ class Runner:
         self._client.request_resources([])
 
     def _look(self) -> bool:
-        """Whether it is over."""
+        """Advance the job and return whether it has finished."""
         now_s = self._now_s()
         settings = self._settings
         if self._output.broken:
             discard_stdout()
-            self._over(Verdict(Exit.NO_READER, "nobody reads the output any more"))
+            self._over(Verdict(Exit.NO_READER, "output pipe closed"))
         elif settings.timeout_s is not None and now_s >= self._begun_s + settings.timeout_s:
-            self._over(Verdict(Exit.TIMED_OUT, f"not done within {settings.timeout_s:g} s"))
+            self._over(Verdict(Exit.TIMED_OUT, f"timed out after {settings.timeout_s:g} s"))
         elif self._attempt is not None:
             self._look_at_attempt(now_s)
         else:
@@ -256,11 +258,11 @@ class Runner:
             self._contest.collided(now_s, self._settings.hold_s, random.random())
             self._rest()
 
-    # ---- One launch ------------------------------------------------------
+    # --- Launch attempts -------------------------------------------------------------------------
 
     def _launch(self, shares: Sequence[AgentSlots]) -> None:
         self._attempts += 1
-        # Ranks are numbered by host name, not by who happened to be offered first.
+        # Number ranks by host name so that the order of offers does not matter.
         shares = sorted(shares, key=lambda share: agent_name(self._agents[share.agent_id].hostname))
         if self._prepared is not None and self._prepared.is_for(shares):
             attempt, self._prepared = self._prepared, None
@@ -280,16 +282,16 @@ class Runner:
         except MesosPyError as error:
             self._over(Verdict(LOST, str(error)))
             return
-        # All are there still, or none is taken.
+        # Launch only if every offer is still valid.
         wanted = [offer for share in attempt.shares for offer in share.offer_ids]
         held = set(self._gang.release())
         if not held.issuperset(wanted):
             if held:
                 self._client.decline_offers(sorted(held), 0.0)
-            # On a slow machine offers do not last until the launcher has answered: the same
-            # agents will be offered again.
+            # On a slow machine, offers can expire while the launcher starts. Keep it running,
+            # because the same agents will be offered again.
             self._prepared = attempt
-            self._gather_again("an offer has gone")
+            self._gather_again("an offer was rescinded")
             return
         if rest := held - set(wanted):
             self._client.decline_offers(sorted(rest), REFUSE_S)
@@ -306,7 +308,7 @@ class Runner:
 
     def _gather_again(self, why: str) -> None:
         if self._attempts >= MOST_ATTEMPTS:
-            self._over(Verdict(LOST, f"given up after {MOST_ATTEMPTS} launches: {why}"))
+            self._over(Verdict(LOST, f"gave up after {MOST_ATTEMPTS} launches: {why}"))
         elif self._verdict is None:
             self._attempt = None
             self._contend()
@@ -329,7 +331,7 @@ class Runner:
         await self._end_tasks(self._attempt, KILLED_WITHIN_S)
         await self._again(self._attempt, why)
 
-    # ---- Ending ----------------------------------------------------------
+    # --- Shutdown --------------------------------------------------------------------------------
 
     def _over(self, verdict: Verdict) -> None:
         if self._verdict is None:
@@ -337,7 +339,7 @@ class Runner:
             self._wake.set()
 
     async def _clear(self) -> None:
-        """Leave nothing: the launcher first, then tasks; what is left the teardown ends."""
+        """Kill the launcher and then the tasks. The framework teardown kills any that remain."""
         assert self._verdict is not None
         if self._starting is not None:
             self._starting.cancel()
@@ -370,14 +372,14 @@ class Runner:
                 async with asyncio.timeout(min(left_s, LOOK_EVERY_S)):
                     await self._wake.wait()
 
-    # ---- Saying ----------------------------------------------------------
+    # --- Signals and messages --------------------------------------------------------------------
 
     def _on_signal(self, number: signal.Signals) -> None:
         code = Exit.INTERRUPTED if number == signal.SIGINT else of_signal(number)
         self._over(Verdict(code, f"interrupted by {number.name}"))
 
     async def _explain(self) -> None:
-        """Say why it waits, when it does, and again when that changes."""
+        """Print why the job is waiting whenever the reason changes."""
         await asyncio.sleep(EXPLAIN_AFTER_S)
         while True:
             if self._attempt is None and self._client.connected:

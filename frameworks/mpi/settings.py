@@ -1,4 +1,4 @@
-"""What a run of an MPI job is told."""
+"""Settings of an MPI job."""
 
 from __future__ import annotations
 
@@ -13,13 +13,17 @@ from mesos_py import CommandInfo, ContainerInfo
 
 @dataclass(frozen=True)
 class Settings:
-    """One job.
+    """The validated options of `mesos-py mpi run`.
 
-    ask: the ranks, as slots.  program: what each rank runs.  env: for ranks, and their proxies.
-    files: of this machine, sent along to the sandboxes.  directory: where ranks run on their
-    hosts ("": the sandbox).  address: the launcher's, which hosts can reach ("": the one from
-    which agents are reached).  beyond: take also what others may be owed.  hold_s: offers that
-    are not enough are kept so long, up to twice that.
+    Attributes:
+        request: The number of ranks, their resources and their placement.
+        program: The command that each rank runs.
+        env: Environment variables for the ranks and proxies.
+        files: Local files to copy into the sandboxes.
+        directory: The working directory of the ranks, or "" for the sandbox.
+        address: The launcher's address, or "" to derive it from the route to the agents.
+        beyond_guarantee: Whether the job may exceed its guaranteed share.
+        hold_s: An incomplete set of offers is held for one to two times this duration.
     """
 
     master: str

@@ -1,7 +1,6 @@
-"""Started by path: `tether.py PID PROGRAM ...` becomes the program, and ends with process PID.
+"""A script, `tether.py PID PROGRAM ...`, that execs a program tied to its parent's lifetime.
 
-The kernel sees to it (PR_SET_PDEATHSIG), so it holds also when that process is killed with
-SIGKILL.  It must be the parent.
+PID must be the parent. PR_SET_PDEATHSIG kills the program even if the parent dies of SIGKILL.
 """
 
 import ctypes
@@ -17,7 +16,7 @@ def main() -> None:
     if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL) != 0:
         sys.exit(f"prctl: {os.strerror(ctypes.get_errno())}")
     if os.getppid() != parent:
-        sys.exit("who started this has gone")
+        sys.exit("the parent process has exited")
     os.execvp(argv[0], argv)
 
 

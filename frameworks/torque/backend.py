@@ -1,4 +1,4 @@
-"""What the wrapper needs of a batch system."""
+"""The interface between the wrapper and a batch system."""
 
 from __future__ import annotations
 
@@ -10,21 +10,20 @@ from typing import Final, Protocol
 from frameworks.torque.core.records import Job, Node, Size
 from mesos_py import MesosPyError
 
-# The batch system's own commands answer in milliseconds, or not at all.
+# Batch system commands normally take milliseconds, so a slower one is considered hung.
 COMMAND_LIMIT_S: Final = 30.0
 _SHOWN: Final = 500
 
 
 class BatchError(MesosPyError):
-    """A command of the batch system has failed."""
+    """A failure of a batch system command."""
 
     code = "batch_error"
 
 
 @dataclass(frozen=True, slots=True)
 class Daemon:
-    """How a node's daemon is started on an agent.  port: what it listens at; None: nothing
-    that could be in anybody's way."""
+    """The command that runs a node daemon, and the agent port that it needs, if any."""
 
     command: tuple[str, ...]
     environment: Mapping[str, str]
@@ -32,63 +31,70 @@ class Daemon:
 
 
 class Backend(Protocol):
-    """One batch server and its nodes.  All but `start` and `stop` raise BatchError when the
-    server does not answer, and may be called again and again with the same result."""
+    """An adapter for one batch server and its nodes.
+
+    Job and node operations are idempotent and raise BatchError if the server does not respond.
+    """
 
     one_per_agent: bool
-    # Whether nodes can be had that get only jobs which end in time.
+    # Whether a node can be restricted to jobs that finish before a deadline.
     keeps_time: bool
-    # Memory of a node's task that jobs cannot have.
+    # Memory of each node task that is unavailable to jobs.
     overhead_mb: int
 
     def start(self) -> None:
-        """Have the server run, with the state it had; nothing if it does.  Raises
-        MesosPyError."""
+        """Start the server with its saved state unless it is running. Raises MesosPyError."""
 
     def alive(self) -> bool:
-        """Whether its processes are there."""
+        """Return whether the server's processes are running."""
 
     def stop(self) -> None:
-        """End the server.  What is queued comes back with the next `start`."""
+        """Stop the server. Queued jobs are kept for the next `start`."""
 
     def user_environment(self) -> dict[str, str]:
-        """What users need for its commands to find the server."""
+        """Return the environment variables that point user commands at the server."""
 
     def jobs(self) -> list[Job]:
-        """All that have not ended, in the order in which they are served."""
+        """Return all unfinished jobs in scheduling order."""
 
     def nodes(self) -> list[Node]:
-        """All of ours that it knows."""
+        """Return the nodes on the server that belong to this wrapper."""
 
     def daemon(self, name: str, size: Size, address: str) -> Daemon:
-        """How to start a node with this name.  address: as `place` gave it."""
+        """Return the daemon command for a node. `address` comes from `node_address`."""
 
     def place(self, number: int, hostname: str) -> str:
-        """Where the node with this number is to be reached; empty: whatever its machine has.
-        hostname: of the agent."""
+        """Choose the address of node `number` on an agent, or "" to use the machine's own."""
 
     def register(self, name: str, size: Size, address: str, life_s: float | None) -> None:
-        """Before its daemon is started.  life_s: it is to get only jobs that end before."""
+        """Add a node to the server before its daemon starts.
+
+        If `lifetime_s` is set, the node accepts only jobs that finish within that time.
+        """
 
     def drain(self, name: str, why: str) -> None:
-        """No new jobs for it."""
+        """Stop scheduling new jobs on a node."""
 
     def resume(self, name: str) -> None:
-        """New jobs for it again."""
+        """Resume scheduling jobs on a drained node."""
 
     def lose(self, name: str, why: str) -> None:
-        """Its daemon is gone, and it is to be forgotten; jobs on it are put back or closed, as
-        each one was submitted.  Nothing if it is not known.  May have to be called again."""
+        """Remove a node whose daemon is gone. Requeue its rerunnable jobs and fail the others.
+
+        Unknown nodes are ignored. The call may fail while jobs are completing and must be retried.
+        """
 
     def tell(self, job_id: str, why: str) -> None:
-        """Note at a job that it cannot run; empty: it can.  Nothing if it has ended."""
+        """Set a job's comment to why it cannot run, or clear it with "". Ignore finished jobs."""
 
 
 def run(
     argv: Sequence[str], environment: Mapping[str, str], limit_s: float = COMMAND_LIMIT_S
 ) -> str:
-    """What a command has written.  Raises BatchError with its words when it fails, takes too
-    long or is not there."""
+    """Run a command and return its stdout.
+
+    Raises BatchError if the command fails, times out or is not installed.
+    """
     try:
         done = subprocess.run(
             argv,
@@ -103,11 +109,8 @@ def run(
     except OSError as error:
         raise BatchError(f"{argv[0]}: {error.strerror}") from error
     except subprocess.TimeoutExpired as error:
-        raise BatchError(f"{argv[0]} has not answered in {limit_s:.0f} s") from error
+        raise BatchError(f"{argv[0]} timed out after {limit_s:.0f} s") from error
     if done.returncode:
         words = " ".join((done.stderr or done.stdout).split())[:_SHOWN]
         raise BatchError(f"{' '.join(argv)[:_SHOWN]}: {words or f'exit code {done.returncode}'}")
     return done.stdout
-
-
-__all__ = ["Backend", "BatchError", "Daemon", "run"]

@@ -1,4 +1,4 @@
-"""From options to a backend; what has to be the same each time is kept in the state directory."""
+"""Creation of the batch backend, with its port choices persisted in the state directory."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CHOSEN: Final = "chosen.json"
 
 
 def backend_of(options: TorqueOptions) -> Backend:
-    """Raises InvalidValue."""
+    """Create the backend that the options select. Raises InvalidValue."""
     if options.backend == "torque":
         return Torque(options.node_port)
     directory = options.state_dir.absolute()
@@ -40,7 +40,7 @@ def backend_of(options: TorqueOptions) -> Backend:
         user=options.user or getpass.getuser(),
         directory=str(directory),
         job_mem_mb=options.job_mem_mb,
-        # One for what may come, and for each one that ends while the next begins.
+        # The placeholder node, plus room for every node to overlap with its replacement.
         most_nodes=2 * options.max_nodes + 1,
     )
     return Slurm(settings, own_munge)
@@ -54,13 +54,13 @@ def _check_text(options: TorqueOptions, directory: Path) -> None:
         ("--user", options.user),
     ):
         if not value.isprintable() or any(sign in " #\"'\\,()=|" for sign in value):
-            raise InvalidValue(name, value, "must have no blanks and none of # \" ' \\ , ( ) = |")
+            raise InvalidValue(name, value, "must not contain spaces or any of # \" ' \\ , ( ) = |")
     if not re.fullmatch(r"[\w.-]+", options.ip, re.ASCII):
         raise InvalidValue("--ip", options.ip, "must be an IPv4 address or a host name")
 
 
 def _ports(options: TorqueOptions) -> tuple[int, int]:
-    """Those that were picked before stay: nodes that run know them."""
+    """Return the server and node ports, reusing saved ones because running nodes rely on them."""
     path = options.state_dir / CHOSEN
     try:
         kept = json.loads(path.read_text())
@@ -81,7 +81,7 @@ def _ports(options: TorqueOptions) -> tuple[int, int]:
 
 
 def _free_ports(ip: str) -> tuple[int, int]:
-    """Two that nobody listens at now."""
+    """Return two TCP ports that are currently free on `ip`."""
     with socket.socket() as first, socket.socket() as second:
         try:
             first.bind((ip, 0))
@@ -92,13 +92,10 @@ def _free_ports(ip: str) -> tuple[int, int]:
 
 
 def environment_text(backend: Backend) -> str:
-    """For users' shells."""
+    """Return the content of env.sh, which users source to reach the batch server."""
     variables = backend.user_environment().items()
     return "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables)
 
 
 def environment_file(state_dir: Path) -> Path:
     return state_dir.absolute() / "env.sh"
-
-
-__all__ = ["backend_of", "environment_file", "environment_text"]

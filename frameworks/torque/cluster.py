@@ -1,4 +1,4 @@
-"""The cluster as the engine sees it: what it calls, and offers, tasks and ends in its words."""
+"""Conversion between Mesos offers, roles and tasks and the engine's node model."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ from mesos_py.errors import InvalidResources
 from mesos_py.v1.types_pb2 import Role
 
 _KILL_GRACE_S: Final = 5.0
-# A node takes so long to come, and to go before the end of its agent's time.
+# Time deducted from a time-limited offer for starting and stopping the node.
 END_EARLY_S: Final = 20.0
 NO_LIMIT: Final = 2**31
-# The longest that is taken of a host's name for its nodes'.
+# Maximum length of the host name part of a node name.
 _NAME: Final = 30
 
 
 class Cluster(Protocol):
-    """What the engine calls; `SchedulerDriver` has it."""
+    """The subset of `SchedulerDriver` that the engine uses."""
 
     def launch_tasks(self, offers: Offer, tasks: Sequence[TaskInfo]) -> None: ...
 
@@ -49,9 +49,11 @@ class Cluster(Protocol):
 
 
 def room_of(offer: Offer, now_s: float) -> Room | None:
-    """What is offered; None if there is not a whole cpu, or something that we do not understand.
-    now_s: of the calendar's clock, for machines that are to be absent.  Of the time that there
-    is, jobs get what a node leaves that has to come and to go."""
+    """Return an offer's usable capacity, or None if it is invalid or has less than one CPU.
+
+    `now_s` is wall-clock time, for comparison with maintenance windows. Any time limit is reduced
+    by `END_EARLY_S`.
+    """
     try:
         resources = resources_of(offer)
     except InvalidResources:
@@ -69,12 +71,12 @@ def room_of(offer: Offer, now_s: float) -> Room | None:
 
 
 def size_in(resources: Resources) -> Size:
-    """Whole cpus and MB."""
+    """Round resources down to whole CPUs and megabytes."""
     return Size(int(resources.scalar("cpus")), int(resources.scalar("mem")))
 
 
 def limit_of(role: str, roles: Iterable[Role]) -> Size | None:
-    """What the role may have at most, as far as roles above it let it; None: there is no limit."""
+    """Return the tightest limit of a role and its ancestors, or None if there is none."""
     most = Size(NO_LIMIT, NO_LIMIT)
     for each in roles:
         if role == each.name or role.startswith(f"{each.name}/"):
@@ -86,16 +88,16 @@ def limit_of(role: str, roles: Iterable[Role]) -> Size | None:
 
 
 def resources_for(size: Size, overhead_mb: int) -> Resources:
-    """What a node with this size takes."""
+    """Return the task resources for a node of this size, including the daemon's overhead."""
     return Resources.of(cpus=size.cpus, mem=size.mem_mb + overhead_mb)
 
 
 def node_name(hostname: str, number: int) -> str:
-    """Unlike any other; of the host's name, short or full, its first word."""
+    """Build a unique node name from the first label of the host name and the node number."""
     hostname = agent_name(hostname)
     word = hostname.partition(".")[0].lower() if not hostname[:1].isdigit() else "host"
     word = re.sub(r"[^a-z0-9]+", "-", word).strip("-")[:_NAME].strip("-") or "host"
-    # A digit at its end would run into the number's for whoever reads "n[1-12]".
+    # "-n" keeps a trailing digit of the host out of host list ranges such as "n[1-12]".
     return f"{word}-n{number}"
 
 
@@ -103,7 +105,7 @@ def task_of(entry: Entry, offer: Offer, daemon: Daemon, overhead_mb: int) -> Tas
     needs = resources_for(entry.size, overhead_mb)
     if daemon.port is not None:
         port = Resources.of(ports=[(daemon.port, daemon.port)])
-        # Where the agent gives ports out it is taken, so that nobody else gets it.
+        # Claim the port if the agent offers it, so that no other task gets it.
         if resources_of(offer).contains(port):
             needs += port
     return command_task(
@@ -115,15 +117,3 @@ def task_of(entry: Entry, offer: Offer, daemon: Daemon, overhead_mb: int) -> Tas
         env=daemon.environment,
         kill_grace_s=_KILL_GRACE_S,
     )
-
-
-__all__ = [
-    "NO_LIMIT",
-    "Cluster",
-    "limit_of",
-    "node_name",
-    "resources_for",
-    "room_of",
-    "size_in",
-    "task_of",
-]

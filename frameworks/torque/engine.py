@@ -1,7 +1,7 @@
-"""The rounds of the wrapper: look at the queue and at the nodes, give back, start.
+"""The control loop that scales batch nodes to match the job queue.
 
-All that it needs to know it reads anew in each round: of jobs and nodes from the batch server,
-of tasks from the master.  So whatever it misses, or does twice, the next round puts right.
+Each round reads the jobs and nodes from the batch server and compares them with the known tasks, so
+the next round corrects any missed or repeated action.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ from mesos_py.telemetry import logs
 
 log = logs.get("torque")
 
-# What is offered is kept so long for a job that needs more than one agent.
+# How long to hold offers, so that a job can collect several agents.
 HOLD_S: Final = 3.0
-# What was of no use is not offered again for so long, unless other jobs come.
+# Filter duration for unusable offers. A new job shape revives them earlier.
 REFUSE_S: Final = 10.0
-# Tasks of which nothing was heard are asked for again after so long.
+# Interval between reconciliation requests for unconfirmed tasks.
 ASK_AGAIN_S: Final = 15.0
-# Without any jobs, as large as this are those of --min-nodes; on a machine of their own, larger.
+# Size of a node started only for --min-nodes. With one node per agent, it fills the offer.
 _LEAST_CPUS: Final = 1
 NOTE: Final = "mesos-py: "
 _NO_LIMIT: Final = Size(NO_LIMIT, NO_LIMIT)
@@ -48,11 +48,12 @@ _NO_LIMIT: Final = Size(NO_LIMIT, NO_LIMIT)
 
 @dataclass(frozen=True, slots=True)
 class Census:
-    """What the master says, and offers do not.
+    """Cluster information from the operator API that offers do not provide.
 
-    agents: what a node on each could be; None: not known.
-    limit: of the role; None: not known, or none.
-    findings: why we have what we have, in the master's words.
+    Attributes:
+        agents: The total size of each agent, or None if unknown.
+        limit: The role's limit, or None if unknown or unlimited.
+        findings: The master's explanation of the current allocation.
     """
 
     agents: Sequence[Size] | None = None
@@ -61,8 +62,10 @@ class Census:
 
 
 class Engine:
-    """Of one batch server.  One thread at a time; times are of a clock that does not go back,
-    `wall_s` of the calendar's."""
+    """The node autoscaler for one batch server. Not thread-safe.
+
+    `now_s` arguments are monotonic time, and `wall_s` is wall-clock time.
+    """
 
     def __init__(
         self, options: TorqueOptions, backend: Backend, book: Book, cluster: Cluster, now_s: float
@@ -73,7 +76,7 @@ class Engine:
         self._cluster = cluster
         self._pool = Pool(options.rules(backend.one_per_agent))
         self._offers: dict[str, tuple[Offer, float]] = {}
-        # Shapes of jobs for which offers were asked for; None: none are wanted.
+        # The job shapes for which offers were requested, or None while offers are suppressed.
         self._wanted: frozenset[tuple[int, Size]] | None = None
         self._refused_until_s = 0.0
         self._unheard: set[str] = set()
@@ -96,18 +99,18 @@ class Engine:
 
     @property
     def wants_census(self) -> bool:
-        """Whether `census` would help to say why jobs wait."""
+        """Whether jobs are waiting, so that fresh `cluster_info` could explain why."""
         return self._linked and bool(self.view.waiting)
 
     @property
     def framework_id(self) -> str:
-        """Empty before the first subscription."""
+        """The framework id, or "" before the first subscription."""
         return self._book.framework_id
 
-    # ---- From the master ---------------------------------------------------------
+    # --- Master events ---------------------------------------------------------------------------
 
     def subscribed(self, framework_id: str, now_s: float) -> None:
-        """Also after a time without a master: what was offered before is dead."""
+        """Handle a subscription or resubscription: drop stale offers and reconcile tasks."""
         self._linked = True
         self._offers.clear()
         self._wanted = None
@@ -117,7 +120,7 @@ class Engine:
             self._book.save()
         self._unheard = {member.task_id for member in self._pool}
         self._ask_at_s = now_s
-        # And whatever of ours is not in the book.
+        # Implicit reconciliation finds tasks that are missing from the state file.
         self._cluster.reconcile_tasks()
 
     def unlinked(self) -> None:
@@ -127,7 +130,7 @@ class Engine:
     def offered(self, offers: Iterable[Offer], now_s: float) -> None:
         self._offers.update((offer.id.value, (offer, now_s)) for offer in offers)
         if now_s < self._refused_until_s and any(nodes > 1 for nodes, _ in self._wanted or ()):
-            # Together with what was refused it may do; one after the other they never would.
+            # Revive declined offers: a multi-node job may need them together with this one.
             self._refused_until_s = 0.0
             self._cluster.set_needs_offers(True)
 
@@ -135,12 +138,12 @@ class Engine:
         self._offers.pop(offer_id, None)
 
     def status(self, status: TaskStatus, now_s: float) -> None:
-        """May come twice, late, and of tasks that were forgotten."""
+        """Apply a status update, which may be a duplicate, late or for an unknown task."""
         task_id = status.task_id.value
         self._unheard.discard(task_id)
         if not has_ended(status):
             if task_id not in self._pool:
-                log.warning("task of no node is killed", task=task_id)
+                log.warning("killing task that belongs to no known node", task=task_id)
                 self._cluster.kill_task(task_id, status.agent_id.value or None)
             return
         member = self._pool.ended(task_id, now_s, fault=is_fault(status))
@@ -148,7 +151,7 @@ class Engine:
             return
         asked = member.phase == Phase.ENDING
         told = log.info if asked else log.warning
-        told("node has ended", node=task_id, host=member.hostname, how=describe_status(status))
+        told("node exited", node=task_id, host=member.hostname, how=describe_status(status))
         self._gone_since_s.pop(task_id, None)
         del self._book.nodes[task_id]
         self._book.save()
@@ -169,8 +172,8 @@ class Engine:
             self._state_wants(done, now_s)
             self._show(jobs, nevers, done, now_s)
         except BatchError as error:
-            # It may be busy, or on its way down: the next round sees.
-            log.warning("batch server does not answer", why=error.message)
+            # The server may be busy or shutting down. Retry in the next round.
+            log.warning("batch server request failed", why=error.message)
             self.view.problem = error.message
 
     def _have_server(self, now_s: float) -> bool:
@@ -178,19 +181,19 @@ class Engine:
             return True
         if now_s < self._server.until_s:
             return False
-        log.warning("batch server is gone, it is started again")
-        # Whatever comes of it: one that ends again at once is not to be started in a loop.
+        log.warning("restarting batch server")
+        # Back off even if the start succeeds, to avoid a tight crash loop.
         self._server.failed(now_s)
         try:
             self._backend.start()
         except BatchError as error:
-            log.error("batch server cannot be started", why=error.message)
+            log.error("failed to start batch server", why=error.message)
             self.view.problem = error.message
             return False
         return True
 
     def _look_at(self, nodes: Sequence[Node], now_s: float) -> None:
-        """What the server says of nodes, against the tasks that there are."""
+        """Reconcile the server's node list with the known tasks."""
         known = {node.name: node for node in nodes}
         for node in nodes:
             if node.name not in self._pool:
@@ -202,17 +205,17 @@ class Engine:
                 continue
             self._gone_since_s.pop(member.task_id, None)
             if self._pool.mark_serving(member.task_id, now_s):
-                log.info("node serves", node=member.task_id, host=member.hostname)
+                log.info("node ready", node=member.task_id, host=member.hostname)
             self._pool.set_busy(member.task_id, seen.busy, now_s)
             if seen.state == "draining":
                 self._pool.drain(member.task_id, now_s)
                 if not seen.busy:
                     self._end(member, now_s)
             elif member.phase == Phase.DRAINING:
-                # A server that was killed may have forgotten it.
+                # A restarted server may have lost the drain state.
                 self._backend.drain(member.task_id, "idle")
         for member in self._pool.overdue(now_s):
-            log.warning("node has not come in time", node=member.task_id, host=member.hostname)
+            log.warning("node start timed out", node=member.task_id, host=member.hostname)
             if self._pool.give_up(member.task_id, now_s):
                 self._cluster.kill_task(member.task_id, member.agent_id)
 
@@ -220,18 +223,18 @@ class Engine:
         try:
             self._backend.lose(name, "its task has ended")
         except BatchError as error:
-            # A job is on its way out of there: the next round tries again.
+            # A job is still completing on the node. Retry in the next round.
             log.debug("node cannot be removed yet", node=name, why=error.message)
         else:
-            log.info("node is removed", node=name)
+            log.info("node removed", node=name)
 
     def _not_there(self, member: Member, now_s: float) -> None:
-        """Its task runs, and the server does not hear from it."""
+        """Kill a node's task once the server has listed it as down or missing for too long."""
         if member.phase not in (Phase.SERVING, Phase.DRAINING):
             return
         since_s = self._gone_since_s.setdefault(member.task_id, now_s)
         if now_s - since_s >= self._options.start_s:
-            log.warning("node does not answer, it is ended", node=member.task_id)
+            log.warning("killing unresponsive node", node=member.task_id)
             self._end(member, now_s)
 
     def _end(self, member: Member, now_s: float) -> None:
@@ -244,12 +247,12 @@ class Engine:
             members = [m for m in self._pool if m.task_id in self._unheard]
             self._cluster.reconcile_tasks([(m.task_id, m.agent_id) for m in members])
 
-    # ---- How many nodes ------------------------------------------------------------------
+    # --- Planning --------------------------------------------------------------------------------
 
     def _plan(
         self, jobs: Sequence[Job], nodes: Sequence[Node], now_s: float, wall_s: float
     ) -> tuple[Plan, dict[str, str]]:
-        """The plan, and why jobs can never run."""
+        """Return the node plan and the reason for each infeasible job, by job id."""
         waiting = [job for job in jobs if job.state == "waiting"]
         bounds = self._bounds()
         nevers = {job.job_id: why for job in waiting if (why := never(job, bounds))}
@@ -268,12 +271,14 @@ class Engine:
 
     def _least(self, count: int) -> Job:
         mem_mb = self._options.job_mem_mb * _LEAST_CPUS
-        # One by one: some are better than none.
+        # Use an array of single-node jobs so that the minimum can be met partially.
         return Job("", "", "", "waiting", cpus=_LEAST_CPUS, mem_mb=mem_mb, count=count)
 
     def _free(self, nodes: Sequence[Node]) -> dict[str, Size]:
-        """What jobs that wait may be given without another node.  Of those that are being drained
-        they have nothing, unless they are needed: `_give_back`."""
+        """Return the free capacity of starting and serving nodes.
+
+        Draining nodes are excluded; `_update_drains` resumes them if they are needed.
+        """
         known = {node.name: node for node in nodes}
         free = {}
         for member in self._pool:
@@ -295,7 +300,7 @@ class Engine:
         return rooms
 
     def _share(self) -> Size | None:
-        """What nodes may be together; None: there is no bound."""
+        """Return the guaranteed share, or None with --beyond-guarantee."""
         if self._options.beyond_guarantee:
             return None
         return size_in(self._cluster.guaranteed_share())
@@ -313,7 +318,7 @@ class Engine:
         overhead = Size(0, self._backend.overhead_mb)
         agents = self.census.agents
         share = self._share()
-        # Without a subscription nobody knows what is guaranteed.
+        # The share is zero until subscribed, so treat zero as unknown.
         return Bounds(
             most_nodes=self._options.max_nodes,
             share=share if share is not None and share.cpus else None,
@@ -322,7 +327,7 @@ class Engine:
             one_per_agent=self._backend.one_per_agent,
         )
 
-    # ---- Giving back and starting -----------------------------------------------------------
+    # --- Starting and releasing nodes ------------------------------------------------------------
 
     def _give_back(self, nodes: Sequence[Node], done: Plan, now_s: float) -> None:
         idle = {node.name for node in nodes if node.state == "up" and not node.busy}
@@ -331,9 +336,9 @@ class Engine:
             if member.task_id in idle and member.task_id not in done.used:
                 self._backend.drain(member.task_id, "idle")
                 self._pool.drain(member.task_id, now_s)
-                log.info("idle node is drained", node=member.task_id, host=member.hostname)
+                log.info("draining idle node", node=member.task_id, host=member.hostname)
         for member in self._pool:
-            # It still has a job, or it would have been ended.
+            # A node that is still draining has a job; otherwise it would have been killed.
             back = member.phase == Phase.DRAINING and member.task_id in draining
             size = self._book.nodes[member.task_id].size
             if back and any(size.holds(size_of(job)) for job in done.unplaced):
@@ -353,12 +358,11 @@ class Engine:
                 task_of(entry, offer, daemon, self._backend.overhead_mb)
                 for entry, daemon in zip(entries, daemons, strict=True)
             ]
-            # Without any this declines it.
+            # An empty task list declines the offer.
             self._cluster.launch_tasks(offer, tasks)
 
     def _begin(self, start: Start, now_s: float) -> Entry | None:
-        """It is in the book before anybody else knows of it.  None if the server does not want
-        it."""
+        """Persist a new node, then register it with the server. Return None if it is rejected."""
         self._book.last += 1
         room, number = start.room, self._book.last
         name = node_name(room.hostname, number)
@@ -369,23 +373,23 @@ class Engine:
         try:
             self._backend.register(name, start.size, entry.address, room.most_s)
         except BatchError as error:
-            log.warning("node is not accepted", node=name, why=error.message)
+            log.warning("batch server rejected node", node=name, why=error.message)
             del self._book.nodes[name]
             self._book.save()
             return None
         self._pool.begin(name, room.agent_id, room.hostname, self._resources(start.size), now_s)
         size = start.size
-        log.info("node starts", node=name, host=room.hostname, cpus=size.cpus, mem_mb=size.mem_mb)
+        log.info("starting node", node=name, host=room.hostname, cpus=size.cpus, mem_mb=size.mem_mb)
         return entry
 
     def _resources(self, size: Size) -> Resources:
         return resources_for(size, self._backend.overhead_mb)
 
     def _state_wants(self, done: Plan, now_s: float) -> None:
-        """Whether offers are wanted, and what becomes of those that were of no use."""
+        """Report unmet demand, suppress or revive offers, and decline offers held for too long."""
         able = self._pool.missing(self._options.max_nodes, now_s) > 0
         shapes = Counter((job.nodes, size_of(job)) for job in done.unplaced)
-        # Sent only if it differs from the last time.
+        # The driver sends this only when it changes.
         self._cluster.state_waiting(
             [
                 Need("batch job", self._resources(size), count=nodes * times)
@@ -405,7 +409,7 @@ class Engine:
                 self._cluster.decline_offers([offer], REFUSE_S)
                 self._refused_until_s = now_s + REFUSE_S
 
-    # ---- Telling -------------------------------------------------------------------------------
+    # --- Reporting -------------------------------------------------------------------------------
 
     def _tell(self, jobs: Sequence[Job], nevers: dict[str, str]) -> None:
         for job in jobs:
@@ -440,7 +444,7 @@ class Engine:
         )
 
     def _waits_for(self, done: Plan, now_s: float) -> str:
-        """Why there is no node for jobs that could have one, in words; empty: it is all right."""
+        """Explain why feasible jobs have no nodes, or return "" if all were placed."""
         if not done.unplaced:
             return ""
         if not self._linked:
@@ -455,7 +459,7 @@ class Engine:
         )
 
     def _lacks_share(self, job: Job) -> str:
-        """Why no node for this job is within what is guaranteed, in words; empty: one is."""
+        """Explain why a node for this job would exceed the guaranteed share, or return ""."""
         share, left, role = self._share(), self._left(), self._options.role
         if share == Size(0, 0):
             return (
@@ -468,6 +472,3 @@ class Engine:
             f"{max(0, left.cpus)} cpus and {max(0, left.mem_mb)} MB of the guaranteed share "
             f"are left for role {role} (--beyond-guarantee takes more)"
         )
-
-
-__all__ = ["Census", "Engine"]

@@ -1,4 +1,4 @@
-"""`up` and `down` as a whole: one wrapper for a state directory, and its end."""
+"""Implementation of `mesos-py torque up` and `down`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("torque")
 
-# What the last `up` was told, for `down`.
+# Stores the options of the last `up` for use by `down`.
 OPTIONS: Final = "options.json"
 _LEAVE_S: Final = 30.0
 _GONE_S: Final = 30.0
@@ -43,8 +43,11 @@ _LOOK_EVERY_S: Final = 0.1
 
 
 def serve(options: TorqueOptions, ready: Callable[[Path], None]) -> None:
-    """Run the wrapper until SIGTERM or SIGINT; from the main thread.  `ready` is given the file
-    that users read in.  Raises Conflict while another one runs, and what `Wrapper.run` raises."""
+    """Run the wrapper on the main thread until SIGTERM or SIGINT.
+
+    `ready` receives the path of env.sh. Raises Conflict if another wrapper holds the state
+    directory, and any error of `Wrapper.run`.
+    """
     lock = DirectoryLock(options.state_dir)
     try:
         backend = backend_of(options)
@@ -54,17 +57,16 @@ def serve(options: TorqueOptions, ready: Callable[[Path], None]) -> None:
         write_atomically(path, environment_text(backend))
         with _until_asked(wrapper.stop):
             wrapper.run(lambda: ready(path))
-        log.info("wrapper leaves; server, nodes and jobs go on")
+        log.info("wrapper exiting; server, nodes and jobs keep running")
     finally:
         lock.release()
 
 
 def end(state_dir: Path, force: bool) -> None:
-    """End wrapper, nodes and server; what is queued comes back with the next `up`.
+    """Stop the wrapper, nodes and server, keeping queued jobs for the next `up`.
 
-    force: also while jobs run, which are put back in the queue or closed, and while there is no
-    master.  Raises Conflict for
-    them otherwise, MesosPyError if nothing was brought up there or the master does not answer.
+    Without `force`, raises Conflict if jobs are running and MasterUnreachable if the master is
+    down. Raises MesosPyError if the directory has no batch server.
     """
     options = _remembered(state_dir)
     backend = backend_of(options)
@@ -72,8 +74,8 @@ def end(state_dir: Path, force: bool) -> None:
         running = [job.job_id for job in backend.jobs() if job.state == "running"]
         if running:
             raise Conflict(
-                f"jobs run: {', '.join(running[:10])}; wait for them, or --force: "
-                "they are put back in the queue or closed, as they were submitted"
+                f"jobs are running: {', '.join(running[:10])}; wait for them, or use --force to "
+                "requeue the rerunnable ones and fail the others"
             )
     lock = _wrapper_left(state_dir)
     try:
@@ -84,7 +86,7 @@ def end(state_dir: Path, force: bool) -> None:
             except MasterUnreachable:
                 if not force:
                     raise
-                log.warning("master does not answer: it ends the nodes when they are overdue")
+                log.warning("master unreachable; nodes will be killed after the failover timeout")
         _forget_nodes(backend)
         backend.stop()
         kept.framework_id = ""
@@ -108,21 +110,21 @@ def _tear_down(address: str, framework_id: str) -> None:
 
 
 def _forget_nodes(backend: Backend) -> None:
-    """As far as it goes: those that are left are removed by the next `up`."""
+    """Try to remove all nodes from the server. The next `up` removes any that remain."""
     until_s = time.monotonic() + _GONE_S
     while backend.alive() and time.monotonic() < until_s:
-        # Jobs may be on their way out of there.
+        # Removal fails while jobs are still completing.
         with contextlib.suppress(BatchError):
             nodes = backend.nodes()
             for node in nodes:
-                backend.lose(node.name, "the batch system is taken down")
+                backend.lose(node.name, "the batch system is shutting down")
             if not nodes:
                 return
         time.sleep(_LOOK_EVERY_S)
 
 
 def _wrapper_left(state_dir: Path) -> DirectoryLock:
-    """Ask the wrapper that holds the directory to leave, and wait; the lock."""
+    """Terminate the running wrapper, if any, and acquire the state directory lock."""
     until_s = time.monotonic() + _LEAVE_S
     asked = False
     while True:
@@ -156,7 +158,7 @@ def _remembered(state_dir: Path) -> TorqueOptions:
         content["munge_socket"] = None if socket is None else Path(socket)
         return TorqueOptions(**content)
     except FileNotFoundError:
-        raise MesosPyError(f"nothing was brought up in {state_dir}") from None
+        raise MesosPyError(f"no batch server found in {state_dir}") from None
     except (ValueError, KeyError, TypeError) as error:
         raise MesosPyError(f"{path} is damaged: {error!r}") from error
 
@@ -175,6 +177,3 @@ def _until_asked(stop: Callable[[], None]) -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-
-
-__all__ = ["end", "serve"]

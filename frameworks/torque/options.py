@@ -1,4 +1,4 @@
-"""What whoever brings a batch server up may choose."""
+"""Options of the batch framework."""
 
 from __future__ import annotations
 
@@ -12,20 +12,9 @@ from mesos_py import InvalidValue
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TorqueOptions:
-    """
-    master: `host:port`, `h1:p1,h2:p2` or `zk://h1,h2/path`.
-    state_dir: of this batch server alone; its queue and ours are kept there.
-    name, role, user: of the framework; user: who nodes run as ("": who runs this).
-    min_nodes, max_nodes: how many there are.
-    idle_s: a node without a job for so long is given back.
-    start_s: a node that has not come so long after its start is given up.
-    ip: where the batch server is for nodes; a loopback address: all is on this machine.
-    port, node_port: of the batch server and of its nodes; 0: picked once.
-    munge_socket: of the munged that all machines have; None: one of our own.
-    job_mem_mb: memory for each cpu of a job that does not say.
-    beyond_guarantee: take more than the guaranteed share, which may be taken back.
-    poll_s: how often the queue is looked at.
-    failover_s: so long the cluster keeps the nodes when no wrapper is there.
+    """The validated options of `mesos-py torque up`. `UpFlags` describes each field.
+
+    The field names are the keys of options.json and must not change.
     """
 
     master: str
@@ -48,7 +37,7 @@ class TorqueOptions:
     failover_s: float = 7 * 24 * 3600.0
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
+        """Raise InvalidValue if the options are inconsistent."""
         if self.min_nodes > self.max_nodes:
             raise InvalidValue(
                 "min-nodes", self.min_nodes, f"is above --max-nodes, {self.max_nodes}"
@@ -72,6 +61,3 @@ class TorqueOptions:
             idle_s=self.idle_s,
             one_per_agent=one_per_agent,
         )
-
-
-__all__ = ["TorqueOptions"]

@@ -1,4 +1,4 @@
-"""What the wrapper has to know after its own end: its framework and its nodes."""
+"""The wrapper.json file, which preserves the framework id and nodes across restarts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from mesos_py.formats import FORMAT_KEY, pop_format
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A node for which a task was launched, or was about to be; its name is its task's id."""
+    """A node whose task was launched or was about to be. Its name is the task id."""
 
     name: str
     agent_id: str
@@ -26,10 +26,11 @@ class Entry:
 
 @dataclass(slots=True)
 class Book:
-    """Kept in a file as it is after each `save`.
+    """The wrapper's persistent state. Changes are written only by `save`.
 
-    framework_id: empty before the first subscription.
-    last: number of the last node that was begun; numbers are used once.
+    Attributes:
+        framework_id: Empty before the first subscription.
+        last: The most recently assigned node number. Numbers are never reused.
     """
 
     path: Path
@@ -38,7 +39,7 @@ class Book:
     nodes: dict[str, Entry] = field(default_factory=dict)
 
     def save(self) -> None:
-        """Raises OSError; what was there is there then."""
+        """Write the state atomically. On OSError, the previous file is left intact."""
         content = {
             FORMAT_KEY: 1,
             "framework_id": self.framework_id,
@@ -49,8 +50,10 @@ class Book:
 
 
 def read(path: Path) -> Book:
-    """An empty one if there is no file.  Raises MesosPyError for what is no book: nodes that may
-    run must not be forgotten."""
+    """Load the state, or return an empty one if the file does not exist.
+
+    A damaged file raises MesosPyError, because it may list nodes that are still running.
+    """
     book = Book(path)
     try:
         content: Any = json.loads(path.read_text())
@@ -70,8 +73,5 @@ def read(path: Path) -> Book:
     except FileNotFoundError:
         return book
     except (ValueError, KeyError, TypeError) as error:
-        raise MesosPyError(f"{path} is damaged ({error!r}): mend it or remove it") from error
+        raise MesosPyError(f"{path} is damaged ({error!r}): repair or remove it") from error
     return book
-
-
-__all__ = ["Book", "Entry", "read"]

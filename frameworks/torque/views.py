@@ -1,4 +1,4 @@
-"""What `mesos-py torque status` shows: the wrapper leaves it in a file."""
+"""The status.json file, which the wrapper writes for `mesos-py torque status`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mesos_py.formats import FORMAT_KEY, pop_format
 
 @dataclass(frozen=True, slots=True)
 class NodeView:
-    """idle_s: without a job for so long; None: it has one, or has not come yet."""
+    """The status of one node. `idle_s` is None while it is busy or starting."""
 
     name: str
     host: str
@@ -29,12 +29,14 @@ class NodeView:
 
 @dataclass(slots=True)
 class View:
-    """
-    running, waiting, held: jobs.
-    never: of jobs that cannot run, why.
-    waits_for: what those lack that could.
-    problem: with the batch server.
-    pid, since_s: of the wrapper that has written this, and its start by the calendar.
+    """A status snapshot. The field names are the keys of status.json and of --json.
+
+    Attributes:
+        running, waiting, held: Job counts.
+        never: The reason why each infeasible job cannot run, by job id.
+        waits_for: Why feasible jobs are waiting.
+        problem: The latest batch server error.
+        pid, since_s: The process id and wall-clock start time of the wrapper.
     """
 
     nodes: list[NodeView] = field(default_factory=list)
@@ -49,7 +51,7 @@ class View:
 
     @property
     def is_served(self) -> bool:
-        """Whether its wrapper still runs; anybody may ask."""
+        """Whether the wrapper that wrote this snapshot is running. Needs no privileges."""
         try:
             process = psutil.Process(self.pid)
             return (
@@ -59,23 +61,20 @@ class View:
             return False
 
     def write(self, path: Path) -> None:
-        """As this process's.  Raises OSError."""
+        """Write the snapshot with this process's id and start time. Raises OSError."""
         self.pid = os.getpid()
         self.since_s = psutil.Process().create_time()
         write_atomically(path, json.dumps({FORMAT_KEY: 1, **asdict(self)}, indent=1) + "\n")
 
 
 def read(path: Path) -> View:
-    """Raises MesosPyError if there is none."""
+    """Load a status snapshot. Raises MesosPyError if it is missing or damaged."""
     try:
         content = json.loads(path.read_text())
         pop_format(path, content)
         content["nodes"] = [NodeView(**each) for each in content["nodes"]]
         return View(**content)
     except FileNotFoundError:
-        raise MesosPyError(f"nothing was brought up in {path.parent}") from None
+        raise MesosPyError(f"no batch server found in {path.parent}") from None
     except (ValueError, KeyError, TypeError) as error:
         raise MesosPyError(f"{path} is damaged: {error!r}") from error
-
-
-__all__ = ["NodeView", "View", "read"]

@@ -1,4 +1,4 @@
-"""The wrapper as a process: the driver's callbacks and the engine's rounds, on one thread."""
+"""The wrapper's main loop, which runs scheduler events and engine rounds on one thread."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ log = logs.get("torque")
 
 BOOK: Final = "wrapper.json"
 STATUS: Final = "status.json"
-# How often the master is asked while jobs wait.
+# Interval between operator API queries while jobs are waiting.
 _CENSUS_EVERY_S: Final = 5.0
 _CENSUS_LIMIT_S: Final = 5.0
 _AWAY: Final = frozenset({"gone", "unreachable"})
@@ -42,7 +42,7 @@ Event = Callable[[Engine, float], None]
 
 
 class _Callbacks(Scheduler):
-    """Each returns at once: what it says is taken in by the thread of the rounds."""
+    """Scheduler callbacks that queue each event for the engine's thread."""
 
     def __init__(self, events: queue.SimpleQueue[Event | None]) -> None:
         self._events = events
@@ -81,7 +81,7 @@ class _Callbacks(Scheduler):
 
 
 class Wrapper:
-    """Brings the batch server up and keeps its nodes, until `stop`."""
+    """The scheduler that starts the batch server and manages its nodes."""
 
     def __init__(self, options: TorqueOptions, backend: Backend) -> None:
         self._options = options
@@ -91,15 +91,15 @@ class Wrapper:
         self._stopping = False
 
     def stop(self) -> None:
-        """From any thread, or a signal's handler: `run` returns, all else goes on."""
+        """Make `run` return, leaving the server and nodes running. Thread- and signal-safe."""
         self._stopping = True
         self._events.put(None)
 
     def run(self, ready: Callable[[], None]) -> None:
-        """Until `stop`.  `ready` is called when the batch server answers.
+        """Run until `stop`, calling `ready` once the batch server responds.
 
-        Raises MesosPyError when it cannot be started, when the master refuses us for good, and
-        when the state cannot be read or written.
+        Raises MesosPyError if the server cannot start, the master permanently rejects the
+        framework, or the state is unusable.
         """
         self._backend.start()
         ready()
@@ -145,8 +145,7 @@ class Wrapper:
         return info
 
     def _rounds(self, engine: Engine, driver: SchedulerDriver) -> None:
-        """A round every while, and soon after something has happened; until `stop`, or until the
-        driver has ended."""
+        """Run a round after events and at each poll interval, until stopped or the driver exits."""
         next_s = time.monotonic()
         while not driver.join(0):
             with contextlib.suppress(queue.Empty):
@@ -164,12 +163,12 @@ class Wrapper:
                 threading.Thread(
                     target=self._census,
                     args=[engine.framework_id],
-                    name="torque census",
+                    name="torque cluster info",
                     daemon=True,
                 ).start()
 
     def _census(self, framework_id: str) -> None:
-        """Offers show only what is free, and not why there are none."""
+        """Fetch agent sizes, the role limit and explain findings, and queue them for the engine."""
         try:
             with OperatorClient(self._options.master, timeout_s=_CENSUS_LIMIT_S) as master:
                 sizes = [
@@ -180,7 +179,7 @@ class Wrapper:
                 limit = limit_of(self._options.role, master.roles())
                 told = master.explain(framework_id)
         except MesosPyError as error:
-            log.debug("there is no census", why=error.message)
+            log.debug("failed to fetch cluster information", why=error.message)
             return
         findings = [text for each in told for text in each.findings]
         found = Census(sizes, limit, findings)
@@ -189,6 +188,3 @@ class Wrapper:
             engine.census = found
 
         self._events.put(tell)
-
-
-__all__ = ["BOOK", "STATUS", "Wrapper"]

@@ -1,4 +1,4 @@
-"""What is asked of the world around: addresses of agents, and why nothing is offered."""
+"""Queries for agent addresses and for the reasons why offers are missing."""
 
 from __future__ import annotations
 
@@ -14,17 +14,16 @@ ANSWER_S: Final = 5.0
 
 
 class Places:
-    # An agent whose name means nothing is asked for again after this long.
+    # How long to decline the offers of an agent whose host name does not resolve.
     retry_s: Final = 60.0
 
     def __init__(self, master: str) -> None:
         self._master = master
-        # By agent id.  Kept, so that an agent that is known is not asked about again.
+        # Cached addresses by agent id.
         self._known: dict[str, str] = {}
 
     async def address(self, agent_id: str, hostname: str) -> str:
-        """Where the balancer reaches the agent: the address by which it has registered, else
-        what its name means here.  Raises Unavailable."""
+        """Return an agent's registered IP address, or resolve its host name. Raises Unavailable."""
         if agent_id not in self._known:
             self._known |= await asyncio.to_thread(self._registered)
         if agent_id not in self._known:
@@ -44,13 +43,12 @@ class Places:
         try:
             found = await loop.getaddrinfo(hostname, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            raise Unavailable(f"the name {hostname!r} has no address here: {error}") from error
+            raise Unavailable(f"cannot resolve {hostname!r}: {error}") from error
         best = min(found, key=lambda each: each[0] != socket.AF_INET)
         return str(best[4][0])
 
     async def reasons(self, framework_id: str) -> list[str]:
-        """What the master says of what is waited for; empty when that cannot be had: an
-        explanation is not worth an error."""
+        """Return the master's explain findings for a framework, or [] on failure."""
 
         def ask() -> list[str]:
             with OperatorClient(self._master, timeout_s=ANSWER_S) as client:
@@ -64,11 +62,8 @@ class Places:
 
 
 def _is_address(text: str) -> bool:
-    """Of one machine: an agent that listens at all of its addresses may say 0.0.0.0."""
+    """Return whether `text` is an IP address other than a wildcard such as 0.0.0.0."""
     try:
         return not ipaddress.ip_address(text).is_unspecified
     except ValueError:
         return False
-
-
-__all__ = ["Places"]

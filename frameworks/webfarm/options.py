@@ -1,4 +1,4 @@
-"""What `mesos-py webfarm up` can be told."""
+"""Flag definitions for `mesos-py webfarm up`."""
 
 from __future__ import annotations
 
@@ -21,28 +21,30 @@ STATE_DIRECTORY: Final = Path("~/.mesos-py/webfarm")
 
 @dataclass(frozen=True)
 class FarmFlags:
-    """What `mesos-py webfarm up` can be told."""
+    """The flags of `mesos-py webfarm up`."""
 
-    min: int = flag(1, kind=flags.integer, check=at_least(1), help="Never fewer servers")
-    max: int = flag(8, kind=flags.integer, check=at_least(1), help="Never more servers")
+    min: int = flag(1, kind=flags.integer, check=at_least(1), help="Minimum number of servers")
+    max: int = flag(8, kind=flags.integer, check=at_least(1), help="Maximum number of servers")
     target_sessions: float = flag(
         150.0,
         kind=flags.number,
         check=at_least(0.001),
-        help="Sessions per second that one server is to get at most",
+        help="Sessions per second per server above which the farm scales up",
     )
-    port: int = flag(8080, kind=flags.port_number, help="Where haproxy listens for users")
-    bind: str = flag("", kind=flags.text, help="At which address; empty: at all")
+    port: int = flag(8080, kind=flags.port_number, help="Port on which HAProxy accepts clients")
+    bind: str = flag("", kind=flags.text, help="IP address on which HAProxy listens; empty for all")
     site: str = flag(
         "",
         kind=flags.text,
-        help="What is served: a URI of an archive that agents fetch (.tar.gz, .zip ...), or a"
-        " directory that all agents have (/srv/site/).  Empty: what was deployed last",
+        help=(
+            "Site to serve: the URI of an archive (.tar.gz, .zip, ...) or a directory on all "
+            "agents (/srv/site/); empty keeps the last deployed site"
+        ),
     )
     state_dir: Path = flag(
         STATE_DIRECTORY.expanduser(),
         kind=flags.path,
-        help="What the farm is known by: its files, haproxy's, and its socket",
+        help="Directory for the farm's state and HAProxy's files; each farm needs its own",
     )
     name: str = flag(
         "webfarm", kind=flags.text, check=flags.not_empty, help="Name of the framework"
@@ -51,71 +53,87 @@ class FarmFlags:
     user: str = flag(
         "",
         kind=flags.text,
-        help="Who servers run as; empty: who runs this, www-data instead of root",
+        help="User that servers run as; empty for the current user, or www-data if that is root",
     )
-    cpus: float = flag(0.5, kind=flags.number, check=at_least(0.01), help="Cores of a server")
-    mem: float = flag(128.0, kind=flags.megabytes, check=at_least(1), help="Memory of a server")
+    cpus: float = flag(0.5, kind=flags.number, check=at_least(0.01), help="CPU cores per server")
+    mem: float = flag(128.0, kind=flags.megabytes, check=at_least(1), help="Memory per server")
     check_path: str = flag(
         "/",
         kind=flags.text,
         check=flags.not_empty,
-        help="What servers are asked for to see whether they are well",
+        help="URL path of health checks",
     )
     period_s: float = flag(
         5.0,
         kind=flags.duration_s,
         check=at_least(0.1),
-        help="A change of the load is followed within this; it is measured three times in it",
+        help="Reaction time of the autoscaler; the load is sampled three times per period",
     )
     margin: float = flag(
         0.8,
         kind=flags.number,
         check=between(0.01, 0.99),
-        help="A server goes when the rest would be loaded to this part of the target",
+        help=(
+            "Scale down only if the remaining servers stay within this fraction of "
+            "--target-sessions"
+        ),
     )
     calm_s: float = flag(
-        60.0, kind=flags.duration_s, check=at_least(0), help="And was so for this long"
+        60.0,
+        kind=flags.duration_s,
+        check=at_least(0),
+        help="How long the load must stay low before scaling down",
     )
     cool_down_s: float = flag(
-        60.0, kind=flags.duration_s, check=at_least(0), help="After any change, before one goes"
+        60.0,
+        kind=flags.duration_s,
+        check=at_least(0),
+        help="Minimum time between any resize and the next scale-down",
     )
     step_up: int = flag(
-        8, kind=flags.integer, check=at_least(1), help="So many more at a time, or twice as many"
+        8,
+        kind=flags.integer,
+        check=at_least(1),
+        help="Maximum number of servers added per scale-up step; doubling is always allowed",
     )
-    step_down: int = flag(1, kind=flags.integer, check=at_least(1), help="So many fewer at a time")
+    step_down: int = flag(
+        1,
+        kind=flags.integer,
+        check=at_least(1),
+        help="Maximum number of servers removed per scale-down step",
+    )
     drain_s: float = flag(
         30.0,
         kind=flags.duration_s,
         check=at_least(0),
-        help="A server that goes has so long for the sessions it has",
+        help="Time limit for a draining server to finish its sessions",
     )
     start_s: float = flag(
         120.0,
         kind=flags.duration_s,
         check=at_least(1),
-        help="A server that does not serve so long after its launch has failed",
+        help="Time limit for a launched server to start serving",
     )
     batch: int = flag(
-        1, kind=flags.integer, check=at_least(1), help="So many are replaced at a time by deploy"
+        1,
+        kind=flags.integer,
+        check=at_least(1),
+        help="Number of servers that a deployment replaces at a time",
     )
     failover_s: float = flag(
         7 * 24 * 3600.0,
         kind=flags.duration_s,
         check=at_least(1),
-        help="So long the cluster keeps servers when this does not run",
+        help="How long the master keeps the servers after this command disconnects",
     )
     log_requests: bool = flag(
-        False, kind=flags.boolean, help="haproxy writes each request to haproxy.log"
+        False, kind=flags.boolean, help="Log each request to haproxy.log in the state directory"
     )
-    log_level: str = flag(
-        "info", kind=flags.choice(*logs.LEVELS), help="How much to log, to stderr"
-    )
-    log_format: str = flag(
-        "text", kind=flags.choice(*logs.FORMATS), help="How lines of the log look"
-    )
+    log_level: str = flag("info", kind=flags.choice(*logs.LEVELS), help="Minimum log level")
+    log_format: str = flag("text", kind=flags.choice(*logs.FORMATS), help="Log format")
 
     def limits(self) -> Limits:
-        """Raises InvalidValue."""
+        """Build the autoscaling parameters. Raises InvalidValue."""
         return Limits(
             minimum=self.min,
             maximum=self.max,
@@ -137,7 +155,7 @@ class FarmFlags:
         )
 
     def front(self) -> Front:
-        # Room for another --max without another configuration of the balancer.
+        # Spare slots allow --max to change without reconfiguring HAProxy.
         slots = max(64, 2 * (self.max + self.batch))
         return Front(
             bind=self.bind,
@@ -149,6 +167,3 @@ class FarmFlags:
 
     def apache(self) -> Apache:
         return Apache(check_path=self.check_path)
-
-
-__all__ = ["ENV_PREFIX", "STATE_DIRECTORY", "FarmFlags"]

@@ -1,4 +1,4 @@
-"""The wrapper: has the farm run against a real balancer and a real cluster."""
+"""The web farm scheduler, which connects the `Farm` core to the master and the balancer."""
 
 from __future__ import annotations
 
@@ -54,17 +54,17 @@ log = logs.get("webfarm")
 Capability = FrameworkInfo.Capability
 
 ROUND_S: Final = 0.5
-# While an instance comes or goes: each step of that waits for a round.
+# Shorter interval while instances start or stop, since each transition takes a round.
 MOVING_ROUND_S: Final = 0.1
 CONNECT_S: Final = 10.0
-# Refused for as long as nothing changes here; what changes asks for all again.
+# Declined offers are revived whenever the demand changes.
 REFUSE_S: Final = 3600.0
-# Apache lingers and finishes for less long (server.py).
+# Must exceed LINGER_S plus Apache's graceful shutdown timeout (core/server.py).
 KILL_GRACE_S: Final = 20.0
-# Of a machine that is to be absent we have gone when we are asked again.
+# Filter duration for maintenance inverse offers, long enough to vacate the machine.
 ABSENCE_AGAIN_S: Final = 600.0
 _PORTS_LOOKED_AT: Final = 256
-# The cluster is asked for all that it may have told us in vain.
+# Periodic reconciliation recovers lost status updates.
 _RECONCILE_S: Final = 15.0
 # Agents only report failed checks: on their own they would all kill at the same time.
 _NEVER_KILL: Final = 2**31 - 1
@@ -73,7 +73,7 @@ _FAULTS: Final = frozenset({TASK_FAILED, TASK_ERROR, TASK_FINISHED})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """What a wrapper is to do.  site: "": what it has, or the server's own page."""
+    """The wrapper's settings. An empty `site` keeps the deployed site or the default page."""
 
     master: str
     name: str
@@ -87,12 +87,12 @@ class Settings:
 
 
 class Wrapper:
-    """One life of it."""
+    """The scheduler that manages a farm for the duration of one `mesos-py webfarm up`."""
 
     def __init__(
         self, settings: Settings, state: StateDirectory, balancer: Balancer, server: Server
     ) -> None:
-        """Takes up what the last one left in the state directory.  Raises InvalidValue."""
+        """Restore the farm from the state directory, if it has one. Raises InvalidValue."""
         self._settings = settings
         self._state = state
         self._balancer = balancer
@@ -111,13 +111,13 @@ class Wrapper:
         self._wants = 0
         self._closing = False
         self._finished = asyncio.Event()
-        # Two rounds at a time would both put one instance into a slot.
+        # Concurrent rounds could assign the same instance to two slots.
         self._one_round = asyncio.Lock()
-        # Said again it is no news: another site may have been deployed since.
+        # A restart with an unchanged --site must not undo a later `deploy`.
         if settings.site and settings.site != record.asked:
             record.rollout.begin(settings.site)
             record.asked = settings.site
-        server.command("", 1, record.rollout.site)  # raises for a site that cannot be
+        server.command("", 1, record.rollout.site)  # Validates the site.
         self._client = self._new_client()
         self._was_subscribed = False
 
@@ -131,7 +131,7 @@ class Wrapper:
                 user=settings.user,
                 failover_timeout=settings.failover_s,
                 checkpoint=True,
-                # Of one that others end we hear before it has ended.
+                # Gives notice of external kills while the instance still serves.
                 capabilities=[Capability(type=Capability.TASK_KILLING_STATE)],
             ),
             settings.master,
@@ -140,17 +140,19 @@ class Wrapper:
             on_disconnected=lambda why: log.warning("master lost", why=why),
         )
 
-    # ---- Life ------------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Until SIGTERM or SIGINT, which leave the farm as it is, or until it was asked to end
-        it.  Raises what it cannot go on with."""
+        """Manage the farm until a signal, a `down` request or a fatal error.
+
+        SIGTERM and SIGINT leave the balancer and the instances running.
+        """
         now_s = self._now_s()
         for instance in self._record.instances:
             self._farm.adopt(instance, now_s)
         taken_over = await self._balancer.start()
         log.info(
-            "farm begins",
+            "farm started",
             balancer="taken over" if taken_over else "started",
             instances=len(self._record.instances),
             wanted=self._farm.wanted,
@@ -188,7 +190,7 @@ class Wrapper:
                 await asyncio.gather(*workers, return_exceptions=True)
                 if self._closing:
                     await self._balancer.close()
-                    # Nobody sends them anything any more: they need not linger.
+                    # The balancer has stopped, so the instances need no grace period.
                     for instance in self._farm.instances:
                         self._client.kill_task(instance.task_id, instance.agent_id, grace_s=0)
                 self._client.stop(failover=not self._closing)
@@ -206,7 +208,7 @@ class Wrapper:
             for number in (signal.SIGINT, signal.SIGTERM):
                 loop.remove_signal_handler(number)
 
-    # ---- The cluster -------------------------------------------------------------
+    # --- Master events ---------------------------------------------------------------------------
 
     async def _events(self) -> None:
         iterator = cast("AsyncGenerator[Event, None]", aiter(self._client))
@@ -229,12 +231,12 @@ class Wrapper:
         self._record.framework_id = self._client.framework_id
         self._keep()
         self._reconcile()
-        # Offers came with the subscription, if they are wanted.
+        # Reset the demand so that offers are requested again if needed.
         self._wants = 0
         self._want()
 
     def _reconcile(self) -> None:
-        """What is told of those that are gone ends them here."""
+        """Request the status of all instances, to detect those that have terminated."""
         self._reconcile_s = self._now_s() + _RECONCILE_S
         asked = [(each.task_id, each.agent_id) for each in self._farm.instances]
         if asked:
@@ -248,7 +250,7 @@ class Wrapper:
         self._want()
 
     async def _consider(self, offer: Offer) -> float | None:
-        """Launch there, or say for how long it is not wanted."""
+        """Launch an instance on the offer and return None, or return how long to decline it."""
         now_s = self._now_s()
         if not self._farm.to_start(now_s):
             return REFUSE_S
@@ -263,7 +265,7 @@ class Wrapper:
         try:
             address = await self._places.address(offer.agent_id.value, offer.hostname)
         except Unavailable as error:
-            log.warning("agent not used", host=offer.hostname, why=str(error))
+            log.warning("skipping agent", host=offer.hostname, why=str(error))
             return self._places.retry_s
         port = self._farm.port_of(address, _ports(room.left))
         if port is None:
@@ -296,7 +298,7 @@ class Wrapper:
             health=health,
         )
         self._farm.begin(instance, now_s)
-        # Before it is there: whoever takes over asks for it.
+        # Persist before launching, so that a restarted wrapper reconciles the task.
         self._keep()
         self._client.launch_tasks(offer, task, REFUSE_S)
         log.info("instance launched", task=instance.task_id, host=offer.hostname, at=instance.at)
@@ -305,7 +307,7 @@ class Wrapper:
         task_id, now_s = status.task_id.value, self._now_s()
         if not is_terminal(status.state):
             if task_id not in self._farm:
-                log.warning("instance of nobody is ended", task=task_id)
+                log.warning("killing task that belongs to no known instance", task=task_id)
                 self._client.kill_task(status.task_id, status.agent_id)
             elif status.state == TASK_RUNNING:
                 if status.HasField("healthy"):
@@ -316,7 +318,7 @@ class Wrapper:
                 if self._farm.running(task_id):
                     await self._round()
             elif status.state == TASK_KILLING:
-                await self._leave([task_id], LINGER_S / 2, status.message or "it is being ended")
+                await self._leave([task_id], LINGER_S / 2, status.message or "task is being killed")
             return
         ill = status.state == TASK_KILLED and status.HasField("healthy") and not status.healthy
         fault = (status.state in _FAULTS or ill) and not is_preempted(status)
@@ -340,20 +342,22 @@ class Wrapper:
             asked = asked_back(offer)
             if asked is not None:
                 self._client.accept_inverse_offers(offer)
-                # Half of the time for others to serve instead, half for what is open.
+                # Allow half of the time for replacements to start and half for draining.
                 within_s = max(0.0, asked.deadline_s - time.time()) / 2
-                await self._leave(asked.task_ids, within_s, f"room is wanted back: {asked.reason}")
+                await self._leave(
+                    asked.task_ids, within_s, f"resources are being revoked: {asked.reason}"
+                )
             else:
                 self._client.accept_inverse_offers(offer, ABSENCE_AGAIN_S)
                 agent_id = offer.agent_id.value
                 there = [e.task_id for e in self._farm.instances if e.agent_id == agent_id]
                 left_s = offer.unavailability.start.nanoseconds / 1e9 - time.time()
                 within_s = max(0.0, left_s - self._settings.rules.drain_s)
-                await self._leave(there, within_s, "its machine is to be absent")
+                await self._leave(there, within_s, "machine is scheduled for maintenance")
 
     async def _leave(self, task_ids: Sequence[str], within_s: float, why: str) -> None:
         if self._farm.leave(task_ids, self._now_s(), within_s):
-            log.info("instances have to go", tasks=list(task_ids), within_s=within_s, why=why)
+            log.info("evicting instances", tasks=list(task_ids), within_s=within_s, why=why)
             self._wants = 0
             await self._round()
 
@@ -416,7 +420,7 @@ class Wrapper:
         now_s = self._now_s()
         if now_s < self._measure_s:
             return
-        # From when it was due: so many samples in each period, whatever the rounds do.
+        # Schedule from the due time so that round timing does not reduce the sample rate.
         self._measure_s = max(now_s, self._measure_s + self._settings.period_s / SAMPLES)
         rate = None
         if reading is not None:
@@ -424,7 +428,7 @@ class Wrapper:
         decision = self._policy.decide(now_s, rate)
         self._report.measured(rate, decision)
         if decision.servers != self._farm.wanted:
-            log.info("farm is resized", why=decision.why)
+            log.info("resizing farm", why=decision.why)
             self._farm.wanted = decision.servers
             self._wants = 0
             self._keep()
@@ -434,9 +438,9 @@ class Wrapper:
             try:
                 await self._do(order)
             except MesosPyError as error:
-                # Things are as they were: the next round orders it again.
+                # The next round issues the action again.
                 self._report.trouble = str(error)
-                log.warning("order not carried out", what=order.what, why=str(error))
+                log.warning("action failed", what=order.what, why=str(error))
 
     async def _do(self, order: Order) -> None:
         instance = order.instance
@@ -454,10 +458,10 @@ class Wrapper:
         if instance is not None:
             log.debug("order", what=order.what, slot=order.slot, task=instance.task_id)
 
-    # ---- What is wanted, kept and shown ----------------------------------------------
+    # --- Demand, persistence and status ----------------------------------------------------------
 
     def _want(self) -> None:
-        """Ask for offers when more may be launched than when it was asked last."""
+        """Report the demand, reviving offers when it grows and suppressing them at zero."""
         more = self._farm.to_start(self._now_s())
         if more > self._wants:
             self._client.set_needs_offers(True)
@@ -469,7 +473,7 @@ class Wrapper:
         self._report.missing = more
 
     async def _explain(self) -> None:
-        """Why what is missing does not come."""
+        """Periodically fetch the master's reasons why pending instances get no offers."""
         while True:
             await asyncio.sleep(2.0)
             self._report.waits = (
@@ -494,11 +498,8 @@ class Wrapper:
 
 
 def _ports(resources: Resources) -> list[int]:
-    """Some of those that are there."""
+    """Return the first `_PORTS_LOOKED_AT` port numbers in `resources`."""
     numbers = itertools.chain.from_iterable(
         range(low, high + 1) for low, high in resources.ranges.get("ports", ())
     )
     return list(itertools.islice(numbers, _PORTS_LOOKED_AT))
-
-
-__all__ = ["Settings", "Wrapper"]

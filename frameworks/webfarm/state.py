@@ -1,8 +1,8 @@
-"""What a farm keeps in its state directory.
+"""The files in a farm's state directory, which it shares with HAProxy.
 
-`farm.json` is the wrapper's, written before what it says is done; `wish.json` is what people
-ask of it (`deploy`, `down`), read by whichever wrapper runs, now or later; `status.json` is
-what it shows.  haproxy's files are beside them.
+- `farm.json` holds the wrapper's state and is written before the wrapper acts on it.
+- `wish.json` holds the latest `deploy` or `down` request, for the current or next wrapper.
+- `status.json` holds the latest status report.
 """
 
 from __future__ import annotations
@@ -25,14 +25,19 @@ FARM: Final = "farm.json"
 WISH: Final = "wish.json"
 STATUS: Final = "status.json"
 _FORMAT: Final = 1
-# A wrapper that has shown nothing for so long does not run.
+# The wrapper is considered stopped if status.json is older than this.
 _STALE_S: Final = 15.0
 
 
 @dataclass(slots=True)
 class Record:
-    """wanted: instances.  handled: the number of the last wish that was taken up.
-    asked: the site that `up` was given last."""
+    """The content of farm.json.
+
+    Attributes:
+        wanted: The target number of instances.
+        handled: The sequence number of the last processed request.
+        asked: The last --site value given to `up`.
+    """
 
     master: str = ""
     framework_id: str = ""
@@ -45,7 +50,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """number: each one has a higher one.  down: end; else deploy the site."""
+    """A request to deploy `site` or, if `down`, to stop the farm. `number` always increases."""
 
     number: int
     site: str = ""
@@ -57,7 +62,7 @@ class StateDirectory:
         self.path = path
 
     def record(self) -> Record | None:
-        """What was written last; None: there is no farm.  Raises InvalidValue naming the file."""
+        """Load farm.json, or return None if there is no farm. Raises InvalidValue."""
         found = self._read(FARM)
         if found is None:
             return None
@@ -71,7 +76,7 @@ class StateDirectory:
         write_atomically(self.path / FARM, json.dumps({FORMAT_KEY: _FORMAT, **asdict(record)}))
 
     def wish(self) -> Wish | None:
-        """The last one.  Raises InvalidValue naming the file."""
+        """Load the latest request, or return None. Raises InvalidValue naming the file."""
         found = self._read(WISH)
         try:
             return None if found is None else Wish(**found)
@@ -79,7 +84,7 @@ class StateDirectory:
             raise self._broken(WISH, error) from error
 
     def make_wish(self, *, site: str = "", down: bool = False) -> Wish:
-        """Ask it of the wrapper."""
+        """Write a request for the wrapper with the next sequence number."""
         last, record = self.wish(), self.record()
         number = max(last.number if last else 0, record.handled if record else 0) + 1
         wish = Wish(number, site, down)
@@ -88,17 +93,17 @@ class StateDirectory:
         return wish
 
     def no_farm(self) -> NotFound:
-        """To be raised by who needs one."""
-        why = "there is none: `mesos-py webfarm up` has not begun one, or it is down"
+        """Build the error for a directory that holds no farm."""
+        why = "does not exist; start one with `mesos-py webfarm up`"
         return NotFound("farm", str(self.path), why)
 
     def show(self, status: dict[str, Any]) -> None:
-        """The farm as it is now, for `status`."""
+        """Write status.json with this process's id and the current time."""
         told = {FORMAT_KEY: _FORMAT, "pid": os.getpid(), "at_s": time.time(), **status}
         write_atomically(self.path / STATUS, json.dumps(told))
 
     def status(self) -> dict[str, Any] | None:
-        """What was shown last, with `running`: whether the one who showed it still runs."""
+        """Load status.json, if present, adding `running` to show whether the wrapper is alive."""
         found = self._read(STATUS)
         if found is None:
             return None
@@ -108,7 +113,7 @@ class StateDirectory:
         return found
 
     def clear(self) -> None:
-        """There is no farm any more."""
+        """Delete the farm's state files."""
         for name in (WISH, STATUS, FARM):
             (self.path / name).unlink(missing_ok=True)
 
@@ -120,7 +125,7 @@ class StateDirectory:
         except (OSError, ValueError, RecursionError) as error:
             raise self._broken(name, error) from error
         if not isinstance(found, dict):
-            raise self._broken(name, ValueError("it holds no object"))
+            raise self._broken(name, ValueError("not a JSON object"))
         try:
             pop_format(FORMAT_KEY, found, _FORMAT)
         except UnsupportedFormat as error:
@@ -131,6 +136,3 @@ class StateDirectory:
 
     def _broken(self, name: str, error: Exception) -> InvalidValue:
         return InvalidValue("state-dir", str(self.path / name), f"cannot be read: {error}")
-
-
-__all__ = ["Record", "StateDirectory", "Wish"]

@@ -1,4 +1,4 @@
-"""Has a balancer run again whenever it has ended."""
+"""Automatic restart of the load balancer."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from mesos_py.telemetry import logs
 
 log = logs.get("webfarm.guard")
 
-# Of one that ends again and again; not when it had lived for so long.
+# Delays before consecutive restarts, and the uptime that resets the sequence.
 PAUSES_S: Final = (0.0, 0.2, 1.0, 5.0)
 LIVED_S: Final = 60.0
 
 
 async def guard(balancer: Balancer, report: Report) -> None:
-    """For ever, of one that runs.  How often it was started again, and for how long nobody was
-    served, goes into the report, and why it does not start."""
+    """Restart a running balancer whenever it exits, until cancelled.
+
+    Restart counts, downtime and start-up errors are recorded in `report`.
+    """
     loop = asyncio.get_running_loop()
     failures, started_s = 0, loop.time()
     died_s: float | None = None
@@ -34,14 +36,11 @@ async def guard(balancer: Balancer, report: Report) -> None:
             await balancer.start()
         except MesosPyError as error:
             report.trouble = str(error)
-            log.error("balancer does not start", why=str(error))
+            log.error("failed to restart balancer", why=str(error))
         else:
             away_s = round(loop.time() - died_s, 3)
             report.balancer_restarts += 1
             report.balancer_away_s += away_s
             died_s = None
-            log.warning("balancer ended and was started again", away_s=away_s)
+            log.warning("balancer restarted", away_s=away_s)
         started_s = loop.time()
-
-
-__all__ = ["guard"]

@@ -1,9 +1,9 @@
-"""What the runner asks of an implementation of MPI.
+"""The interface between the runner and an MPI implementation.
 
-A launcher (mpiexec) runs beside the runner.  It wants one helper of its own, a proxy, on
-each host; the proxies connect back to it, start the ranks and carry what they read and write.
-A backend knows how the launcher is told the hosts, how it says what to run on them, and how it
-marks the ranks' output.  Ranks are placed in order: the first host has the first ranks.
+The launcher (mpiexec) runs on the client machine and needs one proxy process on each host. Proxies
+connect back to it, start the ranks and relay their standard streams. A backend builds the
+launcher's command line and parses its proxy commands and tagged output. Ranks are assigned to hosts
+in order.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from mesos_py import MesosPyError
 
 @dataclass(frozen=True)
 class Host:
-    """A host as the launcher knows it; `name` is unique among them."""
+    """An entry in the launcher's host list. `name` is unique within the job."""
 
     name: str
     slots: int
@@ -28,11 +28,13 @@ class Host:
 
 @dataclass(frozen=True)
 class Launch:
-    """What is to be launched.
+    """The inputs for building a launcher command line.
 
-    address: the launcher's own, which all hosts can reach.  rank: the command of each rank.
-    word: a secret that nothing but this launch knows.  agent: the command that a launcher may
-    run to have something run on a host (see `Backend.last_printed`).
+    Attributes:
+        address: The launcher's address, reachable from all hosts.
+        rank: The command that each rank runs.
+        token: A random marker unique to this launch.
+        agent: The ssh replacement command. See `Backend.end_marker`.
     """
 
     hosts: Sequence[Host]
@@ -48,70 +50,70 @@ class Launch:
 
 @dataclass(frozen=True)
 class Proxy:
-    """What the launcher wants to be run on one of its hosts, a shell's command line."""
+    """The shell command that starts the proxy on the host with index `host`."""
 
     host: int
     command: str
 
 
 class Backend(ABC):
-    """One implementation of MPI."""
+    """An adapter for one MPI implementation."""
 
-    # What it is called by users.
+    # The value of --backend.
     name: ClassVar[str]
-    # Its launcher, by its most certain name first.
+    # Launcher executable names, most specific first.
     programs: ClassVar[Sequence[str]]
     # The Debian package of the launcher.
     package: ClassVar[str]
-    # The line after which it has printed all that is to be run; None: it does not print that
-    # but runs `Launch.agent HOST COMMAND...` for each host.
+    # The stdout line that ends the list of proxy commands. None if the launcher instead runs
+    # `Launch.agent HOST COMMAND...` for each host.
     last_printed: ClassVar[bytes | None]
-    # The exit codes of its proxies when they have lost the launcher.
+    # Exit codes of a proxy that lost its launcher.
     orphaned: ClassVar[Collection[int]]
-    # Those of proxies that could not begin, and have started no rank.
+    # Exit codes of a proxy that failed before starting any rank.
     unbegun: ClassVar[Collection[int]] = ()
-    # Whether it says which ranks have come to MPI_Init (`entered`).
+    # Whether the launcher reports which ranks have called MPI_Init.
     tells_who_entered: ClassVar[bool] = False
 
     def program(self) -> str:
-        """The launcher's path.  Raises MesosPyError, naming the package, if it is not here."""
+        """Return the launcher's path. Raises MesosPyError if it is not installed."""
         for name in self.programs:
             path = shutil.which(name)
             if path is not None:
                 return path
         raise MesosPyError(
-            f"{self.programs[0]} is not installed here: it starts {self.name} jobs "
-            f"(Debian's package {self.package})"
+            f"{self.programs[0]} is not installed; it is required for {self.name} jobs (Debian "
+            f"package {self.package})"
         )
 
     @abstractmethod
     def argv(self, launch: Launch) -> list[str]:
-        """The launcher's command line."""
+        """Return the launcher's command line."""
 
     @abstractmethod
     def environment(self) -> Mapping[str, str]:
-        """What the launcher needs in its environment besides."""
+        """Return extra environment variables for the launcher."""
 
     @abstractmethod
     def marks(self, launch: Launch, stream: str) -> Marks:
-        """How pieces of ranks are marked in its "stdout" and "stderr"."""
+        """Return a parser for the rank tags in the launcher's "stdout" or "stderr"."""
 
     def printed(self, line: bytes) -> Proxy | None:
-        """What a line of its stdout wants to be run, if it is about that."""
+        """Parse a launcher stdout line as a proxy command, or return None."""
         return None
 
     def asked(self, host: str, words: Sequence[str]) -> Proxy | None:
-        """What it wants that has run `Launch.agent` with these; None: no host of ours."""
+        """Convert a `Launch.agent` call to a proxy command, or return None for an unknown host."""
         return None
 
     def is_state(self, line: bytes) -> bool:
-        """Whether a line of its own stderr is for us, and not for people."""
+        """Return whether a launcher stderr line is a state trace to hide from the user."""
         return False
 
     def entered(self, line: bytes) -> int | None:
-        """The rank that such a line says to have come to MPI_Init."""
+        """Return the rank number if a state line reports an MPI_Init call."""
         return None
 
     def failed(self, line: bytes) -> int | None:
-        """The rank that such a line says to have failed."""
+        """Return the rank number if a state line reports a rank failure."""
         return None

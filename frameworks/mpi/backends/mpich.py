@@ -1,4 +1,4 @@
-"""MPICH, by hydra's manual launcher: mpiexec prints what to run on each host, and waits."""
+"""MPICH support through Hydra's manual launcher, which prints each host's proxy command."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _PRINTED: Final = re.compile(rb"HYDRA_LAUNCH: (.*?--proxy-id (\d+).*?)\s*")
 
 
 class Mpich(Backend):
-    """hydra 3 and 4; also what other implementations have made of it."""
+    """The backend for Hydra 3 and 4 and launchers derived from them."""
 
     name: ClassVar[str] = "mpich"
     programs: ClassVar[Sequence[str]] = ("mpiexec.hydra", "mpiexec.mpich")
@@ -24,7 +24,7 @@ class Mpich(Backend):
     def argv(self, launch: Launch) -> list[str]:
         hosts = ",".join(f"{host.name}:{host.slots}" for host in launch.hosts)
         before, after = _mark(launch)
-        # Ranks get what the agents' tasks have as environment, not what is set here.
+        # -genvnone makes ranks inherit the task's environment instead of the client's.
         return [
             self.program(),
             *("-launcher", "manual", "-rmk", "user", "-genvnone", "-wdir", "/"),

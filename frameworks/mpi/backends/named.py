@@ -1,4 +1,4 @@
-"""The backends by name."""
+"""The registry of MPI backends, keyed by --backend value."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""Open MPI 4, by its launch agent: mpirun runs it in place of ssh, for each host.
+"""Open MPI 4 support through a launch agent that mpirun runs instead of ssh.
 
-Hosts have names that mean nothing to a resolver: what mpirun takes for this machine it
-would not start through the agent.
+Hosts get unresolvable names because mpirun bypasses the agent for hosts it considers local.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from frameworks.mpi.backends.base import Backend, Launch, Proxy
 from frameworks.mpi.core.streams import Marks
 
 _HOST: Final = "mesos-py-"
-# Its own interface is nobody else's.
+# The launcher's interface setting is wrong on other hosts, so remove it from proxy commands.
 _OWN_INTERFACE: Final = re.compile(r'--?mca oob_tcp_if_include (?:"[^"]*"|\S+)')
 _STATE: Final = re.compile(rb"\[[^\]]*\] \[\[\d+,\d+\],\d+\] ACTIVATE .*\n?")
 _FAILED: Final = re.compile(
@@ -25,14 +24,14 @@ _ENTERED: Final = re.compile(rb"ACTIVATE PROC \[\[\d+,1\],(\d+)\] STATE SYNC REG
 
 
 class OpenMpi(Backend):
-    """Its mpirun, with orted as proxies."""
+    """The backend for Open MPI's mpirun, with orted as the proxy."""
 
     name: ClassVar[str] = "openmpi"
     programs: ClassVar[Sequence[str]] = ("mpirun.openmpi", "mpirun")
     package: ClassVar[str] = "openmpi-bin"
     last_printed: ClassVar[bytes | None] = None
     orphaned: ClassVar[Collection[int]] = (1,)
-    # OPAL_ERR_SILENT: what it could not set up it has written to its sandbox.
+    # OPAL_ERR_SILENT: orted failed to initialize and logged the reason in its sandbox.
     unbegun: ClassVar[Collection[int]] = (213,)
     tells_who_entered: ClassVar[bool] = True
 
@@ -43,9 +42,9 @@ class OpenMpi(Backend):
             *("--mca", "plm", "rsh", "--mca", "plm_rsh_agent", " ".join(launch.agent)),
             *("--mca", "plm_rsh_no_tree_spawn", "1", "--leave-session-attached"),
             *("--mca", "oob_tcp_if_include", f"{launch.address}/32"),
-            # That a rank has come to MPI_Init is said nowhere else.
+            # Only the state trace reveals which ranks have called MPI_Init.
             *("--mca", "state_base_verbose", "1"),
-            # Cores are shared with others, of whom mpirun knows nothing.
+            # Do not bind: cores are shared with tasks that mpirun cannot see.
             *("--bind-to", "none", "--map-by", "slot", "--wdir", "/", "--tag-output"),
             *("--host", hosts, "-np", str(launch.ranks), *launch.rank),
         ]
@@ -61,7 +60,7 @@ class OpenMpi(Backend):
         if not number.isdigit():
             return None
         command = _OWN_INTERFACE.sub("", " ".join(words))
-        # What it keeps in files goes with the sandbox, however it ends.
+        # Keep session files in the sandbox so that they are always cleaned up.
         return Proxy(int(number), f'TMPDIR="$PWD" {command.strip()}')
 
     def entered(self, line: bytes) -> int | None:

@@ -1,1 +1,1 @@
-"""What an MPI job decides; no IO, no clock."""
+"""I/O-free state machines and parsers of the MPI framework."""

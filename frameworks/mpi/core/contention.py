@@ -1,13 +1,11 @@
-"""Who waits does not stand in the way of others who do.  Pure.
+"""Randomized backoff that prevents waiting MPI jobs from blocking each other.
 
-What a framework is guaranteed depends on who competes.  Two jobs that need the whole cluster,
-and both compete, are guaranteed half of it each, for ever.  So a job that is guaranteed
-less than it needs withdraws now and then, for times that the caller draws: sooner or
-later one competes alone, and runs.
+A framework's guaranteed share depends on its competitors. Two jobs that each need the whole cluster
+would each be guaranteed half of it forever. A job with too small a share therefore withdraws its
+demand for random periods, until one job competes alone and starts.
 
-The same with offers.  Jobs that each hold a part of what they need get no further as long
-as there are many of them, so each withdraws with what it gives back, for twice as long
-each time, as stations on an Ethernet do: sooner or later few enough are left.
+Jobs can also block each other by each holding some of the offers. A job that releases an incomplete
+set backs off exponentially, as in Ethernet.
 """
 
 from __future__ import annotations
@@ -18,25 +16,25 @@ from typing import Final
 from frameworks.common.gang import GangRequest, exceeds_limit
 from mesos_py import Resources
 
-# Guarantees are told about once a second.
+# Must exceed the interval of guarantee updates, which is about one second.
 CONTEND_S: Final = 2.5
 REST_S: Final = 1.0
-# A pause of 0.7 s becomes one of 22 s at most: enough for dozens of jobs.
+# Caps a 0.7 s backoff at about 22 s, which is enough for dozens of jobs.
 MOST_DOUBLINGS: Final = 5
 
 
 class Turn(Enum):
-    """What to do now."""
+    """A decision to start or stop competing for resources."""
 
     CONTEND = "contend"
     REST = "rest"
 
 
 class Contest:
-    """Takes turns for one job; begins by competing."""
+    """The backoff state of one job, which starts out competing."""
 
     def __init__(self, ask: GangRequest, *, beyond: bool) -> None:
-        """beyond: the guaranteed share does not matter."""
+        """Create the state. `beyond_guarantee` disables the guaranteed share check."""
         self._ask = ask
         self._beyond = beyond
         self.contending = True
@@ -44,7 +42,7 @@ class Contest:
         self._collisions = 0
 
     def short(self, share: Resources) -> str:
-        """Why the job is not to run with this share; "" if it may."""
+        """Explain why the guaranteed `share` is too small for the job, or return ""."""
         if self._beyond:
             return ""
         if not share:
@@ -52,16 +50,16 @@ class Contest:
         return exceeds_limit(self._ask, share, "is guaranteed at the moment")
 
     def collided(self, now_s: float, hold_s: float, draw: float) -> None:
-        """What was held was not enough, and is given back: withdraw, which `look` ends.
+        """Back off after releasing an incomplete set of offers. `poll` ends the backoff.
 
-        hold_s: for how long such is held at least.  draw: a random number from 0 to 1.
+        `hold_s` is the minimum time that offers are held, and `jitter` is random in [0, 1).
         """
         pause_s = hold_s * (0.5 + draw) * 2 ** min(self._collisions, MOST_DOUBLINGS)
         self._collisions += 1
         self.contending, self._until_s = False, now_s + pause_s
 
     def look(self, share: Resources, now_s: float, draw: float) -> Turn | None:
-        """What to do differently from now on; draw: a random number from 0 to 1."""
+        """Return the state change that is due, if any. `jitter` is random in [0, 1)."""
         if not self.contending:
             if self._until_s is not None and now_s >= self._until_s:
                 self.contending, self._until_s = True, None

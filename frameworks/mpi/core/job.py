@@ -1,15 +1,13 @@
-"""When a job has ended, and how: told of ranks, tasks and the launcher.  Pure.
+"""The state machine that derives an MPI job's result from rank, task and launcher events.
 
-The rule.  A job ends well when the launcher has ended with 0 and every rank was seen to end
-with 0.  It is ended, all of it, when
+A job succeeds when the launcher and every rank have exited with 0. It is terminated when:
 
-- a rank ends with another code, or by a signal;
-- a proxy (a task) ends before its ranks, or is lost, or its agent is;
-- the launcher ends, by itself or by force;
-- not all ranks have started within the start time-out;
-- a rank has ended with 0, is known not to have left MPI in peace (MPI_Finalize), and some
-  other still runs after the start time-out: it has left before MPI_Init, where the others
-  wait for it.  A rank that has finalized may end as long before the others as it likes.
+- a rank exits non-zero or is killed by a signal;
+- a proxy task exits before its ranks, or the task or its agent is lost;
+- the launcher exits or is killed;
+- some rank has not started within the start timeout;
+- a rank exited with 0 without MPI_Finalize, and others are still running one start timeout later.
+  They are presumed to be waiting for it in MPI_Init. A finalized rank may exit at any time.
 """
 
 from __future__ import annotations
@@ -36,20 +34,20 @@ from mesos_py import (
     short_name,
 )
 
-# Reports come by another way than the task's end does.
+# Rank reports travel through the launcher and may arrive after the task's terminal update.
 REPORTS_LATE_S: Final = 5.0
 
 LOST: Final = 4
-# The exit code of a proxy's task when a rank's keeper has vanished.
+# The exit code of a proxy task when a rank's wrapper shell was killed.
 VANISHED: Final = 81
 _NAMED: Final = 5
 
 
 class _Cause(IntEnum):
-    """What has failed, the part that explains most first.
+    """The source of a failure. Lower values are more likely to be the root cause.
 
-    Who is killed from outside takes ranks elsewhere along, which miss it and may be heard of
-    first; an agent is missed seconds after it has gone.
+    Arrival order is unreliable: a killed task makes ranks on other hosts fail, and they may report
+    first. Agent loss takes seconds to detect.
     """
 
     KILLED = 0
@@ -60,17 +58,16 @@ class _Cause(IntEnum):
     LAUNCHER = 5
 
 
-# A part that fails takes others with it: what came first may be heard of last.  After so long
-# what is known by then counts.
+# How long to wait after a failure for a report of a more likely root cause.
 SETTLE_S: Final = dict.fromkeys(_Cause, 1.0) | {_Cause.TOLD: 2.5, _Cause.LAUNCHER: 2.5}
-# When the launcher has ended tasks do too: so long for all of them to be heard of.
+# How long to wait for terminal task updates after the launcher exits.
 LAST_WORDS_S: Final = 2.5
 
 _AGENT_GONE: Final = (
     TaskStatus.REASON_AGENT_REMOVED,
     TaskStatus.REASON_AGENT_REMOVED_BY_OPERATOR,
 )
-# What ends nothing but by someone's will, as exit codes of shells.
+# Exit codes that indicate an external kill.
 _BY_FORCE: Final = (VANISHED, 128 + signal.SIGKILL, 128 + signal.SIGTERM)
 _LIMITS: Final = (
     TaskStatus.REASON_CONTAINER_LIMITATION,
@@ -81,7 +78,7 @@ _LIMITS: Final = (
 
 @dataclass(frozen=True)
 class Host:
-    """Where ranks run: one task, a proxy, on one agent."""
+    """One proxy task, its agent and its number of ranks."""
 
     agent_id: str
     hostname: str
@@ -91,8 +88,11 @@ class Host:
 
 @dataclass(frozen=True)
 class Verdict:
-    """The job is over.  why: what to tell, "" if all is well.  again: nothing has begun to
-    run, for want of an offer or since a proxy could not begin; it can be tried once more."""
+    """The result of a job.
+
+    `why` is the error message, empty on success. `retryable` means that nothing ran, because an
+    offer was lost or a proxy failed to start.
+    """
 
     code: int
     why: str = ""
@@ -109,9 +109,9 @@ class _Rank:
     ended_s: float = 0.0
 
     def left_early(self, told: bool) -> bool:
-        """Whether it has ended and is known not to have left MPI in peace.
+        """Return whether the rank is known to have exited with 0 without MPI_Finalize.
 
-        told: the launcher tells who comes to MPI_Init, and looks after all who have.
+        A launcher that `reports_init` handles ranks that called MPI_Init itself.
         """
         if self.code != 0:
             return False
@@ -124,12 +124,12 @@ class _Task:
     first_rank: int
     running: bool = False
     ended_s: float | None = None
-    # It has failed, and that has not ended the job: its ranks were done.
+    # A proxy failure that was tolerated because all its ranks had succeeded.
     excused: Verdict | None = None
 
 
 class Job:
-    """One launch, from its tasks to its verdict."""
+    """The state of the ranks, proxies and launcher in one launch attempt."""
 
     def __init__(
         self,
@@ -141,9 +141,7 @@ class Job:
         unbegun: Collection[int] = (),
         told: bool = False,
     ) -> None:
-        """orphaned: exit codes of proxies that have lost the launcher; unbegun: of those that
-        could not begin, and have started no rank.  told: the launcher tells
-        which ranks have come to MPI_Init (`entered`)."""
+        """Create the state. See `Backend` for the exit code sets and `reports_init`."""
         self._told = told
         self._orphaned = orphaned
         self._unbegun = unbegun
@@ -154,37 +152,37 @@ class Job:
         for host in hosts:
             self._tasks[host.task_id] = _Task(host, len(self._ranks))
             self._ranks += [_Rank(host) for _ in range(host.slots)]
-        # What failed first, and until when something that explains it better may come.
+        # The most likely root cause so far, and the deadline for finding a better one.
         self._failure: Verdict | None = None
         self._failure_until_s = 0.0
         self._cause = _Cause.LAUNCHER
-        # The task that has failed, if it is one.
+        # Set if that failure came from a proxy task.
         self._failed_task: _Task | None = None
         self._launcher_code: int | None = None
         self._lost_agents: set[str] = set()
-        # The launcher has failed, and nobody knows why: look whether agents are there.
+        # The launcher failed for an unknown reason, so the caller should probe the agents.
         self.unexplained = False
         self.verdict: Verdict | None = None
 
-    # ---- What is known ---------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     def rank_name(self, rank: int) -> str:
         return f"rank {rank} on {self._ranks[rank].host.hostname}"
 
     @property
     def live_tasks(self) -> list[Host]:
-        """Those that were launched and have not ended, as far as was heard."""
+        """The proxy tasks for which no terminal update has arrived."""
         return [task.host for task in self._tasks.values() if task.ended_s is None]
 
     @property
     def awaited_tasks(self) -> list[Host]:
-        """Those of them that will still be heard of: not those on agents that are lost."""
+        """The live tasks that can still send an update, because their agent is not lost."""
         return [host for host in self.live_tasks if host.agent_id not in self._lost_agents]
 
-    # ---- What happens ----------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def reported(self, report: Report, now_s: float) -> None:
-        """A keeper's word has come."""
+        """Apply a report from a rank's wrapper shell."""
         if not 0 <= report.rank < len(self._ranks):
             return
         rank = self._ranks[report.rank]
@@ -199,18 +197,18 @@ class Job:
             self._failed(Verdict(report.code, what), now_s, _Cause.RANK)
 
     def told_failed(self, rank: int, now_s: float) -> None:
-        """A rank has failed, says a launcher that tells; its keeper may not come to word."""
+        """Record a rank failure seen by the launcher. The wrapper may die before reporting it."""
         if 0 <= rank < len(self._ranks):
             what = f"{self.rank_name(rank)} has failed"
             self._failed(Verdict(1, what), now_s, _Cause.TOLD)
 
     def entered(self, rank: int) -> None:
-        """A rank has come to MPI_Init, says a launcher that tells."""
+        """Record that a rank has called MPI_Init."""
         if 0 <= rank < len(self._ranks):
             self._ranks[rank].entered = True
 
     def status(self, status: TaskStatus, now_s: float) -> None:
-        """A task's update has come; others' are passed over."""
+        """Apply a task status update, ignoring unknown and already terminated tasks."""
         task = self._tasks.get(status.task_id.value)
         if task is None or task.ended_s is not None:
             return
@@ -224,7 +222,7 @@ class Job:
             task.running = True
 
     def agent_lost(self, agent_id: str, why: str, now_s: float) -> None:
-        """An agent is not there any more, or does not answer."""
+        """Fail the job if it has a live task on a removed or unresponsive agent."""
         self._lost_agents.add(agent_id)
         for task in self._tasks.values():
             if task.host.agent_id == agent_id and task.ended_s is None:
@@ -232,8 +230,10 @@ class Job:
                 self._failed(Verdict(LOST, words), now_s, _Cause.AGENT)
 
     def launcher_ended(self, code: int, now_s: float) -> None:
-        """The launcher has ended, and all that it has written was taken in.  code: as
-        subprocess has it."""
+        """Record the launcher's exit, after all its output has been processed.
+
+        As in `subprocess`, a negative `code` is a signal number.
+        """
         if self.verdict is not None:
             return
         self._launcher_code = code
@@ -250,17 +250,17 @@ class Job:
     def _launcher_failed(self, code: int, now_s: float) -> None:
         shown = 128 - code if code < 0 else code
         gone = [n for n, rank in enumerate(self._ranks) if rank.left_early(self._told)]
-        after = f", after {self._names(gone)} had left without MPI_Finalize" if gone else ""
+        after = f", after {self._names(gone)} exited without MPI_Finalize" if gone else ""
         excused = [task.excused for task in self._tasks.values() if task.excused is not None]
         why = f"the launcher {ended_words(shown)}{after}"
-        # It may have seen a proxy go of which we have not heard yet.
+        # The cause may be a proxy exit whose status update has not arrived yet.
         self._failed(excused[0] if excused else Verdict(shown, why), now_s, _Cause.LAUNCHER)
         self.unexplained = code > 0 and not excused
         if code < 0:
             self.verdict = self._failure
 
     def look(self, now_s: float) -> None:
-        """Time has passed: has it come to an end?"""
+        """Check the timeouts and set `result` once the outcome is settled."""
         if self.verdict is not None:
             return
         for task in self._tasks.values():
@@ -276,13 +276,13 @@ class Job:
         if now_s >= self._failure_until_s or all_said:
             self._judge()
 
-    # ---- Judging ---------------------------------------------------------
+    # --- Failure attribution ---------------------------------------------------------------------
 
     def _task_ended(self, task: _Task, status: TaskStatus, now_s: float) -> None:
         if status.state == TASK_FINISHED:
-            return  # `look` waits for what its ranks say
+            return  # `poll` waits for the reports of its ranks.
         if status.exit_status.exit_code in self._orphaned:
-            return  # it is the launcher that has gone
+            return  # The proxy exited only because the launcher did.
         words = f"the proxy on {task.host.hostname}: {_words(status)}"
         again = not task.running and status.state in (TASK_DROPPED, TASK_LOST)
         if status.exit_status.exit_code in self._unbegun:
@@ -293,7 +293,7 @@ class Job:
     def _failed(
         self, verdict: Verdict, now_s: float, cause: _Cause, task: _Task | None = None
     ) -> None:
-        """What comes first counts, unless what comes after it explains it."""
+        """Record a failure if it is the first or a more likely root cause than the current one."""
         until_s = now_s + SETTLE_S[cause]
         if self._failure is None:
             self._failure_until_s = until_s
@@ -306,7 +306,7 @@ class Job:
     def _judge(self) -> None:
         task = self._failed_task
         if self._cause is _Cause.PROXY and task is not None and self._is_done(task):
-            # Some stumble on their way out.  If it matters to the others the launcher fails.
+            # Proxies sometimes fail during shutdown. If that matters, the launcher fails too.
             task.excused, self._failure = self._failure, None
             if self._launcher_code is not None:
                 self.verdict = self._end() if self._launcher_code == 0 else task.excused
@@ -314,15 +314,15 @@ class Job:
             self.verdict = self._failure
 
     def _end(self) -> Verdict:
-        """The launcher is content."""
+        """Return the result after the launcher has exited with 0."""
         unseen = [number for number, rank in enumerate(self._ranks) if rank.code is None]
         if not unseen:
             return Verdict(0)
-        why = f"the launcher has ended, and nobody saw the end of {self._names(unseen)}"
+        why = f"the launcher exited, but no exit status was reported for {self._names(unseen)}"
         return Verdict(LOST, why)
 
     def _is_done(self, task: _Task) -> bool:
-        """Whether its ranks have all ended with 0."""
+        """Return whether all ranks of a task have exited with 0."""
         ranks = self._ranks[task.first_rank : task.first_rank + task.host.slots]
         return all(rank.code == 0 for rank in ranks)
 
@@ -330,7 +330,7 @@ class Job:
         numbers = range(task.first_rank, task.first_rank + task.host.slots)
         unseen = [number for number in numbers if self._ranks[number].code is None]
         if unseen:
-            why = f"the proxy on {task.host.hostname} has ended before {self._names(unseen)}"
+            why = f"the proxy on {task.host.hostname} exited before {self._names(unseen)}"
             self._failed(Verdict(LOST, why), now_s, _Cause.PROXY)
 
     def _not_started(self, now_s: float) -> None:
@@ -357,8 +357,8 @@ class Job:
                 continue
             if now_s >= rank.ended_s + self._start_timeout_s:
                 why = (
-                    f"{self.rank_name(number)} has ended (exit code 0) without MPI_Finalize, and "
-                    f"others still run after {self._start_timeout_s:g} s (--start-timeout)"
+                    f"{self.rank_name(number)} exited with code 0 without MPI_Finalize, and other "
+                    f"ranks are still running after {self._start_timeout_s:g} s (--start-timeout)"
                 )
                 self._failed(Verdict(1, why), now_s, _Cause.RANK)
                 return
@@ -370,21 +370,21 @@ class Job:
 
 
 def ended_words(code: int) -> str:
-    """How something has ended, by its code as shells have it."""
+    """Describe a shell-style exit code for an error message."""
     if code > 128:
         try:
-            return f"was ended by {signal.Signals(code - 128).name}"
+            return f"was terminated by {signal.Signals(code - 128).name}"
         except ValueError:
             pass
     if code == 127:
-        return "could not be started: no such program there (exit code 127)"
+        return "could not be started: no such program (exit code 127)"
     if code == 126:
         return "could not be started (exit code 126)"
-    return f"has ended with exit code {code}"
+    return f"exited with code {code}"
 
 
 def _by_force(status: TaskStatus) -> bool:
-    """Whether somebody has ended it, or a limit."""
+    """Return whether a task was killed, preempted or stopped by a resource limit."""
     return (
         is_preempted(status)
         or status.state in (TASK_KILLED, TASK_GONE, TASK_GONE_BY_OPERATOR)
@@ -395,7 +395,7 @@ def _by_force(status: TaskStatus) -> bool:
 
 def _words(status: TaskStatus) -> str:
     if status.exit_status.exit_code == VANISHED:
-        return "what a rank runs under was killed there"
-    words = "taken back for another framework" if is_preempted(status) else status.message
+        return "a rank's wrapper shell was killed"
+    words = "revoked for another framework" if is_preempted(status) else status.message
     name = short_name(status.state)
     return f"{name}: {words}" if words else name

@@ -26,7 +26,10 @@ _OTHER: Final = {
 
 
 class MismatchGuard:
-    """env: variables for the ranks.  hint: advice for the user, once a mismatch was seen."""
+    """A detector for programs linked against the wrong MPI library.
+
+    Pass `env` to the ranks. After a mismatch is detected, `hint` holds advice for the user.
+    """
 
     def __init__(self, backend: str, ranks: int) -> None:
         library, other, env = _OTHER.get(backend, ("", "", {}))

@@ -1,8 +1,8 @@
-"""The launcher's output, taken apart: which rank said what, and what its keeper reports.
+"""Parsers that split the launcher's output by rank and extract rank status reports.
 
-A launcher writes what ranks say into one stream, and marks each piece with its rank; a
-`Marks` says how.  In the stream of stderr stand, besides, the lines of the ranks' keepers
-(`frameworks.mpi.ranks`): a secret word, the rank, what has happened.
+The launcher merges the output of all ranks and tags each chunk with its rank. Stderr also carries
+report lines from the rank wrappers (`frameworks.mpi.ranks`), which consist of a random token, the
+rank and an event.
 """
 
 from __future__ import annotations
@@ -12,18 +12,21 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-# A line longer than this is passed on in pieces.
+# Longer lines are emitted in chunks.
 MAX_LINE: Final = 64 * 1024
-# No report is longer.
+# Maximum length of a report line in bytes.
 MAX_REPORT: Final = 200
-# No job has more ranks.
+# Maximum number of digits in a rank number.
 _DIGITS: Final = 9
 
 
 @dataclass(frozen=True)
 class Report:
-    """A keeper's word: its rank has started; has ended, with a `code` as shells have it; and
-    then, where that can be told, whether it had left MPI in peace (`finished`)."""
+    """A status report from a rank's wrapper shell.
+
+    `code` is the shell-style exit code, and `finished` is whether the rank called MPI_Finalize. A
+    report with neither means that the rank has started.
+    """
 
     rank: int
     code: int | None = None
@@ -32,17 +35,17 @@ class Report:
 
 @dataclass(frozen=True)
 class Text:
-    """Bytes of a rank, as they came; None: of the launcher itself."""
+    """A chunk of output from a rank, or from the launcher if `rank` is None."""
 
     rank: int | None
     data: bytes
 
 
 class Marks:
-    """Finds out whose the pieces of a stream are.
+    """An incremental parser that splits tagged launcher output by rank.
 
-    A rank's piece begins with `before`, its number and `after`, and goes on to the next such
-    mark or to the end of the line; a line without one is the launcher's own.
+    A tag is `before`, the rank number and `after`. It applies until the next tag or the end of the
+    line. Untagged lines belong to the launcher.
     """
 
     def __init__(self, before: bytes, after: bytes) -> None:
@@ -53,8 +56,10 @@ class Marks:
         self._rank: int | None = None
 
     def feed(self, data: bytes, *, last: bool = False) -> Iterator[Text]:
-        """The pieces that are certain by now; `last`: nothing follows.  The launcher's own are
-        whole lines."""
+        """Yield the chunks whose source is now known. Pass `last` at end of file.
+
+        Launcher output is yielded in whole lines.
+        """
         data = self._rest + data
         start = 0
         for found in self._pattern.finditer(data):
@@ -63,7 +68,7 @@ class Marks:
         certain = len(data) if last else len(data) - self._unsure(data[start:])
         line_at = data.rfind(b"\n", start, certain) + 1
         if not last and (self._rank is None or line_at):
-            # The beginning of a line, so far nobody's.
+            # Hold back an incomplete untagged line.
             certain = max(line_at, start) if self._longest_own(data, line_at) else certain
         yield from self._pieces(data[start:certain])
         self._rest = data[certain:]
@@ -72,7 +77,7 @@ class Marks:
         return len(data) - line_at <= MAX_LINE
 
     def _pieces(self, data: bytes) -> Iterator[Text]:
-        """Up to the end of the line the last mark's, after that the launcher's."""
+        """Attribute the first line to the last tagged rank and the rest to the launcher."""
         if self._rank is not None:
             line, newline, data = data.partition(b"\n")
             if line or newline:
@@ -83,7 +88,7 @@ class Marks:
             yield Text(None, data)
 
     def _unsure(self, tail: bytes) -> int:
-        """How many bytes of the end may be the beginning of a mark."""
+        """Return the length of the longest suffix that could be the start of a tag."""
         for size in range(min(self._longest - 1, len(tail)), 0, -1):
             if self._may_begin(tail[-size:]):
                 return size
@@ -100,7 +105,7 @@ class Marks:
 
 @dataclass
 class Reports:
-    """Takes the keepers' lines out of what ranks say on stderr."""
+    """An incremental parser that extracts wrapper reports from the ranks' stderr."""
 
     word: bytes
 
@@ -108,7 +113,7 @@ class Reports:
         self._rests: dict[int | None, bytes] = {}
 
     def feed(self, text: Text) -> tuple[bytes, list[Report]]:
-        """What the rank itself has said, and what was reported."""
+        """Split a chunk into the rank's own output and the reports embedded in it."""
         data = self._rests.pop(text.rank, b"") + text.data
         own = b""
         reports: list[Report] = []
@@ -131,13 +136,13 @@ class Reports:
         return own + data[: len(data) - keep], reports
 
     def rests(self) -> list[Text]:
-        """What was held back and is no report, once the stream has ended."""
+        """Return the buffered output at end of file."""
         rests, self._rests = self._rests, {}
         return [Text(rank, data) for rank, data in rests.items()]
 
 
 def held_back(data: bytes, word: bytes) -> int:
-    """How many bytes of the end may be the beginning of the word."""
+    """Return the length of the longest suffix of `data` that is a proper prefix of `token`."""
     for size in range(min(len(word) - 1, len(data)), 0, -1):
         if data.endswith(word[:size]):
             return size
@@ -145,7 +150,7 @@ def held_back(data: bytes, word: bytes) -> int:
 
 
 def parse_report(line: bytes) -> Report | None:
-    """`RANK start`, `RANK end CODE` or `RANK left yes|no`; None for anything else."""
+    """Parse `RANK start`, `RANK end CODE` or `RANK left yes|no`. Return None otherwise."""
     words = line.decode("ascii", "replace").split()
     if len(words) < 2 or not words[0].isdigit():
         return None

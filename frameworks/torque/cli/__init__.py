@@ -1,4 +1,4 @@
-"""`mesos-py torque`: bring a batch server up, look at it, take it down."""
+"""The `mesos-py torque` commands."""
 
 from frameworks.torque.cli.group import command
 

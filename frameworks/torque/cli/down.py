@@ -1,4 +1,4 @@
-"""`mesos-py torque down`."""
+"""The `mesos-py torque down` command."""
 
 from __future__ import annotations
 
@@ -9,13 +9,20 @@ import click
 from frameworks.torque.cli.options import state_dir_option
 
 
-@click.command(short_help="End it and give all nodes back.")
+@click.command(short_help="Stop the batch server and release all nodes.")
 @state_dir_option
-@click.option("--force", is_flag=True, help="Also while jobs run: they start anew, or are closed.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help=(
+        "Stop even if the master is unreachable or jobs are running. Rerunnable jobs are "
+        "requeued and the others fail."
+    ),
+)
 def command(state_dir: Path, force: bool) -> None:
-    """End the wrapper, all nodes, and the batch server.
+    """Stop `torque up`, all nodes and the batch server.
 
-    What is queued stays in the state directory: the next `up` goes on with it.
+    Queued jobs stay in the state directory for the next `up`.
     """
     from frameworks.torque.lifecycle import end
 

@@ -1,4 +1,4 @@
-"""What `mesos-py torque up` can be told."""
+"""Flag definitions and validation for `mesos-py torque up`."""
 
 from __future__ import annotations
 
@@ -20,88 +20,109 @@ ENV_PREFIX: Final = "MESOS_PY_TORQUE_"
 
 @dataclass(frozen=True)
 class UpFlags:
-    """What `mesos-py torque up` can be told."""
+    """The flags of `mesos-py torque up`."""
 
     state_dir: Path = flag(
         config.REQUIRED,
         kind=config.path,
-        help="Where the batch server keeps its queue and its files; of this one alone",
+        help="Directory for the queue and other state; each batch server needs its own",
     )
     master: str = flag(
         "127.0.0.1:5050",
         kind=config.text,
         check=config.not_empty,
         secret=True,
-        help="Where the master is: HOST:PORT, several, separated by commas, or where masters"
-        " elect their leader: zk://[user:pass@]h1:p1,h2:p2/path",
+        help=(
+            "Master address: HOST:PORT, a comma-separated list, or "
+            "zk://[user:pass@]h1:p1,h2:p2/path"
+        ),
     )
     backend: str = flag(
         "slurm",
         kind=config.choice("slurm", "torque"),
-        help="The batch system: Slurm behind its PBS commands, or Torque",
+        help="Batch system: Slurm with its PBS-compatible commands, or Torque",
     )
     min_nodes: int = flag(
-        0, kind=config.integer, check=at_least(0), help="Keep so many, jobs or no"
+        0,
+        kind=config.integer,
+        check=at_least(0),
+        help="Minimum number of nodes, kept even without jobs",
     )
     max_nodes: int = flag(
-        100, kind=config.integer, check=at_least(1), help="Never have more nodes than so many"
+        100, kind=config.integer, check=at_least(1), help="Maximum number of nodes"
     )
     idle_s: float = flag(
         60.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="Give a node back that has had no job for so long",
+        help="How long a node may stay idle before it is released",
     )
     start_s: float = flag(
         60.0,
         kind=config.duration_s,
         check=at_least(1),
-        help="Give a node up that has not come so long after its start",
+        help="Time limit for a launched node to register with the batch server",
     )
     job_mem_mb: float = flag(
         256,
         kind=config.megabytes,
         check=at_least(1),
-        help="Memory for each cpu of a job that asks for none",
+        help="Default memory per CPU for jobs that do not request memory",
     )
     beyond_guarantee: bool = flag(
         False,
         kind=config.boolean,
-        help="Take more than the guaranteed share; what is above it may be taken back",
+        help="Allow nodes beyond the guaranteed share; they may be revoked along with their jobs",
     )
     role: str = flag("*", kind=config.text, check=config.not_empty, help="Role to run under")
     name: str = flag(
         "torque", kind=config.text, check=config.not_empty, help="Name of the framework"
     )
-    user: str = flag("", kind=config.text, help="Who nodes run as; empty: who runs this")
+    user: str = flag(
+        "", kind=config.text, help="User that nodes run as; empty for the current user"
+    )
     ip: str = flag(
         "127.0.0.1",
         kind=config.text,
         check=config.not_empty,
-        help="This machine's address, as nodes reach it; a loopback address: all is on one machine",
+        help=(
+            "Address at which nodes reach this machine; loopback works only if all agents are local"
+        ),
     )
-    port: int = flag(0, kind=config.port_number, help="Of the batch server; 0 picks one, once")
-    node_port: int = flag(0, kind=config.port_number, help="Of all its nodes; 0 picks one, once")
+    port: int = flag(
+        0, kind=config.port_number, help="Batch server port; 0 picks a free port and remembers it"
+    )
+    node_port: int = flag(
+        0,
+        kind=config.port_number,
+        help="Port of the node daemons; 0 picks a free port and remembers it",
+    )
     munge_socket: Path | None = flag(
         None,
         kind=config.path,
-        help="Of the munged that runs on all machines with one key (needed with --ip)",
+        help=(
+            "Socket of a munged that runs on all machines with the same key; Slurm requires "
+            "it with a non-loopback --ip"
+        ),
     )
     poll_s: float = flag(
-        1.0, kind=config.duration_s, check=at_least(0.1), help="How often to look at the queue"
+        1.0,
+        kind=config.duration_s,
+        check=at_least(0.1),
+        help="Interval between polls of the job queue",
     )
     failover_s: float = flag(
         7 * 24 * 3600.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="How long the cluster keeps nodes while no wrapper is there",
+        help="How long the master keeps the nodes after this command disconnects",
     )
-    log_level: str = flag("info", kind=config.choice(*logs.LEVELS), help="Least level to log")
-    log_format: str = flag("text", kind=config.choice(*logs.FORMATS), help="How to log")
+    log_level: str = flag("info", kind=config.choice(*logs.LEVELS), help="Minimum log level")
+    log_format: str = flag("text", kind=config.choice(*logs.FORMATS), help="Log format")
 
 
 def options_of(flags: UpFlags) -> TorqueOptions:
-    """Raises InvalidValue naming the flag."""
+    """Convert the flags to validated options. Raises InvalidValue naming the flag."""
     try:
         # Checked before the batch server starts, because it would be left running.
         transports.parse(flags.master)
@@ -129,6 +150,3 @@ def options_of(flags: UpFlags) -> TorqueOptions:
         raise InvalidValue(
             f"--{error.field.replace('_', '-')}", error.value, error.reason
         ) from None
-
-
-__all__ = ["ENV_PREFIX", "UpFlags", "options_of"]

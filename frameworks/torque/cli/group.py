@@ -1,4 +1,4 @@
-"""The group of sub-commands."""
+"""The `mesos-py torque` command group, which imports its subcommands lazily."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ import click
 from mesos_py.cli.summaries import SUMMARIES
 
 _COMMANDS: Final = {
-    "up": "Bring a batch server up and keep its nodes.",
-    "status": "Show its nodes, and what jobs wait for.",
-    "down": "End it and give all nodes back.",
+    "up": "Start a batch server and scale its nodes.",
+    "status": "Show the nodes and why jobs are waiting.",
+    "down": "Stop the batch server and release all nodes.",
 }
 
 
@@ -34,9 +34,9 @@ class _Group(click.Group):
 
 @click.command(cls=_Group, short_help=SUMMARIES["torque"])
 def command() -> None:
-    """A batch system of the PBS kind, with nodes that come from the cluster and go back to it.
+    """Run a PBS batch system (qsub, qstat, qdel) on elastic nodes.
 
-    Users see qsub, qstat, qdel and pbsnodes. With no jobs there are no nodes:
+    Nodes start as cluster tasks when jobs are queued and are released when idle.
 
     \b
     mesos-py torque up --state-dir /var/lib/pbs --max-nodes 20 &

@@ -1,4 +1,4 @@
-"""Options that sub-commands share."""
+"""Options shared by `mesos-py torque status` and `down`."""
 
 from __future__ import annotations
 
@@ -14,5 +14,5 @@ state_dir_option: Final = click.option(
     type=click.Path(path_type=Path, file_okay=False, exists=True, resolve_path=True),
     envvar=f"{ENV_PREFIX}STATE_DIR",
     required=True,
-    help=f"Of `mesos-py torque up`.  [environment: {ENV_PREFIX}STATE_DIR]",
+    help=f"State directory given to `torque up`.  [environment: {ENV_PREFIX}STATE_DIR]",
 )

@@ -1,4 +1,4 @@
-"""`mesos-py torque status`."""
+"""The `mesos-py torque status` command."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from frameworks.torque.cli.options import state_dir_option
 from mesos_py.cli.options import json_option
 
 
-@click.command(short_help="Show its nodes, and what jobs wait for.")
+@click.command(short_help="Show the nodes and why jobs are waiting.")
 @state_dir_option
 @json_option
 def command(state_dir: Path, as_json: bool) -> int:
-    """Show the nodes that there are, how many jobs run and wait, and what they wait for.
+    """Show the nodes, the job counts and why jobs are waiting.
 
-    The exit code is 0 if all is well, 1 if no wrapper runs (the queue is served by the nodes
-    that are there, and no others come) or the batch server does not answer.
+    Exits with 1 if the batch server is not responding or `torque up` is not running. Without `up`,
+    existing nodes keep running jobs, but no nodes are added or released.
     """
     from frameworks.torque import views
     from frameworks.torque.wrapper import STATUS

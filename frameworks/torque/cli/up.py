@@ -1,4 +1,4 @@
-"""`mesos-py torque up`."""
+"""The `mesos-py torque up` command."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from mesos_py.config import flags as config
 from mesos_py.telemetry import logs
 
 
-@click.command("up", short_help="Bring a batch server up and keep its nodes.")
+@click.command("up", short_help="Start a batch server and scale its nodes.")
 @config.click_options(UpFlags, ENV_PREFIX)
 def command(**options: Any) -> None:
-    """Bring a batch server up, and start and end nodes for it as its queue needs them.
+    """Start a batch server and scale its nodes with the job queue.
 
-    Prints `ready ENV_FILE` on stdout once jobs can be submitted: whoever has read that file in
-    (`. ENV_FILE`) has a qsub, qstat, qdel and pbsnodes that speak to this server.
+    Prints `ready ENV_FILE` on stdout once jobs can be submitted. Source that file (`. ENV_FILE`) to
+    point qsub, qstat, qdel and pbsnodes at this server.
 
-    Ends on Ctrl-C or SIGTERM; the server, its nodes and its jobs go on, and the next `up` with
-    the same --state-dir goes on with them (also after this was killed). `down` ends them.
+    If this command is interrupted or killed, the server, nodes and jobs keep running, and the next
+    `up` with the same --state-dir adopts them. Use `down` to stop them.
 
     \b
     mesos-py torque up --state-dir /var/lib/pbs --max-nodes 20 --idle 5m

@@ -1,1 +1,1 @@
-"""What is decided: no IO, no clock."""
+"""I/O-free node planning for the batch framework."""

@@ -1,4 +1,4 @@
-"""Jobs that ask for more than they can ever have."""
+"""Detection of batch jobs that request more resources than they can get."""
 
 from __future__ import annotations
 
@@ -10,12 +10,14 @@ from frameworks.torque.core.records import Job, Size
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Bounds:
-    """
-    most_nodes: as the operator of the batch server has said.
-    share: what its nodes may be together; None: not known, or any size.
-    limit: what its role may have at most; None: not known, or any size.
-    agents: all there are, each with what a node there can be; None: not known.
-    one_per_agent: whether jobs on several nodes need as many agents.
+    """Upper bounds on the resources that a job can get. None means unknown or unlimited.
+
+    Attributes:
+        max_nodes: The value of --max-nodes.
+        share: The guaranteed share for all nodes together.
+        limit: The role's limit.
+        agents: The largest possible node on each agent.
+        one_per_agent: Whether each node of a job needs a separate agent.
     """
 
     most_nodes: int
@@ -26,7 +28,7 @@ class Bounds:
 
 
 def never(job: Job, bounds: Bounds) -> str:
-    """Why the job cannot run as things are, in one line; empty if it can."""
+    """Explain in one line why a job exceeds the bounds, or return "" if it fits."""
     if job.nodes > bounds.most_nodes:
         return f"asks for {job.nodes} nodes, there are never more than {bounds.most_nodes}"
     why = _over(job, bounds.limit, "its role is limited to {}")
@@ -49,7 +51,7 @@ def _over(job: Job, most: Size | None, words: str) -> str:
 
 def _no_agents(job: Job, agents: Sequence[Size], one_per_agent: bool) -> str:
     if not agents:
-        return ""  # They may come yet; that there are none is said elsewhere.
+        return ""  # Agents may register later. An empty cluster is reported separately.
     cpus = max(size.cpus for size in agents)
     if job.cpus > cpus:
         return f"asks for {job.cpus} cpus on a node, the largest agent has {cpus}"
@@ -66,12 +68,9 @@ def _no_agents(job: Job, agents: Sequence[Size], one_per_agent: bool) -> str:
 
 
 def _times(size: Size, job: Job, one_per_agent: bool) -> int:
-    """How many of the job's nodes fit on an agent of this size."""
+    """Return how many of the job's nodes fit on an agent of this size."""
     by_cpus = size.cpus // job.cpus if job.cpus else job.nodes
     by_mem = size.mem_mb // job.mem_mb if job.mem_mb else job.nodes
     most = 1 if one_per_agent else job.nodes
-    # An agent may have less than a node takes beside its jobs.
+    # The size is negative if the agent has less than the node overhead.
     return max(0, min(by_cpus, by_mem, most))
-
-
-__all__ = ["Bounds", "never"]

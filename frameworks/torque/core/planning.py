@@ -1,7 +1,8 @@
-"""Which nodes to start for the jobs that wait.
+"""Planning of the nodes to start for queued jobs.
 
-The batch server places its jobs itself; this only foresees it.  Jobs are taken in their order,
-each all or nothing: on nodes that are there or on their way, then on what is offered.
+The batch server places jobs itself; the planner only predicts that placement. It takes jobs in
+queue order and places each completely or not at all, first on running or starting nodes and then on
+offers.
 """
 
 from __future__ import annotations
@@ -11,13 +12,13 @@ from dataclasses import dataclass, field
 
 from frameworks.torque.core.records import Job, Size, size_of
 
-# Of one array so many are looked at in a round; the rest is for the next one.
+# Maximum number of jobs of one array to plan per round.
 MOST_OF_ARRAY = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class Room:
-    """What is offered on one agent.  most_s: how long a node may live there; None: for ever."""
+    """The capacity offered on one agent. `max_lifetime_s` is None if there is no time limit."""
 
     offer_id: str
     agent_id: str
@@ -28,7 +29,7 @@ class Room:
 
 @dataclass(slots=True)
 class Start:
-    """A node to be started in a room; its size as jobs see it."""
+    """A node to start on an offer. `size` excludes the daemon's overhead."""
 
     room: Room
     size: Size
@@ -36,11 +37,13 @@ class Start:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """
-    nodes: so many may be started.
-    size: all of them together are not to be larger, overhead included.
-    overhead: what a node takes beside what jobs have of it.
-    one_per_agent: on an agent only one node can be, so it takes all that is offered there.
+    """Constraints on the nodes that one plan may start.
+
+    Attributes:
+        nodes: The maximum number of new nodes.
+        size: Their maximum total size, including overhead.
+        overhead: The resources that each node daemon needs for itself.
+        one_per_agent: An agent can run only one node, so that node takes the whole offer.
     """
 
     nodes: int
@@ -51,10 +54,12 @@ class Limits:
 
 @dataclass(slots=True)
 class Plan:
-    """
-    starts: nodes to be started.
-    used: nodes that are there, and jobs wait for.
-    unplaced: jobs for which there is no room.
+    """The result of a planning round.
+
+    Attributes:
+        starts: The nodes to start.
+        used: The existing nodes that queued jobs are expected to use.
+        unplaced: The jobs that did not fit.
     """
 
     starts: list[Start] = field(default_factory=list)
@@ -65,10 +70,15 @@ class Plan:
 def plan(
     jobs: Iterable[Job], nodes: dict[str, Size], rooms: Sequence[Room], limits: Limits
 ) -> Plan:
-    """jobs: those that wait, the first ones first.  nodes: what is free on nodes, by name, as it
-    will be when those that are starting have started.  rooms: of one agent at most one."""
+    """Decide which nodes to start.
+
+    Args:
+        jobs: The waiting jobs in scheduling order.
+        nodes: The free capacity of running and starting nodes, by name.
+        capacities: The offered capacity, at most one entry per agent.
+    """
     planner = _Planner(nodes, rooms, limits)
-    # What did not fit does not fit later either: there is only less and less.
+    # Capacity only shrinks during a round, so a shape that failed once can be skipped.
     hopeless: set[tuple[int, Size, float | None]] = set()
     for job in jobs:
         shape = (job.nodes, size_of(job), job.walltime_s)
@@ -92,7 +102,7 @@ class _Planner:
         self._limits = limits
 
     def place(self, job: Job) -> bool:
-        """All of its nodes, or nothing is changed."""
+        """Allocate all nodes of a job, or change nothing and return False."""
         need = size_of(job)
         names = [name for name, free in self._free.items() if free.holds(need)][: job.nodes]
         lacking = job.nodes - len(names)
@@ -118,7 +128,7 @@ class _Planner:
     def _open(
         self, count: int, need: Size, job: Job, left: dict[str, Size], share: Size
     ) -> list[Room]:
-        """Where to start others: as many on each agent as have to be, agent by agent."""
+        """Choose offers for up to `count` new nodes, round-robin across agents."""
         taken: list[Room] = []
         allowed = min(count, self._limits.nodes - len(self.result.starts))
         begun = {start.room.offer_id for start in self.result.starts}
@@ -147,7 +157,7 @@ class _Planner:
         self.result.starts.extend(Start(room, need) for room in opened)
 
     def take_the_rest(self) -> None:
-        """Of each room in which a node is to be started, within the share."""
+        """Grow each planned node to fill its offer, as far as the share allows."""
         for start in self.result.starts:
             left = self._left[start.room.offer_id]
             rest = Size(
@@ -167,10 +177,7 @@ def _take(left: dict[str, Size], room: Room, share: Size, need: Size) -> bool:
 
 
 def _lasts(room: Room, job: Job) -> bool:
-    """Whether the job is over before a node there has to be."""
+    """Return whether the job's walltime fits within the offer's time limit."""
     if room.most_s is None:
         return True
     return job.walltime_s is not None and job.walltime_s <= room.most_s
-
-
-__all__ = ["Limits", "Plan", "Room", "Start", "plan"]

@@ -1,21 +1,26 @@
-"""Jobs and nodes as the batch server tells of them, whatever its name is."""
+"""Backend-independent records of batch jobs and nodes."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Literal
 
-# "waiting": nodes are all that it lacks.  "held": it waits for something else as well.
+# A "waiting" job needs only nodes. A "held" job is blocked for another reason.
 JobState = Literal["waiting", "held", "running", "ended"]
-# "up" takes jobs; "draining" takes no new ones; "down" is not there.
+# An "up" node accepts jobs, a "draining" node only finishes them, and a "down" node is offline.
 NodeState = Literal["up", "draining", "down"]
 
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """nodes: on how many different nodes it is to run, with cpus and mem_mb on each.
-    walltime_s: what it may take at most; None: any time.  count: of equal jobs (an array's).
-    note: what an administrator has noted at it."""
+    """A batch job or job array.
+
+    Attributes:
+        nodes: The number of distinct nodes, each with `cpus` and `mem_mb`.
+        walltime_s: The run time limit, or None if unlimited.
+        count: The number of identical jobs in an array.
+        note: The administrator comment.
+    """
 
     job_id: str
     name: str
@@ -26,14 +31,14 @@ class Job:
     mem_mb: int = 0
     walltime_s: float | None = None
     count: int = 1
-    # In the server's words.
+    # The server's reason for the job's state.
     why: str = ""
     note: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """busy: a job is on it, or is leaving it.  free_cpus, free_mem_mb: what no job has."""
+    """A node as reported by the server. It is `busy` while a job is running or completing."""
 
     name: str
     state: NodeState
@@ -47,7 +52,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """Of a node, as jobs see it."""
+    """A quantity of whole CPUs and megabytes of memory."""
 
     cpus: int
     mem_mb: int
@@ -63,5 +68,5 @@ class Size:
 
 
 def size_of(job: Job) -> Size:
-    """What it needs on each of its nodes."""
+    """Return the resources that a job needs on each of its nodes."""
     return Size(job.cpus, job.mem_mb)

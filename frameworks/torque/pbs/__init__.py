@@ -1,1 +1,1 @@
-"""Torque itself: pbs_server, pbs_mom, and its commands."""
+"""The backend for Torque (pbs_server and pbs_mom)."""

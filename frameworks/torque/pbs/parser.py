@@ -1,4 +1,4 @@
-"""What Torque says of jobs and nodes: `qstat -x` and `pbsnodes -x`, as its manuals have it."""
+"""Parsers for the XML output of `qstat -x` and `pbsnodes -x`, based on the Torque manuals."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("torque.pbs")
 
-# qstat's one-letter states; "W" waits for its time, "T" is being moved.
+# qstat state codes. "W" is waiting for its start time, and "T" is in transit.
 _STATES: Final[dict[str, JobState]] = {
     "Q": "waiting",
     "H": "held",
@@ -23,25 +23,27 @@ _STATES: Final[dict[str, JobState]] = {
     "E": "running",
     "C": "ended",
 }
-# What nodes of ours have, and then the name that we have for each.
+# The node property that marks a managed node. The next property holds its mesos-py name.
 PROPERTY: Final = "mesospy"
 _PREFIXES: Final = ("", "k", "m", "g", "t")
 _WORD_BYTES: Final = 8
-# Of one node.
+# Sanity limit for a CPU range of one node.
 _MOST_CPUS: Final = 100_000
 _DOWN: Final = frozenset({"down", "state-unknown"})
 
 
 def read_jobs(text: str) -> list[Job]:
-    """From `qstat -x`: those that have not ended, in the order of the queue.  With no jobs it
-    says nothing at all.  Raises BatchError for what is no such answer; a single job that makes
-    no sense is logged and left out."""
+    """Parse `qstat -x` output into the unfinished jobs, in queue order.
+
+    Empty output means no jobs. Malformed jobs are logged and skipped. Raises BatchError if the
+    document is invalid.
+    """
     jobs = []
     for element in _elements("qstat", text, "Job"):
         try:
             job = _job(element)
         except ValueError as error:
-            log.warning("job is passed over", job=_text(element, "Job_Id"), why=str(error))
+            log.warning("skipping malformed job", job=_text(element, "Job_Id"), why=str(error))
             continue
         if job.state != "ended":
             jobs.append(job)
@@ -49,8 +51,10 @@ def read_jobs(text: str) -> list[Job]:
 
 
 def read_nodes(text: str) -> list[tuple[str, Node, list[str]]]:
-    """From `pbsnodes -x`, our nodes: for each its host, it as we call it, and its jobs.  Raises
-    BatchError."""
+    """Parse `pbsnodes -x` output into (host, node, job ids) per managed node.
+
+    Raises BatchError if the document is invalid.
+    """
     try:
         found = [_node(element) for element in _elements("pbsnodes", text, "Node")]
     except ValueError as error:
@@ -66,7 +70,7 @@ def _job(element: ElementTree.Element) -> Job:
     nodes, cpus = _chunks(_text(element, "Resource_List/nodes") or "1")
     memory = _text(element, "Resource_List/mem")
     each = _text(element, "Resource_List/pmem")
-    # mem is of the whole job, pmem of each process.
+    # `mem` is per job and `pmem` is per process.
     mem_mb = _megabytes(each) * cpus if each else -(-_megabytes(memory or "0b") // nodes)
     walltime = _text(element, "Resource_List/walltime")
     return Job(
@@ -84,8 +88,10 @@ def _job(element: ElementTree.Element) -> Job:
 
 
 def _chunks(text: str) -> tuple[int, int]:
-    """Of "2:ppn=4+1:ppn=8": three nodes, each as large as the largest needs.  A name instead of
-    a number is one node; properties are those of no node of ours and say nothing of a size."""
+    """Parse a node request such as "2:ppn=4+1:ppn=8" into (node count, largest ppn).
+
+    A host name counts as one node. Node properties are ignored.
+    """
     nodes, most = 0, 1
     for chunk in text.partition("#")[0].split("+"):
         first, *rest = chunk.split(":")
@@ -95,15 +101,15 @@ def _chunks(text: str) -> tuple[int, int]:
             if name == "ppn":
                 most = max(most, int(value))
     if nodes < 1:
-        raise ValueError(f"nodes are {text!r}")
+        raise ValueError(f"invalid node request {text!r}")
     return nodes, most
 
 
 def _megabytes(text: str) -> int:
-    """Of "512mb", "1gb", "100kw" (words), "2048" (bytes); rounded up."""
+    """Convert a size such as "1gb", "100kw" (words) or "2048" (bytes) to MB, rounding up."""
     found = re.fullmatch(r"(\d+)([kmgt]?)([bw]?)", text.strip().lower())
     if found is None:
-        raise ValueError(f"memory is {text!r}")
+        raise ValueError(f"invalid memory size {text!r}")
     number, prefix, kind = found.groups()
     factor = _WORD_BYTES if kind == "w" else 1
     size = int(number) * factor << 10 * _PREFIXES.index(prefix)
@@ -111,7 +117,7 @@ def _megabytes(text: str) -> int:
 
 
 def _seconds(text: str) -> float:
-    """Of "1:30:00", "90:00" or "5400"."""
+    """Convert a duration such as "1:30:00", "90:00" or "5400" to seconds."""
     seconds = 0
     for part in text.split(":"):
         seconds = seconds * 60 + int(part)
@@ -119,8 +125,7 @@ def _seconds(text: str) -> float:
 
 
 def _node(element: ElementTree.Element) -> tuple[str, Node, list[str]] | None:
-    """None for one of other people.  Torque calls nodes by their hosts; what we call it is its
-    property after ours."""
+    """Parse a <Node> element, or return None if mesos-py does not manage the node."""
     properties = [word.strip() for word in _text(element, "properties").split(",")]
     if PROPERTY not in properties[:-1]:
         return None
@@ -139,7 +144,7 @@ def _node(element: ElementTree.Element) -> tuple[str, Node, list[str]] | None:
         cpus=cpus,
         mem_mb=mem_mb,
         free_cpus=max(0, cpus - len(there)),
-        # Torque keeps no account of what jobs have of it.
+        # Torque does not track allocated memory.
         free_mem_mb=mem_mb,
         busy=bool(there),
         why=_text(element, "note"),
@@ -148,18 +153,20 @@ def _node(element: ElementTree.Element) -> tuple[str, Node, list[str]] | None:
 
 
 def _jobs_there(text: str) -> list[str]:
-    """For each virtual processor that has one, the job: "0/12.server, 1/12.server" or, from
-    Torque 5 on, "0-1/12.server"."""
+    """Return the job id on each occupied virtual processor.
+
+    Accepts "0/12.server, 1/12.server" and the range form of Torque 5, "0-1/12.server".
+    """
     jobs: list[str] = []
     for entry in filter(None, (each.strip() for each in text.split(", "))):
         where, _, job_id = entry.partition("/")
         for part in where.split(","):
             first, _, last = part.partition("-")
             if not job_id or not first.isdecimal() or (last and not last.isdecimal()):
-                raise ValueError(f"jobs are {text!r}")
+                raise ValueError(f"invalid job list {text!r}")
             count = int(last or first) - int(first) + 1
             if not 0 < count <= _MOST_CPUS:
-                raise ValueError(f"jobs are {text!r}")
+                raise ValueError(f"invalid job list {text!r}")
             jobs += [job_id] * count
     return jobs
 
@@ -176,16 +183,13 @@ def _elements(command: str, text: str, tag: str) -> list[ElementTree.Element]:
     if not text.strip():
         return []
     try:
-        root = ElementTree.fromstring(text)  # the batch server's own words
+        root = ElementTree.fromstring(text)  # Trusted input from the batch server.
     except ElementTree.ParseError as error:
-        raise BatchError(f"{command} -x has given no XML ({error}): {text[:200]!r}") from error
+        raise BatchError(f"{command} -x returned invalid XML ({error}): {text[:200]!r}") from error
     if root.tag != "Data":
-        raise BatchError(f"{command} -x has given <{root.tag}> instead of <Data>")
+        raise BatchError(f"{command} -x returned <{root.tag}> instead of <Data>")
     return root.findall(tag)
 
 
 def _text(element: ElementTree.Element, path: str) -> str:
     return (element.findtext(path) or "").strip()
-
-
-__all__ = ["PROPERTY", "read_jobs", "read_nodes"]

@@ -1,4 +1,4 @@
-"""The Torque backend.  pbs_server is a service of the machine: it is used, not brought up."""
+"""The Torque backend, which uses a pbs_server that already runs as a system service."""
 
 from __future__ import annotations
 
@@ -14,21 +14,24 @@ _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _NO_NODE: Final = ("Unknown node", "cannot locate specified nodes", "No nodes found")
 _NO_JOB: Final = ("Unknown Job", "Request invalid for state of job")
 _NOT_AGAIN: Final = ("Job is not rerunnable",)
-# It asks the server whose name is where Torque is installed; its files are in the sandbox.
+# pbs_mom reads the server name from the Torque installation and logs to the sandbox.
 _MOM: Final = 'set -eu\nmkdir -p log\nexec pbs_mom -D -p -L "$PWD/log/mom" -H "$NODE_HOST"\n'
 
 
 class Torque:
-    """See `Backend`.  Torque calls a node by its host's name, so there is one on an agent, and
-    agents must have names that pbs_server can resolve."""
+    """The `Backend` for Torque.
+
+    Torque identifies nodes by host name, so each agent runs at most one node and needs a name that
+    pbs_server can resolve.
+    """
 
     one_per_agent = True
     keeps_time = False
-    # pbs_mom.
+    # Memory for pbs_mom.
     overhead_mb = 32
 
     def __init__(self, node_port: int, path: str = _PATH) -> None:
-        """path: where Torque's commands are."""
+        """Create the backend. `path` is the search path for Torque's commands."""
         self._node_port = node_port
         self._environment = {"PATH": path, "LC_ALL": "C"}
 
@@ -38,7 +41,7 @@ class Torque:
         try:
             self._run("qmgr", "-c", "list server")
         except BatchError as error:
-            raise BatchError(f"pbs_server must run before this: {error.message}") from error
+            raise BatchError(f"pbs_server must already be running: {error.message}") from error
 
     def alive(self) -> bool:
         try:
@@ -48,7 +51,7 @@ class Torque:
         return True
 
     def stop(self) -> None:
-        """It was not started by us."""
+        """Do nothing, because pbs_server is managed externally."""
 
     def user_environment(self) -> dict[str, str]:
         return {}
@@ -90,7 +93,7 @@ class Torque:
             return
         host, jobs = found
         for job_id in jobs:
-            # Its node will not say that it has ended: it begins anew, or it is closed.
+            # The dead node cannot report the job's exit, so requeue or purge the job.
             if self._says(_NOT_AGAIN, "qrerun", "-f", job_id):
                 self._says(_NO_JOB, "qdel", "-p", job_id)
         self._says(_NO_NODE, "qmgr", "-c", f"delete node {host}")
@@ -98,19 +101,19 @@ class Torque:
     def tell(self, job_id: str, why: str) -> None:
         self._says(_NO_JOB, "qalter", "-W", f"comment={why}", job_id)
 
-    # ---- Its own --------------------------------------------------------------------
+    # --- Helpers ---------------------------------------------------------------------------------
 
     def _nodes(self) -> list[tuple[str, Node, list[str]]]:
         try:
             return parser.read_nodes(self._run("pbsnodes", "-x"))
         except BatchError as error:
-            # So it says when there is not one.
+            # pbsnodes reports an empty node list as an error.
             if any(words in error.message for words in _NO_NODE):
                 return []
             raise
 
     def _find(self, name: str) -> tuple[str, list[str]] | None:
-        """Its host and its jobs."""
+        """Return a node's host name and job ids, or None if the node is unknown."""
         return next(((host, jobs) for host, node, jobs in self._nodes() if node.name == name), None)
 
     def _at(self, name: str, option: str) -> None:
@@ -119,8 +122,10 @@ class Torque:
             self._says(_NO_NODE, "pbsnodes", option, found[0])
 
     def _says(self, words: tuple[str, ...], *argv: str) -> bool:
-        """Whether the command has failed with one of these.  Raises BatchError for others; that
-        a job is not there any more is never one."""
+        """Run a command and return whether it failed with one of the given messages.
+
+        A missing job is ignored. Other failures raise BatchError.
+        """
         try:
             self._run(*argv)
         except BatchError as error:
@@ -133,6 +138,3 @@ class Torque:
 
     def _run(self, *argv: str) -> str:
         return run(argv, self._environment)
-
-
-__all__ = ["Torque"]

@@ -1,1 +1,1 @@
-"""Slurm, with its PBS commands in front: slurmctld, slurmd and munged."""
+"""The backend for Slurm (slurmctld, slurmd and munged) with its PBS-compatible commands."""

@@ -1,4 +1,4 @@
-"""The configuration that we write: for slurmctld and users' commands, and for each slurmd."""
+"""Generation of slurm.conf files and node start-up scripts."""
 
 from __future__ import annotations
 
@@ -7,25 +7,24 @@ from typing import Final
 
 from frameworks.torque.core.records import Size
 
-# A node that never is: without it Slurm refuses jobs that are larger than what is there now.
+# A huge node that never starts. Without it, Slurm rejects jobs larger than the current nodes.
 ROOM_NODE: Final = "room"
-# Nobody listens there.
+# An address where nothing listens.
 ROOM_ADDRESS: Final = "127.255.255.254"
 ROOM_CPUS: Final = 32_768
 ROOM_MEM_MB: Final = 1_000_000_000
 PLUGINS: Final = "optional spank_pbs.so\n"
-# Where a node sees its sandbox: names of its sockets must be short (108 bytes), which a sandbox's
-# is not, and jobs of all users have to get there.  A directory for mounts that is in every /proc.
+# The sandbox is bind-mounted here because socket paths are limited to 108 bytes and jobs of all
+# users need access. This empty mount point exists in every /proc.
 HERE: Final = "/proc/fs/nfsd"
 
-# slurmd leaves jobs to themselves when it ends, and they hide that they are its children; so a
-# node is a process namespace, and what is in there ends with its first process.  What is mounted
-# on the machine later is seen in there, and not the other way round.
+# Jobs detach from slurmd and survive its exit, so each node gets a PID namespace that dies with its
+# init process. Mounts propagate from the host into the node, but not back.
 _APART: Final = (
     *("unshare", "--pid", "--fork", "--kill-child"),
     *("--mount", "--propagation=slave", "--mount-proc"),
 )
-# The first process, with the configuration in its environment.
+# The start of the init script, which writes the configuration from its environment.
 _START: Final = f"""set -eu
 chmod o+x .
 mount --bind . {HERE}
@@ -35,13 +34,13 @@ printf '%s' "$NODE_PLUGINS" > plugstack.conf
 chmod 644 slurm.conf plugstack.conf
 unset NODE_CONF NODE_PLUGINS
 """
-# srun in jobs is to be reached at any address of the machine, so jobs have a file of their own.
+# srun within a job must listen on all addresses, so jobs get a separate configuration.
 _FOR_JOBS: Final = f"""sed '/^CommunicationParameters=/d' slurm.conf > jobs.conf
 printf '#!/bin/sh\\necho "export SLURM_CONF={HERE}/jobs.conf"\\n' > prolog
 chmod 644 jobs.conf
 chmod 755 prolog
 """
-# It reaps what comes to it, and hands on that it is to end.
+# As PID 1, the shell reaps orphans and forwards SIGTERM to slurmd.
 _SERVE: Final = """slurmd "$@" &
 daemon=$!
 code=0
@@ -56,17 +55,18 @@ exit "$code"
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """
-    cluster: a name for it.
-    hostname: of this machine, short, as the kernel has it: slurmctld looks for itself.
-    address, port: where nodes and users find slurmctld.
-    node_port: where slurmd listens; one for all (what Slurm 22.05 knows of a dynamic node's port
-        is wrong).
-    munge_socket: of the munged that all use.
-    user: who runs the daemons.
-    directory: where slurmctld keeps its files.
-    job_mem_mb: memory per cpu of jobs that do not say.
-    most_nodes: as many may come.
+    """The inputs for slurm.conf.
+
+    Attributes:
+        cluster: The Slurm cluster name.
+        hostname: This machine's short host name, by which slurmctld identifies itself.
+        address, port: Where nodes and users reach slurmctld.
+        node_port: The port of every slurmd. Slurm 22.05 mishandles per-node ports of dynamic nodes.
+        munge_socket: The socket of munged.
+        user: The user that runs the daemons.
+        directory: The state directory of slurmctld.
+        job_mem_mb: The default memory per CPU.
+        max_nodes: The value of MaxNodeCount.
     """
 
     cluster: str
@@ -82,13 +82,16 @@ class Settings:
 
 
 def server_text(settings: Settings) -> str:
-    """slurm.conf for slurmctld and for commands."""
+    """Render slurm.conf for slurmctld and client commands."""
     return _lines(_common(settings, settings.directory))
 
 
 def node_text(settings: Settings, name: str, size: Size, address: str) -> str:
-    """slurm.conf for one slurmd; with an `address` it listens there only, and is described,
-    else it registers by itself."""
+    """Render slurm.conf for one slurmd.
+
+    With an `address`, the node is declared in the file and listens only there. Otherwise it
+    registers dynamically.
+    """
     lines = _common(settings, HERE)
     if address:
         lines["CommunicationParameters"] = "NoInAddrAny"
@@ -98,24 +101,24 @@ def node_text(settings: Settings, name: str, size: Size, address: str) -> str:
 
 
 def node_words(size: Size) -> str:
-    """How Slurm is told of a node's size."""
+    """Format a node size as Slurm node parameters."""
     return f"CPUs={size.cpus} RealMemory={size.mem_mb}"
 
 
 def node_script(name: str, size: Size, address: str) -> tuple[str, ...]:
-    """What runs on the agent, with NODE_CONF and NODE_PLUGINS in its environment."""
+    """Return the node's task command, which needs NODE_CONF and NODE_PLUGINS set."""
     slurmd = ("slurmd", "-D", "-f", f"{HERE}/slurm.conf", "-N", name)
     if not address:
         itself = ("-Z", "--conf", node_words(size))
         return (*_APART, "/bin/sh", "-c", _START + _SERVE, *slurmd, *itself)
-    # slurmd listens at the address of its machine's name.  Here each has a name of its own, in a
-    # namespace of its own: the number of its address, which resolves to it without any look-up.
+    # slurmd binds to the address of its host name. In a UTS namespace, set that name to the address
+    # as an integer, which resolves without DNS.
     named = f"hostname {number_of(address)}\n"
     return (*_APART, "--uts", "/bin/sh", "-c", _START + named + _FOR_JOBS + _SERVE, *slurmd)
 
 
 def number_of(address: str) -> int:
-    """An IPv4 address as one number."""
+    """Convert a dotted IPv4 address to an integer."""
     number = 0
     for part in address.split("."):
         number = number * 256 + int(part)
@@ -123,7 +126,7 @@ def number_of(address: str) -> int:
 
 
 def loopback_address(number: int) -> str:
-    """One for the node with this number, from 1 up: the next 16 million have others."""
+    """Map a node number to a loopback address. Addresses repeat after 2**22 nodes."""
     number %= 2**22
     return f"127.{64 + (number >> 16)}.{(number >> 8) & 255}.{number & 255}"
 
@@ -138,7 +141,7 @@ def _common(settings: Settings, directory: str) -> dict[str, str]:
         "SlurmdUser": settings.user,
         "AuthType": "auth/munge",
         "CredType": "cred/munge",
-        # How long a leave to start a job is good, and so how long one that was put back waits.
+        # cred_expire also determines how long a requeued job waits before it restarts.
         "AuthInfo": f"socket={settings.munge_socket},cred_expire=20",
         "StateSaveLocation": f"{directory}/state",
         "SlurmctldPidFile": f"{directory}/slurmctld.pid",
@@ -147,10 +150,10 @@ def _common(settings: Settings, directory: str) -> dict[str, str]:
         "SlurmdPidFile": f"{directory}/slurmd.pid",
         "SlurmdLogFile": f"{directory}/slurmd.log",
         "PlugStackConfig": f"{directory}/plugstack.conf",
-        # The agent's isolation is the isolation; Slurm leaves control groups alone.
+        # The agent provides isolation, so Slurm must not manage cgroups.
         "ProctrackType": "proctrack/linuxproc",
         "TaskPlugin": "task/none",
-        # A job that takes more memory than it has is ended, before all jobs of its node are.
+        # Kill a job that exceeds its memory before the agent kills the whole node.
         "JobAcctGatherType": "jobacct_gather/linux",
         "JobAcctGatherParams": "OverMemoryKill",
         "JobAcctGatherFrequency": "task=5",
@@ -158,15 +161,15 @@ def _common(settings: Settings, directory: str) -> dict[str, str]:
         "SelectType": "select/cons_tres",
         "SelectTypeParameters": "CR_Core_Memory",
         "DefMemPerCPU": str(settings.job_mem_mb),
-        # A node is what we say, also on a machine with fewer cores.
+        # Trust the configured node size even if the machine has fewer cores.
         "SlurmdParameters": "config_overrides",
         "DebugFlags": "NO_CONF_HASH",
         "MaxNodeCount": str(settings.most_nodes),
-        # slurmctld speaks to each node itself: they come and go.
+        # Disable message forwarding through nodes, since they can disappear at any time.
         "TreeWidth": "65533",
         "ReturnToService": "2",
         "JobRequeue": "1",
-        # That a node has come is not always a reason for slurmctld to look at its queue.
+        # Schedule often, because a new node does not always trigger a scheduling pass.
         "SchedulerParameters": "sched_interval=2,bf_interval=2,batch_sched_delay=1",
         "MailProg": "/bin/true",
         "PartitionName": "batch Default=YES Nodes=ALL MaxTime=INFINITE State=UP",
@@ -175,19 +178,3 @@ def _common(settings: Settings, directory: str) -> dict[str, str]:
 
 def _lines(values: dict[str, str]) -> str:
     return "".join(f"{key}={value}\n" for key, value in values.items())
-
-
-__all__ = [
-    "HERE",
-    "PLUGINS",
-    "ROOM_ADDRESS",
-    "ROOM_CPUS",
-    "ROOM_MEM_MB",
-    "ROOM_NODE",
-    "Settings",
-    "loopback_address",
-    "node_script",
-    "node_text",
-    "node_words",
-    "server_text",
-]

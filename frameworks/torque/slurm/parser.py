@@ -1,4 +1,4 @@
-"""What Slurm says of jobs and nodes, from the JSON of its commands (OpenAPI 0.0.38)."""
+"""Parsers for the JSON output of squeue and sinfo (OpenAPI 0.0.38)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _RUNNING: Final = frozenset(
         "RESIZING",
     }
 )
-# Those that wait for Slurm; what a `PENDING` one waits for is its reason.
+# Queued states. The job's `state_reason` says what it is waiting for.
 _WAITING: Final = frozenset({"PENDING", "REQUEUED"})
 _HELD: Final = frozenset({"REQUEUE_HOLD", "SPECIAL_EXIT", "RESV_DEL_HOLD", "REQUEUE_FED"})
 _ENDED: Final = frozenset(
@@ -42,7 +42,7 @@ _ENDED: Final = frozenset(
         "REVOKED",
     }
 )
-# A pending job with such a reason would not run if there were nodes.
+# Pending reasons that more nodes would not resolve.
 _OTHER_REASONS: Final = (
     "Dependency",
     "JobHeld",
@@ -77,23 +77,25 @@ _NOT_NOW_FLAGS: Final = frozenset({"DRAIN", "MAINTENANCE", "REBOOT_REQUESTED"})
 
 
 def read_jobs(text: str) -> list[Job]:
-    """From `squeue --json`: those that have not ended, the most urgent first.  Raises BatchError
-    for what is no such answer; a single job that makes no sense is logged and left out."""
+    """Parse `squeue --json` output into the unfinished jobs, highest priority first.
+
+    Malformed jobs are logged and skipped. Raises BatchError if the document is invalid.
+    """
     jobs: list[tuple[int, Job]] = []
     for raw in _records("squeue", text, "jobs"):
         try:
-            # Of those that have ended much is not there any more.
+            # Finished jobs lack many fields.
             if (state := _state(raw)) != "ended":
                 jobs.append((_whole("squeue", raw, "priority"), _job(raw, state)))
         except BatchError as error:
-            # The others are served all the same.
-            log.warning("job is passed over", job=raw.get("job_id"), why=error.message)
-    # Among equals the elder one: sorting keeps the order, and ids grow.
+            # One malformed job must not block the others.
+            log.warning("skipping malformed job", job=raw.get("job_id"), why=error.message)
+    # The sort is stable, so older jobs stay first within a priority.
     return [job for _, job in sorted(jobs, key=lambda each: -each[0])]
 
 
 def read_nodes(text: str) -> list[Node]:
-    """From `sinfo --json`, without the one that stands for what may come.  Raises BatchError."""
+    """Parse `sinfo --json` output, omitting the placeholder node. Raises BatchError."""
     nodes = [_node(each) for each in _records("sinfo", text, "nodes")]
     return [node for node in nodes if node.name != ROOM_NODE]
 
@@ -133,7 +135,7 @@ def _state(raw: dict[str, Any]) -> JobState:
         return "held"
     if state in _WAITING:
         reason = str(raw.get("state_reason") or "")
-        # "Reservation" and the like: of the partition's limits those may be waited for.
+        # Other reasons, such as the partition's size limits, can be resolved by adding nodes.
         return "held" if reason.startswith(_OTHER_REASONS) else "waiting"
     if state in _ENDED:
         return "ended"
@@ -141,7 +143,10 @@ def _state(raw: dict[str, Any]) -> JobState:
 
 
 def array_size(text: str) -> int:
-    """How many jobs "1-10%2", "0,3,5-7" or "0-8:4" are; of a shortened text at least as many."""
+    """Count the jobs in an array expression such as "1-10%2", "0,3,5-7" or "0-8:4".
+
+    The result is a lower bound if Slurm truncated the expression.
+    """
     count = 0
     for part in text.partition("%")[0].split(","):
         first, _, rest = part.partition("-")
@@ -160,7 +165,7 @@ def _node(raw: dict[str, Any]) -> Node:
     used = _whole(said, raw, "alloc_cpus")
     name, state, flags = raw.get("name"), raw.get("state"), raw.get("state_flags") or []
     if not name or not isinstance(name, str) or not isinstance(flags, list):
-        raise BatchError(f"sinfo --json: a node is {name!r} with flags {flags!r}")
+        raise BatchError(f"sinfo --json: invalid node {name!r} with flags {flags!r}")
     return Node(
         name=name,
         state=_node_state(str(state), set(map(str, flags))),
@@ -184,23 +189,20 @@ def _records(command: str, text: str, key: str) -> list[dict[str, Any]]:
         answer = json.loads(text)
         errors, found = answer["errors"], answer[key]
     except (ValueError, KeyError, TypeError) as error:
-        raise BatchError(f"{command} --json has given no list of {key}: {text[:200]!r}") from error
+        raise BatchError(f"{command} --json returned no list of {key}: {text[:200]!r}") from error
     if errors:
         raise BatchError(f"{command} --json: {str(errors)[:500]}")
     if not isinstance(found, list) or not all(isinstance(each, dict) for each in found):
-        raise BatchError(f"{command} --json: {key} is no list of objects")
+        raise BatchError(f"{command} --json: {key} is not a list of objects")
     return found
 
 
 def _whole(command: str, raw: dict[str, Any], key: str) -> int:
     value = raw.get(key)
     if type(value) is not int or not 0 <= value < _TOO_MUCH:
-        raise BatchError(f"{command} --json: {key} is {value!r}, not a whole number")
+        raise BatchError(f"{command} --json: {key} is {value!r}, not a non-negative integer")
     return value
 
 
 def _maybe_whole(command: str, raw: dict[str, Any], key: str) -> int | None:
     return None if raw.get(key) is None else _whole(command, raw, key)
-
-
-__all__ = ["array_size", "has_room_node", "read_jobs", "read_nodes"]

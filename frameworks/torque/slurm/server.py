@@ -1,4 +1,4 @@
-"""The Slurm backend: its daemons, and its commands."""
+"""The Slurm backend, which runs slurmctld and munged and manages nodes with scontrol."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _READY_S: Final = 30.0
 _ANSWERS_S: Final = 5.0
 _LOOK_EVERY_S: Final = 0.1
 _END_S: Final = 10.0
-# The longest name of a socket that the kernel takes.
+# Maximum length of a Unix socket path in bytes.
 _SOCKET_NAME: Final = 107
 _NOT_THERE: Final = ("Invalid node name specified",)
 _NO_RESERVATION: Final = ("Requested reservation is invalid",)
@@ -37,20 +37,20 @@ _ENDED: Final = ("Invalid job id specified", "Job has already finished", "is alr
 
 
 class Slurm:
-    """See `Backend`.  What it starts outlives this process; `start` finds it again."""
+    """The `Backend` for Slurm. Its daemons outlive this process, and `start` adopts them."""
 
-    # slurmd, slurmstepd and munge's client library.
+    # Memory for slurmd, slurmstepd and the munge client library.
     overhead_mb = 48
 
     def __init__(self, settings: config.Settings, own_munge: bool) -> None:
-        """own_munge: munged is ours, at the socket of the settings, with a key of its own.
+        """Create the backend. With `own_munge`, it runs a private munged with its own key.
 
-        Raises InvalidValue for a directory with too long a name.
+        Raises InvalidValue if the munge socket path is too long.
         """
         self.settings = settings
         self.directory = Path(settings.directory)
         self.one_per_agent = not settings.address.startswith("127.")
-        # A node that tells of itself may get jobs before anything else can be said of it.
+        # A dynamically registered node could get jobs before its deadline is set.
         self.keeps_time = not self.one_per_agent
         self._own_munge = own_munge
         self._conf = self.directory / "slurm.conf"
@@ -67,27 +67,27 @@ class Slurm:
             raise InvalidValue(
                 "state-dir",
                 str(self.directory),
-                f"has too long a name: the socket {settings.munge_socket} "
-                f"may have {_SOCKET_NAME} bytes",
+                f"is too long: the socket path {settings.munge_socket} exceeds {_SOCKET_NAME} "
+                "bytes",
             )
 
     # ---- The server ------------------------------------------------------------
 
     def start(self) -> None:
-        """Written anew each time: the machine may have another name by now."""
+        """Rewrite slurm.conf, since the host name may have changed, and start the daemons."""
         for program in ("slurmctld", "munged", "squeue", "sinfo", "scontrol"):
             if shutil.which(program, path=_PATH) is None:
                 raise BatchError(f"{program} is not installed (Debian: slurm-wlm, munge)")
         (self.directory / "state").mkdir(parents=True, exist_ok=True)
-        # Users' commands read what is here; nothing of it is secret but the key.
+        # User commands read the configuration here. Only the munge key is secret.
         self.directory.chmod(0o755)
         write_atomically(self._conf, config.server_text(self.settings))
-        # PBS_JOBID, PBS_O_WORKDIR and so on.
+        # The plug-in sets PBS_JOBID, PBS_O_WORKDIR and related variables.
         write_atomically(self.directory / "plugstack.conf", config.PLUGINS)
         if self._own_munge:
             self._start_munged()
         if self._slurmctld.find() is None:
-            log.info("slurmctld starts", port=self.settings.port, config=str(self._conf))
+            log.info("starting slurmctld", port=self.settings.port, config=str(self._conf))
             self._slurmctld.start()
         self._wait(self._answers, *self._daemons())
         self._have_room_node()
@@ -102,7 +102,7 @@ class Slurm:
                 stack.callback(daemon.end)
 
     def _daemons(self) -> list[_Standing]:
-        """Those that are ours, in the order in which they end."""
+        """Return the managed daemons in shutdown order."""
         return [self._slurmctld, self._munged] if self._own_munge else [self._slurmctld]
 
     def user_environment(self) -> dict[str, str]:
@@ -116,7 +116,7 @@ class Slurm:
             "seed-file": "munged.seed",
         }
         options = [f"--{name}={self.directory / file}" for name, file in files.items()]
-        # Forced: where not everybody may go, not everybody is to use this server.
+        # --force allows a socket path that only some users can access.
         return [
             "munged",
             "--foreground",
@@ -140,7 +140,7 @@ class Slurm:
 
     def _answers(self) -> bool:
         try:
-            # Without munged it would try for half a minute.
+            # Use a short timeout: without munged, sinfo retries for 30 s.
             parser.read_nodes(run(("sinfo", "--json"), self._environment, _ANSWERS_S))
         except BatchError:
             return False
@@ -149,27 +149,29 @@ class Slurm:
     def _have_room_node(self) -> None:
         if not parser.has_room_node(self._run("sinfo", "--json")):
             size = Size(config.ROOM_CPUS, config.ROOM_MEM_MB)
-            why = "stands for nodes that may come"
+            why = "placeholder for future nodes"
             self._create(config.ROOM_NODE, size, config.ROOM_ADDRESS, why)
 
     def _create(self, name: str, size: Size, address: str, why: str) -> None:
-        """A node that is down until it registers: "future" ones get no jobs, so it has none in
-        between either.  (With "cloud" Slurm would give it jobs before it is there.)"""
+        """Create a node that stays DOWN until its daemon registers.
+
+        The initial FUTURE state keeps jobs off the node between the two commands; CLOUD would not.
+        """
         words = [f"NodeName={name}", f"NodeAddr={address}", *config.node_words(size).split()]
         self._run("scontrol", "create", *words, "State=FUTURE")
         self._run("scontrol", "update", f"NodeName={name}", "State=DOWN", f"Reason={why}")
 
     @staticmethod
     def _wait(done: Callable[[], bool], *daemons: _Standing) -> None:
-        """For the first of them, which needs the others."""
+        """Poll until `done()` is true. Raises BatchError on timeout or if a daemon exits."""
         until_s = time.monotonic() + _READY_S
         while not done():
             for daemon in daemons:
                 if daemon.find() is None:
-                    raise BatchError(f"{daemon} has ended: {daemon.last_words()}")
+                    raise BatchError(f"{daemon} exited: {daemon.last_words()}")
             if time.monotonic() > until_s:
                 words = daemons[0].last_words()
-                raise BatchError(f"{daemons[0]} is not ready in {_READY_S:.0f} s: {words}")
+                raise BatchError(f"{daemons[0]} was not ready within {_READY_S:.0f} s: {words}")
             time.sleep(_LOOK_EVERY_S)
 
     # ---- Jobs and nodes -----------------------------------------------------------
@@ -192,14 +194,14 @@ class Slurm:
         )
 
     def register(self, name: str, size: Size, address: str, life_s: float | None) -> None:
-        # One that has no address of its own tells its machine's when it comes.
+        # A node without an assigned address registers itself with its machine's address.
         if address and all(node.name != name for node in self.nodes()):
             self._create(name, size, address, "starts")
             if life_s is not None:
                 self._book_the_end(name, life_s)
 
     def _book_the_end(self, name: str, life_s: float) -> None:
-        """From then on the node is reserved: no job gets it that would still run."""
+        """Reserve the node from its deadline on, so that it gets only jobs that finish earlier."""
         words = [f"ReservationName=end-{name}", f"Nodes={name}", f"StartTime=now+{int(life_s)}"]
         words += ["Duration=UNLIMITED", f"Users={self.settings.user}", "Flags=MAINT,IGNORE_JOBS"]
         self._run("scontrol", "create", "reservation", *words)
@@ -211,9 +213,9 @@ class Slurm:
         self._update_node(name, "State=RESUME")
 
     def lose(self, name: str, why: str) -> None:
-        # Down: what runs there is put back in the queue, or closed, at once.
+        # Setting DOWN immediately requeues or fails the node's jobs.
         if self._update_node(name, "State=DOWN", f"Reason={why}"):
-            # Nodes in a reservation cannot be removed; most are in none.
+            # A reserved node cannot be deleted, so first remove its reservation, if any.
             with _passing_over(_NO_RESERVATION):
                 self._run("scontrol", "delete", f"ReservationName=end-{name}")
             with _passing_over(_NOT_THERE):
@@ -224,7 +226,7 @@ class Slurm:
             self._run("scontrol", "update", f"JobId={job_id}", f"AdminComment={why}")
 
     def _update_node(self, name: str, *words: str) -> bool:
-        """Whether there is such a node."""
+        """Run `scontrol update` on a node and return whether the node exists."""
         try:
             self._run("scontrol", "update", f"NodeName={name}", *words)
         except BatchError as error:
@@ -251,14 +253,14 @@ def _says(error: BatchError, words: Sequence[str]) -> bool:
 
 
 class _Standing:
-    """A daemon that outlives us, found by how it was started: never two of them."""
+    """A daemon that outlives the wrapper and is found again by its command line."""
 
     def __init__(self, argv: Sequence[str], environment: dict[str, str], told: Path) -> None:
         self._argv = list(argv)
         self._environment = environment
         self._told = told
         self._process: psutil.Process | None = None
-        # If we have started it; it is not to become a zombie.
+        # Set if this process started the daemon and must therefore reap it.
         self._child: subprocess.Popen[bytes] | None = None
 
     def __str__(self) -> str:
@@ -280,7 +282,7 @@ class _Standing:
         return self._process
 
     def start(self) -> None:
-        """In a session of its own: what ends us does not end it."""
+        """Start the daemon in a new session, out of reach of the wrapper's terminal signals."""
         with self._told.open("wb") as out:
             self._child = subprocess.Popen(
                 self._argv,
@@ -314,7 +316,7 @@ class _Standing:
             argv = process.cmdline()
         except psutil.Error:
             return False
-        # Its program may stand there with its path.
+        # argv[0] may be a full path.
         same = argv[1:] == self._argv[1:] and Path(argv[0]).name == self._argv[0]
         return same and is_alive(process)
 
@@ -322,6 +324,3 @@ class _Standing:
 def _listens(path: str) -> bool:
     with socket.socket(socket.AF_UNIX) as probe:
         return probe.connect_ex(path) == 0
-
-
-__all__ = ["Slurm"]

@@ -1,4 +1,4 @@
-"""`mesos-py webfarm`."""
+"""The `mesos-py webfarm` commands."""
 
 from frameworks.webfarm.cli.group import command
 

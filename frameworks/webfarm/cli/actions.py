@@ -1,4 +1,4 @@
-"""What `up`, `deploy` and `down` do."""
+"""Implementation of `mesos-py webfarm up`, `deploy` and `down`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ MASTER_ANSWERS_S: Final = 10.0
 
 
 def run_farm(master: str | None, flags: FarmFlags) -> None:
-    """Until a signal, or until the farm was ended.  Raises MesosPyError."""
+    """Run the wrapper until a signal or a `down` request. Raises MesosPyError."""
     lock = _locked(flags.state_dir)
     try:
         limits = flags.limits()
@@ -55,7 +55,7 @@ async def _run(settings: Settings, flags: FarmFlags) -> None:
         state = StateDirectory(flags.state_dir)
         await Wrapper(settings, state, balancer, flags.apache()).run()
     except* MesosPyError as group:
-        # One of several things that are done side by side; the others were ended for it.
+        # Report the first failure; the task group cancelled the other workers.
         raise _first(group) from group
     finally:
         balancer.leave()
@@ -68,15 +68,17 @@ def _first(error: BaseException) -> BaseException:
 
 
 def deploy_site(directory: Path, site: str, timeout_s: float) -> None:
-    """Ask it of the wrapper that runs, and say how it goes.  Raises Unavailable if none runs,
-    MesosPyError with the reason if it fails."""
+    """Request a deployment from the running wrapper and print progress until it finishes.
+
+    Raises Unavailable if no wrapper is running, and MesosPyError if the deployment fails.
+    """
     if not site:
         raise InvalidValue("SITE", site, "must not be empty")
     state = StateDirectory(directory)
     status = _shown(state)
     if not status["running"]:
         raise Unavailable(
-            f"nobody looks after the farm in {directory}: `mesos-py webfarm up` does not run"
+            f"the farm in {directory} is unmanaged: `mesos-py webfarm up` is not running"
         )
     wish = state.make_wish(site=site)
     said = ""
@@ -87,7 +89,7 @@ def deploy_site(directory: Path, site: str, timeout_s: float) -> None:
         if status["handled"] < wish.number:
             return None
         if status["handled"] > wish.number:
-            raise Conflict("another deployment was asked for meanwhile")
+            raise Conflict("a newer request superseded this deployment")
         rollout = status["rollout"]
         text = _progress(status)
         if rollout["outcome"] == "rolling" and text != said:
@@ -95,13 +97,13 @@ def deploy_site(directory: Path, site: str, timeout_s: float) -> None:
             click.echo(text, err=True)
         return None if rollout["outcome"] == "rolling" else str(rollout["outcome"])
 
-    if _until(over, timeout_s, "the deployment is not over") == "failed":
+    if _until(over, timeout_s, "the deployment is still in progress") == "failed":
         raise MesosPyError(f"deployment stopped: {_shown(state)['rollout']['why']}")
-    click.echo(f"{len(_shown(state)['servers'])} servers have {site}")
+    click.echo(f"deployed {site} to {len(_shown(state)['servers'])} servers")
 
 
 def end_farm(directory: Path, master: str | None, timeout_s: float) -> None:
-    """Through the wrapper if one runs, else here.  Raises NotFound if there is no farm."""
+    """Shut down a farm, through its wrapper if one is running. Raises NotFound if there is none."""
     state = StateDirectory(directory)
     record = state.record()
     if record is None:
@@ -110,7 +112,7 @@ def end_farm(directory: Path, master: str | None, timeout_s: float) -> None:
         lock = DirectoryLock(directory)
     except Conflict:
         state.make_wish(down=True)
-        _until(lambda: state.record() is None, timeout_s, "the farm is not down")
+        _until(lambda: state.record() is None, timeout_s, "the farm is still running")
         return
     try:
         asyncio.run(_close_balancer(directory))
@@ -124,7 +126,7 @@ def end_farm(directory: Path, master: str | None, timeout_s: float) -> None:
                 try:
                     failover.teardown(client, record.framework_id)
                 except NotFound:
-                    click.echo("the master does not know the farm any more", err=True)
+                    click.echo("the framework was already removed from the master", err=True)
         state.clear()
     finally:
         lock.release()
@@ -143,14 +145,14 @@ def _locked(directory: Path) -> DirectoryLock:
         return DirectoryLock(directory)
     except Conflict as error:
         raise Conflict(
-            f"the farm in {directory} is looked after by process {error.fields['pid']} already",
+            f"the farm in {directory} is already managed by process {error.fields['pid']}",
             field="state-dir",
             value=str(directory),
         ) from None
 
 
 def _server_user() -> str:
-    """Apache does not serve as root; who does on Debian is www-data."""
+    """Return the current user, or www-data for root because Apache refuses to serve as root."""
     return "www-data" if os.geteuid() == 0 else default_user()
 
 
@@ -165,18 +167,15 @@ def _progress(status: dict[str, Any]) -> str:
     version = status["rollout"]["version"]
     new = [each for each in status["servers"] if each["version"] == version]
     serving = sum(each["phase"] == "serving" for each in new)
-    waits = f"; waits: {status['waits'][0]}" if status["waits"] else ""
+    waits = f"; waiting: {status['waits'][0]}" if status["waits"] else ""
     return f"{serving} of {status['wanted']} replaced{waits}"
 
 
 def _until(look: Callable[[], Any], timeout_s: float, else_say: str) -> Any:
-    """What `look` returns once it is true.  Raises Unavailable after the time."""
+    """Poll until `check` returns a true value, and return it. Raises Unavailable on timeout."""
     end_s = time.monotonic() + timeout_s
     while not (found := look()):
         if time.monotonic() > end_s:
             raise Unavailable(f"{else_say} after {timeout_s:g} s")
         time.sleep(LOOK_EVERY_S)
     return found
-
-
-__all__ = ["deploy_site", "end_farm", "run_farm"]

@@ -1,4 +1,4 @@
-"""The sub-commands of `mesos-py webfarm`."""
+"""Click definitions of the `mesos-py webfarm` subcommands."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ state_option = click.option(
     default=STATE_DIRECTORY.expanduser(),
     show_default=str(STATE_DIRECTORY),
     envvar=f"{ENV_PREFIX}STATE_DIR",
-    help="Which farm: the directory that `up` was given.",
+    help="State directory given to `webfarm up`.",
 )
 
 
 @click.group(short_help=SUMMARIES["webfarm"])
 def command() -> None:
-    """A web site on as many servers as it needs: haproxy in front of Apache instances, which
-    run as tasks and are started and stopped by the load.
+    """Run an autoscaling web farm behind HAProxy.
 
-    Bring a farm up (and keep this running: systemd, tmux), look at it, replace its site, end it:
+    Apache instances run as tasks and are added or removed as the load changes. Keep `up` running,
+    for example under systemd or tmux.
 
     \b
     mesos-py webfarm up --site https://host/site.tar.gz --max 8 --target-sessions 150 &
@@ -36,9 +36,8 @@ def command() -> None:
     mesos-py webfarm deploy https://host/site-2.tar.gz
     mesos-py webfarm down
 
-    Users come to port 8080 of this machine.  All that a farm is known by is in its --state-dir:
-    with one for each there may be several, with ports of their own.  docs/frameworks/webfarm.md tells how
-    many servers there are when, and what survives what.
+    The site is served on port 8080 of this machine by default. To run several farms, give each its
+    own --state-dir and --port. See docs/frameworks/webfarm.md for scaling and failure behaviour.
     """
 
 
@@ -46,13 +45,13 @@ def command() -> None:
 @master_option
 @config.click_options(FarmFlags, ENV_PREFIX)
 def up(master: str | None, **options: Any) -> None:
-    """Bring a farm up, or take over one that is there, and look after it.
+    """Start or resume managing a web farm.
 
-    haproxy is started on this machine; servers are tasks, at most one on each agent.  There are
-    as many as keep each of them at or under --target-sessions.
+    HAProxy runs on this machine. Servers run as tasks, at most one per agent, and are scaled to
+    keep each at or below --target-sessions.
 
-    SIGTERM, Ctrl-C and kill -9 end only this command: haproxy and the servers go on as they
-    are, and `up` with the same --state-dir goes on with them.  `down` ends the farm.
+    If this command is interrupted or killed, HAProxy and the servers keep running, and the next
+    `up` with the same --state-dir adopts them. Use `down` to stop them.
 
     \b
     mesos-py webfarm up --min 2 --max 8 --target-sessions 150 --site /srv/site/
@@ -67,12 +66,12 @@ def up(master: str | None, **options: Any) -> None:
 
 @command.command("status")
 @state_option
-@click.option("--watch", is_flag=True, help="Show it as it changes, until Ctrl-C.")
-@click.option("--json", "as_json", is_flag=True, help="Print it as one JSON object.")
+@click.option("--watch", is_flag=True, help="Refresh continuously until Ctrl-C.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def status(state_dir: Path, watch: bool, as_json: bool) -> int:
-    """Show the servers of a farm, what each of them gets, and what is waited for.
+    """Show the servers, their load and any pending launches.
 
-    Exit code 1 if nobody looks after the farm (`up` does not run): it serves on as it is.
+    Exits with 1 if `up` is not running. The farm then keeps serving but does not scale.
 
     \b
     mesos-py webfarm status --watch
@@ -91,18 +90,18 @@ def status(state_dir: Path, watch: bool, as_json: bool) -> int:
     type=DURATION,
     default="10m",
     show_default=True,
-    help="How long to wait for the end; it goes on without us.",
+    help="How long to wait. The deployment continues after a timeout.",
 )
 @click.argument("site")
 def deploy(state_dir: Path, timeout_s: float, site: str) -> None:
-    """Replace all servers by ones with SITE, with no request lost, and wait for that.
+    """Deploy SITE with a rolling update and wait for it.
 
-    One after the other (`up --batch N`: N at a time): a new one is started; when haproxy finds
-    it well, an old one gets no more sessions, finishes those it has, and ends.  When a new one
-    fails, that is the end: the old ones stay, and the exit code is 1.
+    Servers are replaced one at a time (see `up --batch`) without dropping requests: once a new
+    server is healthy, an old one is drained and stopped. If a new server fails, the deployment
+    stops, the remaining old servers stay, and the exit code is 1.
 
-    SITE is a URI of an archive that agents fetch, or a directory that all of them have; the
-    same one again replaces all servers, too.
+    SITE is the URI of an archive, or a directory that exists on all agents. Deploying the same SITE
+    again also replaces all servers.
 
     \b
     mesos-py webfarm deploy 'https://host/site.tar.gz#sha256=9f86d08...'
@@ -122,17 +121,14 @@ def deploy(state_dir: Path, timeout_s: float, site: str) -> None:
     type=DURATION,
     default="2m",
     show_default=True,
-    help="How long to wait for `up` to end the farm.",
+    help="How long to wait for the farm to stop.",
 )
 def down(state_dir: Path, master: str | None, timeout_s: float) -> None:
-    """End a farm: haproxy takes nothing new and finishes what is open, then all servers end.
+    """Stop HAProxy gracefully, then stop all servers.
 
-    Whether `up` runs or not.  The master is the one that `up` was given, if none is named.
-    To end `up` alone, and leave the farm as it is, send it SIGTERM.
+    Works whether or not `up` is running. --master defaults to the address given to `up`. To stop
+    only `up` and keep serving, send it SIGTERM instead.
     """
     from frameworks.webfarm.cli.actions import end_farm
 
     end_farm(state_dir, master, timeout_s)
-
-
-__all__ = ["command"]

@@ -1,4 +1,4 @@
-"""`mesos-py webfarm status`."""
+"""Output of `mesos-py webfarm status`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ LOOK_EVERY_S: Final = 0.5
 
 
 def show(directory: Path, *, watch: bool, as_json: bool) -> int:
-    """Returns the exit code.  Raises NotFound if there is no farm."""
+    """Print the farm's status and return the exit code. Raises NotFound if there is no farm."""
     state = StateDirectory(directory)
     status = _status(state)
     if as_json:
@@ -36,7 +36,7 @@ def show(directory: Path, *, watch: bool, as_json: bool) -> int:
 
 
 def headline(status: dict[str, Any]) -> list[str]:
-    """What is said above the table of servers."""
+    """Return the summary lines shown above the server table."""
     rate, target = status["rate"], status["target"]
     serving = sum(each["phase"] == "serving" for each in status["servers"])
     load = "load not measured" if rate is None else f"{rate:.1f} sessions/s"
@@ -44,26 +44,26 @@ def headline(status: dict[str, Any]) -> list[str]:
         load += f", {rate / serving:.1f} per server (target {target:g})"
     lines = [f"{serving} of {status['wanted']} servers; {load}"]
     if (balancer := status["balancer"]) is not None:
-        counts = f"{balancer['sessions']} sessions, {balancer['errors']} answered with an error"
-        lines.append(f"haproxy: {counts}, {balancer['retries']} tried again")
+        counts = f"{balancer['sessions']} sessions, {balancer['errors']} errors"
+        lines.append(f"haproxy: {counts}, {balancer['retries']} retries")
     else:
-        lines.append("haproxy: no answer")
+        lines.append("haproxy: not responding")
     if restarts := status["balancer_restarts"]:
         away = f"{status['balancer_away_s']:.1f} s"
-        lines.append(f"haproxy was started again {restarts} times; nobody was served for {away}")
+        lines.append(f"haproxy restarts: {restarts}; total downtime {away}")
     rollout = status["rollout"]
-    site = rollout["site"] or "(none: a page of ours)"
+    site = rollout["site"] or "(default page)"
     state = "" if rollout["outcome"] == "none" else f"; last deployment: {rollout['outcome']}"
     why = f": {rollout['why']}" if rollout["why"] else ""
     lines.append(f"site: {site} (version {rollout['version']}){state}{why}")
     if status["missing"]:
         waits = status["waits"][0] if status["waits"] else "no offer so far"
-        lines.append(f"{status['missing']} more to be launched; waits: {waits}")
+        lines.append(f"{status['missing']} more to be launched; waiting: {waits}")
     if status["trouble"]:
-        lines.append(f"last trouble: {status['trouble']}")
+        lines.append(f"last error: {status['trouble']}")
     if not status["running"]:
         ago = max(0, round(time.time() - status["at_s"]))
-        lines.append(f"nobody looks after it: this was {ago} s ago; `mesos-py webfarm up` goes on")
+        lines.append(f"unmanaged: last updated {ago} s ago; run `mesos-py webfarm up` to resume")
     return lines
 
 
@@ -102,8 +102,5 @@ COLUMNS: Final = (
     Column("PHASE", lambda row: row["phase"]),
     Column("WELL", lambda row: "yes" if row["well"] else "no"),
     Column("OPEN", lambda row: str(row["sessions"]), right=True),
-    Column("PER S", _rate, right=True),
+    Column("SESSIONS/s", _rate, right=True),
 )
-
-
-__all__ = ["headline", "show"]

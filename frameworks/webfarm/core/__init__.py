@@ -1,1 +1,1 @@
-"""What the farm decides, and what it is told and tells.  Pure: no IO, no clock, no threads."""
+"""I/O-free scaling, deployment and configuration logic of the web farm."""

@@ -1,7 +1,6 @@
-"""What the farm asks of a balancer: slots that servers are put into, and a count of sessions.
+"""The load balancer interface: a fixed set of server slots and session counters.
 
-Another balancer than haproxy is a class with these methods; nothing else of the farm knows of
-haproxy.
+Implement `Balancer` to use a load balancer other than HAProxy.
 """
 
 from __future__ import annotations
@@ -12,21 +11,24 @@ from typing import Protocol
 
 
 class Mode(Enum):
-    """What a slot does."""
+    """The administrative state of a slot."""
 
-    # Nobody is in it.
+    # No server is assigned.
     FREE = "free"
-    # Its server is looked at, and gets no new session.
+    # The server is health-checked but gets no new sessions.
     HELD = "held"
-    # Its server gets sessions while it is well.
+    # The server gets sessions while it is healthy.
     OPEN = "open"
 
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """
-    sessions: open at this moment.  total: since the balancer began.
-    well: whether the last look at the server was good; of one just put in: not yet.
+    """The state of one server slot.
+
+    Attributes:
+        sessions: The number of open sessions.
+        total: The number of sessions since the balancer started.
+        healthy: Whether the last health check passed. False before the first check.
     """
 
     name: str
@@ -39,17 +41,19 @@ class Slot:
 
     @property
     def at(self) -> str:
-        """The server's place, as `Endpoint` texts have it."""
+        """The server's address as HOST:PORT."""
         return f"{self.address}:{self.port}"
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """
-    epoch: names this life of the balancer: its counters begin anew in another one.
-    sessions: that came in since it began, those that no server took included.
-    errors: answers 500 and above that users got, for want of a server or from one.
-    retries: attempts at a server that were repeated, unseen by users.
+    """A snapshot of the balancer's counters and slots.
+
+    Attributes:
+        epoch: Identifies the balancer process. Counters reset when it changes.
+        sessions: The total number of sessions, including those that no server accepted.
+        errors: The number of 5xx responses sent to clients.
+        retries: The number of server requests that were retried transparently.
     """
 
     epoch: str
@@ -60,32 +64,31 @@ class Reading:
 
 
 class Balancer(Protocol):
-    """All raise Unavailable when the balancer does not answer, and InternalError when it
-    answers what it should not; the farm then tries again in its next round.  All may be
-    repeated."""
+    """A load balancer that the farm reconfigures at run time.
+
+    All methods are idempotent. They raise Unavailable if the balancer does not respond, and
+    InternalError for an unexpected response. The farm retries in its next round.
+    """
 
     async def start(self) -> bool:
-        """Have it run, as it was before if it has run before: whether it ran already."""
+        """Start the balancer with its saved state. Return True if it was already running."""
 
     async def read(self) -> Reading: ...
 
     async def put(self, slot: str, address: str, port: int) -> None:
-        """A server into a free slot, HELD."""
+        """Assign a server to a free slot in HELD mode."""
 
     async def open(self, slot: str) -> None:
-        """Give it sessions, from now on."""
+        """Start sending sessions to a slot."""
 
     async def hold(self, slot: str) -> None:
-        """Give it no new ones; those it has go on."""
+        """Stop sending new sessions to a slot, and let open ones finish."""
 
     async def free(self, slot: str) -> None:
-        """Forget the server.  What is still open there is not cut."""
+        """Remove a slot's server without closing its open sessions."""
 
     async def close(self) -> None:
-        """Take nothing new, let what is open end (for a while), and end."""
+        """Stop accepting connections, give open sessions time to finish, and shut down."""
 
     async def died(self) -> None:
-        """Returns when it has ended by itself."""
-
-
-__all__ = ["Balancer", "Mode", "Reading", "Slot"]
+        """Wait until the balancer exits."""

@@ -1,8 +1,8 @@
-"""The farm: which instances there are, which site they have, and what is to be done next.  Pure.
+"""The state machine that tracks web server instances and decides the next actions.
 
-The shell tells what happens (offers, statuses, readings of the balancer) and carries out the
-orders.  Orders follow from how things are, not from what was ordered before: one that was not
-carried out, or whose doer died, is given again in the next round.
+The wrapper feeds in offers, status updates and balancer snapshots, and executes the returned
+actions. Actions derive from the observed state, so one that fails or is lost in a crash is issued
+again in the next round.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from frameworks.webfarm.core.balancer import Mode, Reading, Slot
 from frameworks.webfarm.core.rollout import Rollout
 from mesos_py import Resources
 
-# Which of a list of ports an instance gets: other ones with each try.
+# Stride through the free ports, so that successive launches try different ones.
 _STEP: Final = 7
-# A kill that nothing came of is said again.
+# Interval at which an unconfirmed kill is repeated.
 _KILL_AGAIN_S: Final = 10.0
 # An instance is replaced after failing its health checks for this long.
 UNHEALTHY_S: Final = 5.0
@@ -26,7 +26,7 @@ UNHEALTHY_S: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """A server, as it is written down.  version: of the site that it has."""
+    """A web server task as stored in farm.json. `version` identifies the site it serves."""
 
     task_id: str
     agent_id: str
@@ -42,12 +42,14 @@ class Instance:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FarmRules:
-    """
-    most: instances that take load.
-    batch: so many are replaced at a time by a deployment.
-    each: what an instance takes, beside its port.
-    start_s: an instance that does not serve so long after its start has failed.
-    drain_s: an instance that is drained has so long for the sessions it has.
+    """Size limits and timeouts for the farm's instances.
+
+    Attributes:
+        max_instances: The maximum number of serving instances.
+        batch: The number of instances that a deployment replaces at a time.
+        each: The resources of one instance, excluding its port.
+        start_s: The time limit for a new instance to start serving.
+        drain_s: The time limit for a draining instance to finish its sessions.
     """
 
     most: int
@@ -60,8 +62,10 @@ class FarmRules:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """Something to be done with a slot of the balancer (`put`: `instance` into it), or, with
-    `kill`, with an instance.  idle: nothing is open there, it may end at once."""
+    """A change to a balancer slot, or the kill of an instance.
+
+    An `idle` instance has no open sessions and can be killed without a grace period.
+    """
 
     what: Literal["put", "open", "hold", "free", "kill"]
     slot: str = ""
@@ -70,14 +74,14 @@ class Order:
 
 
 class Farm:
-    """Times are seconds of a clock that does not go back."""
+    """The instances and deployment state of a farm. Times are monotonic seconds."""
 
     def __init__(self, rules: FarmRules, rollout: Rollout, wanted: int) -> None:
         self.rules = rules
         self.rollout = rollout
-        # How many are to take load.
+        # The target number of serving instances.
         self.wanted = wanted
-        # Two of one version are never on an agent; of two versions, while one replaces the other.
+        # An agent runs at most one instance per version, so it may have two during a deployment.
         self.pool = Pool(
             PoolRules(
                 max_size=rules.most + rules.batch,
@@ -87,18 +91,18 @@ class Farm:
         )
         self._instances: dict[str, Instance] = {}
         self._running: set[str] = set()
-        # Places that the balancer may still send something to.
+        # Endpoints to which the balancer may still send traffic.
         self._taken: set[str] = set()
         self._begun = 0
-        # When each was told to end, and whether it was idle then.
+        # The time of each instance's last kill request, and whether it was idle at the first.
         self._killed: dict[str, tuple[float, bool]] = {}
-        # Who has to go whatever the load, and when at last.
+        # Drain deadlines of evicted instances.
         self._leaving: dict[str, float] = {}
         # Since when and why each instance fails the agent's health check.
         self._unhealthy: dict[str, tuple[float, str]] = {}
         self._replace_after_s = 0.0
 
-    # ---- Who is there ------------------------------------------------------------
+    # --- Instances -------------------------------------------------------------------------------
 
     @property
     def instances(self) -> list[Instance]:
@@ -113,13 +117,12 @@ class Farm:
 
     @property
     def is_settled(self) -> bool:
-        """Nobody comes or goes."""
+        """Whether all instances are serving and no deployment is in progress."""
         serving = self.pool.count(Phase.SERVING)
         return serving == len(self.pool) and not self.rollout.active
 
     def adopt(self, instance: Instance, now_s: float) -> None:
-        """One of a predecessor; whether it runs is asked of the cluster, whether it is in use
-        of the balancer."""
+        """Track an instance from a previous wrapper as STARTING until its state is confirmed."""
         self._instances[instance.task_id] = instance
         self.pool.adopt(
             Member(
@@ -132,10 +135,10 @@ class Farm:
             )
         )
 
-    # ---- More --------------------------------------------------------------------
+    # --- Launching -------------------------------------------------------------------------------
 
     def to_start(self, now_s: float) -> int:
-        """How many instances may be launched now."""
+        """Return the number of instances that may be launched now."""
         wanted = self.wanted + len(self._going())
         if not self.rollout.active:
             return self.pool.missing(wanted, now_s)
@@ -143,15 +146,17 @@ class Farm:
         starting = sum(member.phase == Phase.STARTING for member in new)
         room = min(self.rules.batch - starting, self.wanted - len(new))
         if any(member.phase == Phase.SERVING for member in new):
-            # The site is known to work: what is missing comes at once.
+            # The new site works, so launch all missing instances at once.
             room = max(room, self.pool.missing(wanted, now_s))
         if self.pool.paused_until_s(now_s) > now_s:
             return 0
         return max(0, min(room, self.pool.rules.max_size - len(self.pool)))
 
     def refusal_s(self, agent_id: str, now_s: float) -> float | None:
-        """None: an instance may be launched there; infinity: not while ours is there; else
-        the seconds for which that agent is left alone, since instances fail on it."""
+        """Return how long to decline an agent's offers, or None if it can be used.
+
+        The result is infinite while the agent runs the current version, and finite after failures.
+        """
         version = self.rollout.version
         if any(
             each.agent_id == agent_id and each.version == version
@@ -163,27 +168,27 @@ class Farm:
         return None
 
     def is_used(self, agent_id: str) -> bool:
-        """Whether one of ours is there: others are taken first."""
+        """Return whether an agent already runs an instance. Unused agents are preferred."""
         return any(each.agent_id == agent_id for each in self._instances.values())
 
     def port_of(self, address: str, ports: Iterator[int] | Iterable[int]) -> int | None:
-        """One of the ports that nothing of ours is or was just at; None: there is none."""
+        """Pick a port that no instance or balancer slot uses, or return None."""
         used = self._taken | {each.at for each in self._instances.values()}
         free = [port for port in ports if f"{address}:{port}" not in used]
         return free[self._begun * _STEP % len(free)] if free else None
 
     def begin(self, instance: Instance, now_s: float) -> None:
-        """It is being launched, with the site of `rollout.version`."""
+        """Record the launch of an instance of the current site version."""
         self._begun += 1
         self._instances[instance.task_id] = instance
         self.pool.begin(
             instance.task_id, instance.agent_id, instance.hostname, self.rules.each, now_s
         )
 
-    # ---- What happens ------------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def running(self, task_id: str) -> bool:
-        """The cluster says that it runs: whether that is news."""
+        """Record that a task is running, and return whether that was previously unknown."""
         news = task_id not in self._running
         self._running.add(task_id)
         return news
@@ -198,9 +203,11 @@ class Farm:
     def ended(
         self, task_id: str, now_s: float, *, fault: bool, why: str, site: bool = True
     ) -> Instance | None:
-        """It is gone.  fault: by its own doing, as far as is known.  site: perhaps by that of
-        the site which it had; else it says nothing about a deployment, and is tried again.
-        Returns who it was."""
+        """Remove a terminated instance and return it, or None if it is unknown.
+
+        `fault` means that the instance failed by itself. `site` means that its site may be the
+        cause, in which case an active deployment of that site fails.
+        """
         member = self.pool.ended(task_id, now_s, fault=fault)
         instance = self._instances.pop(task_id, None)
         self._running.discard(task_id)
@@ -213,11 +220,10 @@ class Farm:
         return instance
 
     def leave(self, task_ids: Iterable[str], now_s: float, within_s: float = 0.0) -> bool:
-        """These have to go, whatever the load: others are launched in their place.  Whether
-        that is news of any of them.
+        """Mark instances for replacement, and return whether any was newly marked.
 
-        One that serves is drained when another one serves in its place, or after `within_s`;
-        the last that serves stays until there is another, or until it is ended by others.
+        A serving instance is drained once its replacement serves, or after `within_s`. The last
+        serving instance stays until it is replaced or killed externally.
         """
         news = False
         for task_id in task_ids:
@@ -230,7 +236,7 @@ class Farm:
         return news
 
     def _going(self) -> list[Member]:
-        """Who serves or is about to, and has to go; who has the least time first."""
+        """Return the evicted instances that are not yet draining, earliest deadline first."""
         going = [m for m in self.pool if m.phase <= Phase.SERVING and m.task_id in self._leaving]
         return sorted(going, key=lambda member: self._leaving[member.task_id])
 
@@ -238,10 +244,10 @@ class Farm:
         there = [m for m in self.pool if m.phase <= Phase.SERVING]
         return [member for member in there if member.task_id not in self._leaving]
 
-    # ---- A round -----------------------------------------------------------------
+    # --- Rounds ----------------------------------------------------------------------------------
 
     def round(self, now_s: float, reading: Reading) -> list[Order]:
-        """What is to be done now, in this order."""
+        """Advance the state from a balancer snapshot and return the actions to run in order."""
         slots = {slot.at: slot for slot in reading.slots if slot.mode is not Mode.FREE}
         self._taken = set(slots)
         free = [slot for slot in reading.slots if slot.mode is Mode.FREE]
@@ -260,13 +266,13 @@ class Farm:
         return orders
 
     def _serve(self, now_s: float, slots: dict[str, Slot]) -> list[Order]:
-        """Who is well in the balancer gets sessions."""
+        """Mark healthy instances as serving and open their slots."""
         orders = []
         for instance in self.instances:
             slot = slots.get(instance.at)
             if slot is None or not slot.well or self.phase(instance) > Phase.SERVING:
                 continue
-            # One that gets sessions and is well serves, though the cluster may not know of it.
+            # An open, healthy slot proves that the task runs even without a status update.
             if instance.task_id not in self._running and slot.mode is not Mode.OPEN:
                 continue
             self.pool.set_busy(instance.task_id, slot.sessions > 0, now_s)
@@ -299,7 +305,7 @@ class Farm:
             self.pool.give_up(task_id, now_s)
 
     def _slots(self, slots: dict[str, Slot], free: list[Slot]) -> Iterator[Order]:
-        """Each that runs is in a slot; who is drained gets nothing new."""
+        """Assign slots to running instances and hold the slots of draining ones."""
         for instance in self.instances:
             slot, phase = slots.get(instance.at), self.phase(instance)
             if slot is None and phase <= Phase.SERVING and free:
@@ -309,11 +315,11 @@ class Farm:
                 yield Order("hold", slot.name, instance)
 
     def _serving(self, slots: dict[str, Slot]) -> list[Member]:
-        """Who gets sessions, and is well."""
+        """Return the serving instances whose slots are open and healthy."""
         return [m for m in self.pool if m.phase == Phase.SERVING and self._well(m, slots)]
 
     def _relieve(self, now_s: float, slots: dict[str, Slot]) -> None:
-        """Who has to go does, as soon as that leaves enough."""
+        """Drain evicted instances once enough others are serving."""
         left = len(self._serving(slots))
         for member in self._going():
             if member.phase == Phase.SERVING:
@@ -326,22 +332,21 @@ class Farm:
             self._drain(member, now_s)
 
     def _shrink(self, now_s: float, slots: dict[str, Slot]) -> None:
-        """Too many: drain; while a site is being deployed the old ones, as new ones serve."""
+        """Drain surplus instances or, during a deployment, old ones that have been replaced."""
         if not self.rollout.active:
             for member in self.pool.surplus(self.wanted + len(self._going())):
                 self._drain(member, now_s)
             return
         serving = self._serving(slots)
         old = [member for member in serving if not self._is_new(member)]
-        # Those first whose agent has a new one already.
+        # Prefer old instances whose agent already runs a new one.
         agents = {member.agent_id for member in self.pool if self._is_new(member)}
         old.sort(key=lambda member: member.agent_id not in agents)
         for member in old[: max(0, len(serving) - self.wanted)]:
             self._drain(member, now_s)
         if not any(self._is_new(member) for member in serving):
             return
-        # The new site is known to work.  Old ones that do not serve, or that the balancer takes
-        # for ill, are of no use to anybody.
+        # The new site works, so old instances that are starting or unhealthy can be removed.
         for member in self.pool:
             old_one = member.phase <= Phase.SERVING and not self._is_new(member)
             if old_one and not self._well(member, slots):
@@ -349,17 +354,17 @@ class Farm:
 
     def _drain(self, member: Member, now_s: float) -> None:
         if not self.pool.drain(member.task_id, now_s):
-            # Has never served.
+            # The instance never served, so there is nothing to drain.
             self.pool.ending(member.task_id, now_s)
 
     def _drained(self, now_s: float, slots: dict[str, Slot]) -> Iterator[Order]:
-        """Who has nothing left to do, or no time, ends; said again until it has."""
+        """Free and kill draining instances that are idle or past the drain timeout."""
         for instance in self.instances:
             member = self.pool.get(instance.task_id)
             if member is None or member.phase < Phase.DRAINING:
                 continue
             slot = slots.get(instance.at)
-            # A look after it was held: what was open then has shown itself.
+            # The session count is final only in a snapshot taken after the slot was held.
             idle = slot is None or (slot.mode is Mode.HELD and slot.sessions == 0)
             if member.phase == Phase.DRAINING:
                 over = now_s >= member.since_s + self.rules.drain_s
@@ -374,7 +379,7 @@ class Farm:
         before_s, was_idle = self._killed.get(instance.task_id, (-_KILL_AGAIN_S, idle))
         if now_s < before_s + _KILL_AGAIN_S:
             return []
-        # Out of the balancer it looks idle, whatever it has still open.
+        # Keep the first value: without a slot, an instance looks idle even with open sessions.
         self._killed[instance.task_id] = now_s, was_idle
         return [Order("kill", instance=instance, idle=was_idle)]
 
@@ -386,7 +391,7 @@ class Farm:
             yield from self._kill(instance, now_s, idle=True)
 
     def _strays(self, reading: Reading) -> Iterator[Order]:
-        """Slots of servers that are gone, and second ones of a server."""
+        """Free the slots that point to unknown servers or duplicate another slot."""
         known = {each.at for each in self._instances.values()}
         for slot in reading.slots:
             if slot.mode is Mode.FREE:
@@ -396,7 +401,7 @@ class Farm:
             known.discard(slot.at)
 
     def _settle(self) -> None:
-        """A deployment is over when nothing old is left."""
+        """Complete the deployment once only new instances remain and at least one is serving."""
         over = self.pool.count(Phase.SERVING) and all(self._is_new(each) for each in self.pool)
         if self.rollout.active and over:
             self.rollout.done()
@@ -411,6 +416,3 @@ class Farm:
     def _well(self, member: Member, slots: dict[str, Slot]) -> bool:
         slot = slots.get(self._instances[member.task_id].at)
         return slot is not None and slot.mode is Mode.OPEN and slot.well
-
-
-__all__ = ["Farm", "FarmRules", "Instance", "Order"]

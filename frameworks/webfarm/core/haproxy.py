@@ -1,7 +1,7 @@
-"""What haproxy is told and what it says (2.4 and later), as texts.  Pure.
+"""Configuration, runtime commands and response parsing for HAProxy 2.4 and later.
 
-Its manuals: the configuration manual, and the chapters "statistics" and "Unix socket
-commands" of the management guide.
+See HAProxy's configuration manual and the "statistics" and "Unix socket commands" chapters of its
+management guide.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ BACKEND: Final = "farm"
 FRONTEND: Final = "web"
 SOCKET_FILE: Final = "haproxy.sock"
 STATE_FILE: Final = "haproxy.state"
-# Where a slot points while nobody is in it.  The name resolves nowhere and is never asked for
-# (`init-addr`); with a name, haproxy restores the address of a slot from its state file.
+# The target of a free slot. HAProxy restores an address from its state file only for servers
+# declared by name. `init-addr` prevents the name from being resolved.
 _NOWHERE: Final = "127.0.0.1"
 _NO_NAME: Final = "slot.invalid"
 
-# Of `show servers state`: bits of srv_admin_state that we set or that mean "not in use".
+# Bit masks for srv_admin_state in `show servers state`.
 _MAINTENANCE: Final = 0x01 | 0x02 | 0x20
 _DRAINED: Final = 0x08 | 0x10
 _MAX_PATH: Final = 4096
@@ -35,12 +35,14 @@ _LOG: Final = "    log global\n    option httplog\n"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Front:
-    """
-    bind, port: where users come.
-    slots: servers there can be at the same time, old ones that still drain included.
-    check_path: what the balancer asks servers for to see whether they are well.
-    check_s: how often.
-    log_requests: a line for each request, to standard output.
+    """The settings from which haproxy.cfg is generated.
+
+    Attributes:
+        bind, port: The address on which to accept clients.
+        slots: The maximum number of servers, including draining ones.
+        check_path: The URL path of health checks.
+        check_s: The interval between health checks.
+        log_requests: Whether to log each request to stdout.
     """
 
     bind: str = ""
@@ -67,12 +69,11 @@ class Front:
 
 
 def configuration(front: Front) -> str:
-    """The whole file; paths in it are of the directory in which haproxy is started.
+    """Render haproxy.cfg, with paths relative to HAProxy's working directory.
 
-    A connection to a server is for one request: none is idle when its server is to end, and
-    none is used that the server is just closing.
-    A request whose server cannot be reached or ends without a word is tried again at another
-    one, only GET if it may have been carried out.
+    Each server connection carries one request, so idle connections neither delay a drain nor race
+    with a server closing them. Failed connections are retried on another server. Empty responses
+    are retried only for GET, since the request may have been processed.
     """
     return f"""\
 # Written once by mesos-py webfarm; servers come and go through the socket.
@@ -110,34 +111,34 @@ backend {BACKEND}
 
 
 def put(slot: str, address: str, port: int) -> list[str]:
-    """Commands that put a server into a slot: it is held, and not well before a look at it."""
+    """Return the commands that assign a server to a slot, held and unhealthy until checked."""
     if not _is_address(address):
         raise InvalidValue("address", address, "is not a valid IP address")
     server = f"{BACKEND}/{slot}"
     return [
         f"set server {server} addr {address} port {port}",
         f"set server {server} state drain",
-        # haproxy takes a server that leaves maintenance for well until it has looked.
+        # Otherwise HAProxy assumes that a server leaving maintenance is healthy.
         f"set server {server} health down",
     ]
 
 
 def state(slot: str, word: str) -> list[str]:
-    """word: ready, drain or maint."""
+    """Return the command that sets a slot's state to "ready", "drain" or "maint"."""
     return [f"set server {BACKEND}/{slot} state {word}"]
 
 
 def complaint(answer: str) -> str:
-    """What haproxy has against a command of `put` or `state`; empty: nothing."""
+    """Extract the error from the response to `set server` commands, or return ""."""
     lines = [line.strip() for line in answer.splitlines() if line.strip()]
     ok = ("IP changed", "port changed", "no need to change")
     return "; ".join(line for line in lines if not line.startswith(ok))
 
 
 def reading(stat: str, servers: str, info: str) -> Reading:
-    """From the answers to `show stat`, `show servers state` and `show info`.
+    """Build a snapshot from the `show stat`, `show servers state` and `show info` responses.
 
-    Raises InternalError for what is not that.
+    Raises InternalError if a response is malformed.
     """
     rows = statistics(stat)
     try:
@@ -162,22 +163,22 @@ def reading(stat: str, servers: str, info: str) -> Reading:
             ),
         )
     except (KeyError, ValueError) as error:
-        raise InternalError(f"haproxy says what we do not understand: {error!r}") from error
+        raise InternalError(f"cannot parse haproxy response: {error!r}") from error
 
 
 def statistics(text: str) -> dict[tuple[str, str], dict[str, str]]:
-    """`show stat` by proxy and server.  Raises InternalError."""
+    """Parse `show stat` into rows keyed by (proxy, server). Raises InternalError."""
     if not text.startswith("# pxname,svname,"):
-        raise InternalError(f"haproxy's statistics begin with {text[:40]!r}")
+        raise InternalError(f"invalid haproxy statistics header: {text[:40]!r}")
     rows = csv.DictReader(io.StringIO(text.removeprefix("# ")))
     return {(row["pxname"], row["svname"]): row for row in rows if row["svname"]}
 
 
 def slots(text: str) -> list[Slot]:
-    """`show servers state` of our backend, without counts.  Raises InternalError."""
+    """Parse `show servers state` into slots without session counts. Raises InternalError."""
     lines = [line for line in text.splitlines() if line.strip()]
     if not lines or lines[0] != _STATE_VERSION or len(lines) < 2 or lines[1][:2] != "# ":
-        raise InternalError(f"haproxy's state of servers begins with {text[:40]!r}")
+        raise InternalError(f"invalid haproxy server state header: {text[:40]!r}")
     names = lines[1][2:].split()
     found = []
     for line in lines[2:]:
@@ -186,7 +187,7 @@ def slots(text: str) -> list[Slot]:
             if row["be_name"] == BACKEND:
                 found.append(_slot(row))
         except (KeyError, ValueError) as error:
-            raise InternalError(f"haproxy's state of servers has {line!r}") from error
+            raise InternalError(f"invalid haproxy server state line: {line!r}") from error
     return found
 
 
@@ -229,19 +230,3 @@ def _bind(front: Front) -> str:
 
 def _ms(seconds: float) -> str:
     return f"{max(1, round(seconds * 1000))}ms"
-
-
-__all__ = [
-    "BACKEND",
-    "FRONTEND",
-    "SOCKET_FILE",
-    "STATE_FILE",
-    "Front",
-    "complaint",
-    "configuration",
-    "put",
-    "reading",
-    "slots",
-    "state",
-    "statistics",
-]

@@ -1,14 +1,13 @@
-"""How many servers there are to be, by the sessions per second that come in.  Pure.
+"""The autoscaling policy, which derives the number of servers from the session rate.
 
-There are three samples in a period.  What counts is what two of the last three agree on (their
-median), so that a single odd one changes nothing, a step is followed with its second sample,
-and after one period the whole of it is.  There are more servers as soon as those there are
-would each get more than the target.  There are fewer only when the
-highest load of a whole while would have fitted on fewer with a margin to spare: between the two
-thresholds is a gap that a load swinging by a tenth cannot cross.
+The load is the median of the last three samples, which span one period. A single outlier is
+ignored, and a step change takes effect with its second sample.
 
-What was not measured is not a small load: without a sample nothing changes, and the while that
-has to be calm begins anew.
+The farm scales up as soon as the load per server exceeds the target. It scales down only if the
+peak load over a stabilization window would have fitted on fewer servers with a margin. This
+hysteresis absorbs load swings of 10%.
+
+A missing sample is not treated as low load. It keeps the size and restarts the window.
 """
 
 from __future__ import annotations
@@ -21,23 +20,25 @@ from typing import Final
 
 from mesos_py.errors import InvalidValue
 
-# In a period, and those that the median is of: after a period no sample of before counts.
+# The number of samples per period, which is also the width of the median filter.
 SAMPLES: Final = 3
-# 300 sessions at 150 each are two servers, whatever the last bit of a division says.
+# Tolerance that keeps floating-point error from adding a server at exact multiples.
 _TINY: Final = 1e-9
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """
-    minimum, maximum: servers, never fewer or more.
-    target: sessions per second that one server is to get at most.
-    margin: there are fewer servers when the load is at most this part of what they would be
-        to get; below 0.81, or a swing of a tenth up and down can cross both thresholds.
-    calm_s: the load has to have been so low for so long.
-    cool_down_s: after any change, before there are fewer.
-    step_up: so many more at a time, or twice as many if that is more.
-    step_down: so many fewer at a time.
+    """The parameters of the autoscaling policy.
+
+    Attributes:
+        minimum, maximum: The bounds on the number of servers.
+        target: The maximum sessions per second per server.
+        margin: Scale down only if the remaining servers stay within this fraction of the target.
+            Above 0.81, a load swing of 10% each way can cause flapping.
+        calm_s: How long the load must stay low before scaling down.
+        cool_down_s: The minimum time between any change and a scale-down.
+        step_up: The maximum number of servers added per step. Doubling is always allowed.
+        step_down: The maximum number of servers removed per step.
     """
 
     minimum: int = 1
@@ -50,7 +51,7 @@ class Limits:
     step_down: int = 1
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
+        """Raise InvalidValue if a parameter is out of range."""
         if self.minimum < 1:
             raise InvalidValue("min", self.minimum, "must be at least 1")
         if self.maximum < self.minimum:
@@ -72,14 +73,14 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """So many servers from now on, and in words why."""
+    """A target number of servers and the reason for it."""
 
     servers: int
     why: str
 
 
 class Meter:
-    """Sessions per second from a counter that may begin anew."""
+    """A rate calculator for a cumulative counter that may be reset."""
 
     __slots__ = ("_epoch", "_read_s", "_total")
 
@@ -89,11 +90,10 @@ class Meter:
         self._total: int | None = None
 
     def read(self, now_s: float, epoch: str, total: int) -> float | None:
-        """The rate since the last reading; None when that cannot be known.
+        """Return the rate per second since the previous reading, or None at first or after a reset.
 
-        epoch: names this life of the counter (a process): a counter that begins anew has
-        another one, or is smaller than it was.  A reading that fails is simply not made: the
-        next rate is over the whole time since the last.
+        A new `epoch` or a smaller `total` indicates a reset. Callers may skip failed readings; the
+        next rate then covers the whole gap.
         """
         before, since_s = self._total, now_s - self._read_s
         same = epoch == self._epoch
@@ -104,27 +104,27 @@ class Meter:
 
 
 class Policy:
-    """Decides from samples, `SAMPLES` in each period."""
+    """The autoscaler's state. It expects `SAMPLES` load samples per period."""
 
     def __init__(self, limits: Limits, servers: int) -> None:
-        """servers: as many as there are now (brought between the limits)."""
+        """Start from the current number of `servers`, clamped to the limits."""
         self.limits = limits
         self._servers = limits.clamped(servers)
         self._recent: deque[float] = deque(maxlen=SAMPLES)
-        # Samples without a gap, not older than `calm_s`; and since when there is none.
+        # The (time, load) samples of the last `calm_s`, and when uninterrupted sampling began.
         self._window: deque[tuple[float, float]] = deque()
         self._calm_since_s: float | None = None
         self._changed_s: float | None = None
 
     @property
     def servers(self) -> int:
-        """What was decided last."""
+        """The current target number of servers."""
         return self._servers
 
     def decide(self, now_s: float, sessions_per_s: float | None) -> Decision:
-        """sessions_per_s: of all servers together; None: it was not measured.
+        """Record a load sample and return the target number of servers.
 
-        Called once for each sample, with a clock that does not go back.
+        `sessions_per_s` is the farm's total, or None if it was not measured. `now_s` is monotonic.
         """
         if sessions_per_s is None or not 0 <= sessions_per_s < math.inf:
             self._window.clear()
@@ -151,13 +151,13 @@ class Policy:
             self._window.popleft()
 
     def _fitting(self, load: float, each: float) -> int:
-        """Servers on which the load comes to at most `each` per server."""
-        # Also for loads whose quotient is no whole number of any sense.
+        """Return the number of servers needed to keep the load per server at or below `each`."""
+        # Cap before rounding, because the quotient can overflow to infinity.
         return math.ceil(min(load / each, float(self.limits.maximum)) - _TINY)
 
     def _may_shrink(self, now_s: float) -> bool:
         limits = self.limits
-        assert self._calm_since_s is not None  # there is a sample
+        assert self._calm_since_s is not None  # Set by the first sample.
         cool = self._changed_s is None or now_s - self._changed_s >= limits.cool_down_s
         return cool and now_s - self._calm_since_s >= limits.calm_s
 
@@ -166,6 +166,3 @@ class Policy:
         self._servers = servers
         self._changed_s = now_s
         return Decision(servers, why)
-
-
-__all__ = ["SAMPLES", "Decision", "Limits", "Meter", "Policy"]

@@ -1,4 +1,4 @@
-"""What is shown of a farm.  Pure."""
+"""Assembly of the farm's status report."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ from frameworks.webfarm.core.policy import Decision, Meter
 
 
 class Report:
-    """Gathers from round to round.
+    """Status information accumulated across rounds.
 
-    missing: instances that are waited for.  waits: in words why.  trouble: what went wrong last.
-    balancer_restarts, balancer_away_s: since this wrapper began: who came then was refused,
-    and is counted nowhere.
+    Attributes:
+        missing: The number of instances waiting to be launched.
+        waits: The master's reasons for the wait.
+        last_error: The most recent error message.
+        balancer_restarts, balancer_downtime_s: Totals since this wrapper started. Connections
+            refused during downtime appear in no counter.
     """
 
     def __init__(self, target: float) -> None:
@@ -27,18 +30,18 @@ class Report:
         self._target = target
         self._rate: float | None = None
         self._why = ""
-        # By place; and the rate of the last sample of each.
+        # The session meter and latest rate of each endpoint.
         self._meters: dict[str, Meter] = {}
         self._rates: dict[str, float | None] = {}
         self._fresh = False
 
     def measured(self, rate: float | None, decision: Decision) -> None:
-        """A sample was taken."""
+        """Record a load sample and the resulting scaling decision."""
         self._rate, self._why = rate, decision.why
         self._fresh = True
 
     def of(self, farm: Farm, reading: Reading | None, now_s: float) -> dict[str, Any]:
-        """For `status.json`.  Rates are sessions per second of the last sample."""
+        """Return the content of status.json, with rates in sessions per second."""
         slots = {s.at: s for s in reading.slots if s.mode is not Mode.FREE} if reading else {}
         if self._fresh and reading is not None:
             self._measure(reading.epoch, slots, now_s)
@@ -83,6 +86,3 @@ class Report:
             "sessions": slot.sessions if slot else 0,
             "rate": self._rates.get(instance.at),
         }
-
-
-__all__ = ["Report"]

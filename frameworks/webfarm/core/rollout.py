@@ -1,4 +1,4 @@
-"""Which site instances have, and how the deployment of another one goes.  Pure."""
+"""Tracking of site versions and rolling deployments."""
 
 from __future__ import annotations
 
@@ -10,11 +10,13 @@ Outcome = Literal["none", "rolling", "done", "failed"]
 
 @dataclass(slots=True)
 class Rollout:
-    """
-    site, version: what instances that are launched now get.
-    good_site, good_version: what they get if a deployment fails: the last one that did not.
-    last_version: the highest one given.
-    outcome, why: of the last deployment.
+    """The deployment state, as stored in farm.json.
+
+    Attributes:
+        site, version: The site for newly launched instances.
+        good_site, good_version: The last successful deployment, used as the fallback.
+        last_version: The highest version assigned so far.
+        outcome, why: The result and failure reason of the latest deployment.
     """
 
     site: str = ""
@@ -31,11 +33,11 @@ class Rollout:
 
     @classmethod
     def first(cls, site: str) -> Rollout:
-        """Of a farm without instances: nothing to go back to."""
+        """Create the state of a new farm, whose first site is also its fallback."""
         return cls(site=site, good_site=site)
 
     def begin(self, site: str) -> None:
-        """Deploy this one, instead of one that is being deployed."""
+        """Start deploying `site`, superseding any deployment in progress."""
         self.last_version += 1
         self.site, self.version = site, self.last_version
         self.outcome, self.why = "rolling", ""
@@ -45,9 +47,6 @@ class Rollout:
         self.outcome = "done"
 
     def failed(self, why: str) -> None:
-        """Those that have it keep it; what is launched from now on has the last good one."""
+        """Fail the deployment. New instances get the last good site; running ones are kept."""
         self.site, self.version = self.good_site, self.good_version
         self.outcome, self.why = "failed", why
-
-
-__all__ = ["Outcome", "Rollout"]

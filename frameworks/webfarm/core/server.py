@@ -1,6 +1,6 @@
-"""What the farm asks of a web server, and Apache as one: how it runs as a task.  Pure.
+"""The web server interface and its Apache implementation.
 
-Another server is a class with these two methods.
+Implement `Server` to run a different web server.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from mesos_py import CommandInfo, HealthCheck, health_http, uri
 from mesos_py.errors import InvalidValue
 
 SITE: Final = ".served"
-# Nobody may know yet that it is to end: others have to come, and the balancer to be told.
+# How long to keep serving after SIGTERM, so that the farm can react to an external kill.
 LINGER_S: Final = 3.0
-# What a command exits with whose port somebody else has: errno's EADDRINUSE.
+# The exit code for a port conflict, equal to EADDRINUSE.
 PORT_IN_USE: Final = 98
-# Of archives the fetcher unpacks: docs/tasks/fetcher.md.
+# Archive suffixes that the fetcher extracts. See docs/tasks/fetcher.md.
 _ARCHIVES: Final = (
     *(".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz"),
     *(".tar.zst", ".tzst", ".zip"),
@@ -27,12 +27,11 @@ _ARCHIVES: Final = (
 
 class Server(Protocol):
     def command(self, address: str, port: int, site: str) -> tuple[str, list[CommandInfo.URI]]:
-        """The shell command that serves `site` at the port until SIGTERM, and for `LINGER_S`
-        more, and then finishes what it has begun; and what is to be fetched before.  It exits
-        with `PORT_IN_USE` when somebody else has the port.
+        """Return the shell command that serves `site` on `port`, and the URIs to fetch first.
 
-        address: of the agent, as the balancer has it.  site: what was deployed ("": a page that
-        the server brings itself).  Raises InvalidValue.
+        After SIGTERM, the command must keep serving for `LINGER_S` and then stop gracefully. It
+        must exit with `PORT_IN_USE` on a port conflict. `address` is where the balancer reaches the
+        agent. An empty `site` selects a default page. Raises InvalidValue for an invalid site.
         """
 
     def health(self, port: int) -> HealthCheck:
@@ -41,12 +40,12 @@ class Server(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Apache:
-    """Apache 2.4 with the event module, in the foreground.
+    """The `Server` for Apache 2.4 with the event MPM.
 
-    check_path: what is asked of it to see whether it is well.
-    check_s: how often.
-    finish_s: after SIGTERM and `LINGER_S` it takes nothing new and finishes what is open, for
-        so long.
+    Attributes:
+        check_path: The URL path of health checks.
+        check_s: The interval between health checks.
+        finish_s: The graceful shutdown timeout, which starts `LINGER_S` after SIGTERM.
     """
 
     check_path: str = "/"
@@ -71,8 +70,11 @@ class Apache:
 
 
 def listen_at(address: str, port: int) -> str:
-    """All addresses: the agent asks at loopback, the balancer at another one; where these are
-    one, only that."""
+    """Return the value of Apache's Listen directive.
+
+    The agent checks health on loopback while the balancer uses `address`, so listen on all
+    interfaces unless `address` is loopback too.
+    """
     try:
         loopback = ipaddress.ip_address(address).is_loopback
     except ValueError:
@@ -81,15 +83,14 @@ def listen_at(address: str, port: int) -> str:
 
 
 def site_uris(site: str) -> list[CommandInfo.URI]:
-    """What the agent fetches for a site: an archive, or nothing for a directory, which is
-    used where it is.
+    """Return the fetcher URIs of a site: one for an archive and none for a directory.
 
-    An archive is not kept by the agent for others: another content may come by its name.
-    Raises InvalidValue for what is neither.
+    Archives are not cached because the content at a URI may change. Raises InvalidValue if the site
+    is neither an archive nor a directory.
     """
     if not site or _is_directory(site):
         return []
-    # Not a query or a checksum.
+    # Strip the query and the checksum fragment.
     name = site.partition("#")[0].partition("?")[0]
     if not name.endswith(_ARCHIVES):
         kinds = ", ".join(_ARCHIVES)
@@ -103,7 +104,7 @@ def _is_directory(site: str) -> bool:
 
 
 def site_lines(site: str) -> str:
-    """Shell lines that have the site in `$site`."""
+    """Return shell code that prepares the document root and stores its path in `$site`."""
     if not site:
         return f"""\
 site=$PWD/{SITE}
@@ -115,8 +116,8 @@ echo '<!DOCTYPE html><title>It serves</title><p>It serves, and has no site yet.'
         if not path.startswith("/") or "\0" in path:
             raise InvalidValue("site", site, "a directory must be an absolute path on the agents")
         return f"site={shlex.quote(path.rstrip('/') or '/')}"
-    # What was unpacked, away from what the agent writes beside it; an archive of one
-    # directory is that directory.
+    # Separate the extracted files from the task's logs. If the archive holds a single directory,
+    # serve that directory.
     return f"""\
 site=$PWD/{SITE}
 mkdir "$site"
@@ -182,13 +183,14 @@ ln -s "$site" .docroot"""
 
 
 def run_until_told(start: str, finish: str = "TERM") -> str:
-    """Shell lines that run a server as `Server.command` has to.
+    """Return shell code that gives a server the shutdown behaviour of `Server.command`.
 
-    start: the command line, which serves in the foreground and says errors on stderr.
-    finish: the signal on which it takes nothing new, finishes what is open, and ends.
+    Args:
+        start: A command that serves in the foreground and writes errors to stderr.
+        finish: The signal that makes the server stop gracefully.
     """
-    # In a session of its own it does not get the agent's SIGTERM, on which it might drop what
-    # is open.  `wait` ends with each signal, so it is asked until it is over.
+    # setsid shields the server from the agent's SIGTERM, which could drop open connections. A
+    # trapped signal interrupts `wait`, so repeat it until the server has exited.
     return f"""\
 setsid {start} >&2 &
 pid=$!
@@ -201,16 +203,3 @@ while kill -0 $pid 2>/dev/null; do
 done
 [ $code = 0 ] || ! grep -qs 'Address already in use' stderr || code={PORT_IN_USE}
 exit $code"""
-
-
-__all__ = [
-    "LINGER_S",
-    "PORT_IN_USE",
-    "SITE",
-    "Apache",
-    "Server",
-    "listen_at",
-    "run_until_told",
-    "site_lines",
-    "site_uris",
-]

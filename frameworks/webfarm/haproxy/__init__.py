@@ -1,1 +1,1 @@
-"""The balancer haproxy: `text` is what is said to it and read of it, `process` has it run."""
+"""The HAProxy implementation of the load balancer interface."""

@@ -1,4 +1,4 @@
-"""Has haproxy run: starts it or takes over one that runs, and speaks to its socket."""
+"""Management of the HAProxy process and its admin socket."""
 
 from __future__ import annotations
 
@@ -29,33 +29,34 @@ LOOK_EVERY_S: Final = 0.02
 
 
 class Haproxy:
-    """The Balancer (balancer.py) of one directory, which holds its files and its socket.
+    """A `Balancer` that runs HAProxy with its files and socket in one directory.
 
-    haproxy is in a session of its own and outlives whoever started it; the next one with the
-    directory takes it over.  It ends only by `close`.
+    HAProxy runs in its own session and outlives the wrapper. The next wrapper for the directory
+    adopts it. Only `close` stops it.
     """
 
     def __init__(self, directory: Path, front: Front) -> None:
-        """Starts nothing yet."""
         self._directory = directory
         self._front = front
         self._process: subprocess.Popen[bytes] | None = None
-        # Of the haproxy that answers at the socket; closed when it has ended.
+        # A pidfd for the running HAProxy, closed when it exits.
         self._pidfd: int | None = None
 
-    # ---- Life ------------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     async def start(self) -> bool:
-        """See Balancer.  Raises PortInUse, Conflict if the
-        one that runs has other slots or another port than are asked for now, and Unavailable
-        with its words if it ends at once."""
+        """Start HAProxy, or adopt a running one and return True.
+
+        Raises PortInUse if it cannot bind, Conflict if it is running with a different
+        configuration, and Unavailable if it fails to start.
+        """
         wanted = text.configuration(self._front)
         config = self._directory / CONFIG_FILE
         if (pid := await self._pid()) is not None:
             if config.read_text() != wanted:
                 raise Conflict(
-                    f"haproxy runs (pid {pid}) with another configuration than is asked for now:"
-                    f" end it first (webfarm down), or ask for what {config} has"
+                    f"haproxy (pid {pid}) is running with a different configuration: stop it "
+                    f"first (webfarm down) or use options that match {config}"
                 )
             self._watch(pid)
             return True
@@ -78,8 +79,8 @@ class Haproxy:
         self._reap()
 
     async def close(self) -> None:
-        """SIGUSR1: it takes nothing new, and ends with what is open, or after `close_s`."""
-        # The next one is of another farm.
+        """Stop HAProxy gracefully with SIGUSR1, giving open sessions `close_s` to finish."""
+        # A later farm in this directory must not inherit these servers.
         (self._directory / text.STATE_FILE).unlink(missing_ok=True)
         if (pid := await self._pid()) is None:
             return
@@ -94,12 +95,12 @@ class Haproxy:
             await self.died()
 
     def leave(self) -> None:
-        """Let it run on without us."""
+        """Release the process handles and leave HAProxy running."""
         if self._pidfd is not None:
             os.close(self._pidfd)
             self._pidfd = None
         if self._process is not None:
-            # It is not ours to wait for any more.
+            # Prevent Popen from reaping or warning about the running child.
             self._process.returncode = 0
             self._process = None
 
@@ -130,16 +131,16 @@ class Haproxy:
         except TimeoutError:
             self._process.kill()
             self._process.wait()
-            raise Unavailable(f"haproxy does not answer within {START_S:g} s") from None
+            raise Unavailable(f"haproxy did not respond within {START_S:g} s") from None
         self._watch(pid)
 
     def _why_ended(self) -> MesosPyError:
         said = (self._directory / LOG_FILE).read_text(errors="replace")
-        # The reasons are alerts; the rest tells of versions and paths.
+        # Only [ALERT] lines give the cause; the others list versions and paths.
         alerts = [line.split(" : ", 1)[-1] for line in said.splitlines() if "[ALERT]" in line]
         if any("cannot bind" in alert for alert in alerts):
-            return PortInUse(f"haproxy cannot have port {self._front.port}: {alerts[0]}")
-        return Unavailable(f"haproxy ends at once: {'; '.join(alerts) or said[-500:]}")
+            return PortInUse(f"haproxy cannot listen on port {self._front.port}: {alerts[0]}")
+        return Unavailable(f"haproxy exited during start-up: {'; '.join(alerts) or said[-500:]}")
 
     def _watch(self, pid: int) -> None:
         if self._pidfd is not None:
@@ -147,7 +148,7 @@ class Haproxy:
         try:
             self._pidfd = os.pidfd_open(pid)
         except ProcessLookupError as error:
-            raise Unavailable(f"haproxy (pid {pid}) has just ended") from error
+            raise Unavailable(f"haproxy (pid {pid}) has exited") from error
 
     def _reap(self) -> None:
         if self._pidfd is not None:
@@ -158,7 +159,7 @@ class Haproxy:
             self._process = None
 
     async def _pid(self) -> int | None:
-        """Of the one that answers at the socket; None: nobody does."""
+        """Return the pid of the HAProxy behind the admin socket, or None if none responds."""
         try:
             info = await self._ask("show info")
         except Unavailable:
@@ -166,7 +167,7 @@ class Haproxy:
         for line in info.splitlines():
             if line.startswith("Pid: "):
                 return int(line.removeprefix("Pid: "))
-        raise InternalError(f"haproxy tells no pid: {info[:80]!r}")
+        raise InternalError(f"haproxy reported no pid: {info[:80]!r}")
 
     # ---- Servers -----------------------------------------------------------------
 
@@ -190,14 +191,14 @@ class Haproxy:
 
     async def _do(self, commands: list[str]) -> None:
         if trouble := text.complaint(await self._ask("; ".join(commands))):
-            raise InternalError(f"haproxy refuses {commands[0]!r}: {trouble}")
-        # A new haproxy begins with what this one has.
+            raise InternalError(f"haproxy rejected {commands[0]!r}: {trouble}")
+        # Save the slots so that a restarted HAProxy restores them.
         servers = await self._ask("show servers state")
         if text.slots(servers):
             write_atomically(self._directory / text.STATE_FILE, servers)
 
     async def _ask(self, command: str) -> str:
-        """Raises Unavailable."""
+        """Send a command to the admin socket and return the response. Raises Unavailable."""
         try:
             async with asyncio.timeout(ANSWER_S):
                 reader, writer = await self._connect()
@@ -209,10 +210,10 @@ class Haproxy:
                     with contextlib.suppress(OSError):
                         await writer.wait_closed()
         except (OSError, TimeoutError) as error:
-            raise Unavailable(f"haproxy does not answer: {str(error) or 'not in time'}") from error
+            raise Unavailable(f"haproxy is not responding: {str(error) or 'timed out'}") from error
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        # A path of any length: a socket's may have a hundred characters only.
+        # Connect through /proc/self/fd to avoid the 108-byte limit on socket paths.
         directory = os.open(self._directory, os.O_PATH | os.O_DIRECTORY)
         try:
             return await asyncio.open_unix_connection(
@@ -220,6 +221,3 @@ class Haproxy:
             )
         finally:
             os.close(directory)
-
-
-__all__ = ["Haproxy"]
