@@ -10,15 +10,15 @@ from typing import Final
 
 from frameworks.common.gang import AgentSlots, scale_resources
 from frameworks.mpi.backends.base import Host, Launch
-from frameworks.mpi.cluster import Agent, answers
+from frameworks.mpi.cluster import Agent, is_reachable
 from frameworks.mpi.core import job
 from frameworks.mpi.core.mismatch import MismatchGuard
-from frameworks.mpi.core.streams import Reports, Text
-from frameworks.mpi.files import Files
+from frameworks.mpi.core.streams import Chunk, ReportParser
+from frameworks.mpi.files import FileServer
 from frameworks.mpi.launcher import Launcher
 from frameworks.mpi.output import Output
-from frameworks.mpi.ranks import kept, watched
-from frameworks.mpi.requests import Requests
+from frameworks.mpi.ranks import wrap_proxy, wrap_rank
+from frameworks.mpi.requests import ProxyRequests
 from frameworks.mpi.settings import Settings
 from frameworks.runtime.addresses import own_address
 from mesos_py import CommandInfo, MesosPyError, TaskInfo, TaskStatus, command_task
@@ -26,10 +26,10 @@ from mesos_py.base.local_hosts import agent_name
 
 # Timeout for the launcher to produce its proxy commands, generous for overloaded machines. Offers
 # may expire meanwhile; the runner checks them again before launching.
-ASK_S: Final = 30.0
-_WATCH_EVERY_S: Final = 1.5
-_WATCH_WITHIN_S: Final = 1.5
-_SILENT_S: Final = 4.0
+LAUNCHER_TIMEOUT_S: Final = 30.0
+_PROBE_INTERVAL_S: Final = 1.5
+_PROBE_TIMEOUT_S: Final = 1.5
+_AGENT_TIMEOUT_S: Final = 4.0
 
 
 class Attempt:
@@ -52,18 +52,18 @@ class Attempt:
         self._agents = [agents[share.agent_id] for share in shares]
         self._output = output
         self._now_s = now_s
-        self._word = secrets.token_hex(12)
-        self._reports = Reports(self._word.encode())
-        self.mismatch = MismatchGuard(settings.backend.name, settings.ask.slots)
-        self._files = Files(settings.files)
+        self._token = secrets.token_hex(12)
+        self._reports = ReportParser(self._token.encode())
+        self.mismatch = MismatchGuard(settings.backend.name, settings.request.slots)
+        self._files = FileServer(settings.files)
         self._uris: list[CommandInfo.URI] = []
-        self._requests = Requests(settings.backend, len(shares))
+        self._requests = ProxyRequests(settings.backend, len(shares))
         self._launcher: Launcher | None = None
         self._helpers: list[asyncio.Task[None]] = []
-        self._asked: list[TaskInfo] | None = None
+        self._tasks: list[TaskInfo] | None = None
         self.job: job.Job | None = None
         # Set whenever the job may have finished.
-        self.news = asyncio.Event()
+        self.wakeup = asyncio.Event()
         self._unexplained = asyncio.Event()
 
     async def tasks(self) -> list[TaskInfo]:
@@ -71,9 +71,9 @@ class Attempt:
 
         Raises MesosPyError if the launcher is not installed, exits early or times out.
         """
-        if self._asked is None:
-            self._asked = await self._ask()
-        return self._asked
+        if self._tasks is None:
+            self._tasks = await self._start_launcher()
+        return self._tasks
 
     def is_for(self, shares: Sequence[AgentSlots]) -> bool:
         """Return whether this attempt uses the same agents and slot counts, ignoring offer ids."""
@@ -81,23 +81,23 @@ class Attempt:
             (each.agent_id, each.slots) for each in self.shares
         ]
 
-    async def _ask(self) -> list[TaskInfo]:
+    async def _start_launcher(self) -> list[TaskInfo]:
         settings = self._settings
         address = settings.address or own_address(self._agents[0].address, "--address")
-        program = kept(
+        program = wrap_rank(
             settings.program,
-            word=self._word.encode(),
+            token=self._token.encode(),
             directory=settings.directory,
             launcher=address,
         )
         names = host_names(self._agents)
         hosts = [Host(name, each.slots) for name, each in zip(names, self.shares, strict=True)]
-        asking = await self._requests.listen()
-        launch = Launch(hosts, address, program, self._word.encode(), asking)
+        agent_command = await self._requests.listen()
+        launch = Launch(hosts, address, program, self._token.encode(), agent_command)
         self._launcher = Launcher(settings.backend, launch, self._requests, self._on_text)
         await self._launcher.start()
         self._uris = self._files.start(address)
-        commands = await self._commands(self._launcher)
+        commands = await self._wait_for_commands(self._launcher)
         return [self._task(number, command) for number, command in enumerate(commands)]
 
     def begin(self, tasks: Sequence[TaskInfo]) -> job.Job:
@@ -111,13 +111,13 @@ class Attempt:
             hosts,
             start_timeout_s=timeout_s,
             now_s=self._now_s(),
-            orphaned=self._settings.backend.orphaned,
-            unbegun=self._settings.backend.unbegun,
-            told=self._settings.backend.tells_who_entered,
+            orphan_codes=self._settings.backend.orphaned,
+            start_failure_codes=self._settings.backend.unbegun,
+            reports_init=self._settings.backend.tells_who_entered,
         )
         self._helpers = [
-            asyncio.create_task(self._until_ended()),
-            *(asyncio.create_task(self._watch(agent)) for agent in self._agents),
+            asyncio.create_task(self._wait_for_launcher()),
+            *(asyncio.create_task(self._probe_agent(agent)) for agent in self._agents),
         ]
         return self.job
 
@@ -125,7 +125,7 @@ class Attempt:
         """Forward a task status update to the job."""
         if self.job is not None:
             self.job.status(status, self._now_s())
-            self.news.set()
+            self.wakeup.set()
 
     async def close(self) -> None:
         """Kill the launcher and stop its monitors and servers. Idempotent."""
@@ -139,30 +139,34 @@ class Attempt:
 
     # --- Launcher and agent monitoring -----------------------------------------------------------
 
-    async def _commands(self, launcher: Launcher) -> list[str]:
-        said = asyncio.create_task(self._requests.all())
+    async def _wait_for_commands(self, launcher: Launcher) -> list[str]:
+        collected = asyncio.create_task(self._requests.all())
         ended = asyncio.create_task(launcher.wait())
         try:
-            await asyncio.wait({said, ended}, timeout=ASK_S, return_when=asyncio.FIRST_COMPLETED)
-            if said.done():
-                return said.result()
+            await asyncio.wait(
+                {collected, ended}, timeout=LAUNCHER_TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED
+            )
+            if collected.done():
+                return collected.result()
             if ended.done():
                 code = ended.result()
                 raise MesosPyError(f"the launcher exited with code {code} during start-up")
-            raise MesosPyError(f"the launcher produced no proxy commands within {ASK_S:g} s")
+            raise MesosPyError(
+                f"the launcher produced no proxy commands within {LAUNCHER_TIMEOUT_S:g} s"
+            )
         finally:
-            for each in (said, ended):
+            for each in (collected, ended):
                 each.cancel()
-            await asyncio.gather(said, ended, return_exceptions=True)
+            await asyncio.gather(collected, ended, return_exceptions=True)
 
     def _task(self, number: int, command: str) -> TaskInfo:
         settings, share = self._settings, self.shares[number]
         return command_task(
             f"{settings.name}.{number}",
-            f"mpi-{self._word[:8]}-{number}",
+            f"mpi-{self._token[:8]}-{number}",
             share.agent_id,
-            watched(command.strip()),
-            resources=scale_resources(settings.ask.each, share.slots),
+            wrap_proxy(command.strip()),
+            resources=scale_resources(settings.request.each, share.slots),
             env={**self.mismatch.env, **settings.env},
             user=settings.user or None,
             uris=[*settings.uris, *self._uris],
@@ -170,37 +174,37 @@ class Attempt:
             kill_grace_s=1.0,
         )
 
-    async def _until_ended(self) -> None:
+    async def _wait_for_launcher(self) -> None:
         assert self._launcher is not None
         assert self.job is not None
         try:
             code = await self._launcher.wait()
         except MesosPyError:
             code = 1
-        for text in self._reports.rests():
+        for text in self._reports.flush():
             await self._output.write("stderr", text)
         await self._output.end()
-        self.job.launcher_ended(code, self._now_s())
+        self.job.on_launcher_exit(code, self._now_s())
         if self.job.unexplained:
             self._unexplained.set()
-        self.news.set()
+        self.wakeup.set()
 
-    async def _on_text(self, stream: str, text: Text) -> None:
+    async def _on_text(self, stream: str, text: Chunk) -> None:
         if stream == "stderr":
             self.mismatch.feed(text)
         if stream == "stderr" and text.rank is None:
-            text = self._without_states(text)
+            text = self._consume_state_lines(text)
         elif stream == "stderr":
             own, reports = self._reports.feed(text)
-            text = Text(text.rank, own)
+            text = Chunk(text.rank, own)
             for report in reports:
                 if self.job is not None:
-                    self.job.reported(report, self._now_s())
-                    self.news.set()
+                    self.job.on_report(report, self._now_s())
+                    self.wakeup.set()
         if text.data:
             await self._output.write(stream, text)
 
-    def _without_states(self, text: Text) -> Text:
+    def _consume_state_lines(self, text: Chunk) -> Chunk:
         """Apply the rank state lines in the launcher's stderr and return the other lines."""
         backend, kept_lines = self._settings.backend, []
         for line in text.data.splitlines(keepends=True):
@@ -208,32 +212,32 @@ class Attempt:
             if entered is not None and self.job is not None:
                 self.job.entered(entered)
             if failed is not None and self.job is not None:
-                self.job.told_failed(failed, self._now_s())
-                self.news.set()
+                self.job.on_rank_failure(failed, self._now_s())
+                self.wakeup.set()
             if not backend.is_state(line):
                 kept_lines.append(line)
-        return Text(None, b"".join(kept_lines))
+        return Chunk(None, b"".join(kept_lines))
 
-    async def _watch(self, agent: Agent) -> None:
+    async def _probe_agent(self, agent: Agent) -> None:
         """Probe an agent to detect its loss sooner than the master's one-minute timeout would."""
         assert self.job is not None
-        if not agent.port or not await answers(agent, _WATCH_WITHIN_S):
+        if not agent.port or not await is_reachable(agent, _PROBE_TIMEOUT_S):
             return  # Not reachable from this host, so rely on the master.
-        heard_s = self._now_s()
+        last_seen_s = self._now_s()
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_WATCH_EVERY_S):
+                async with asyncio.timeout(_PROBE_INTERVAL_S):
                     await self._unexplained.wait()
             # A stale event would turn this into a busy loop.
             self._unexplained.clear()
-            patience_s = 0.0 if self.job.unexplained else _SILENT_S
-            if await answers(agent, _WATCH_WITHIN_S):
-                heard_s = self._now_s()
+            timeout_s = 0.0 if self.job.unexplained else _AGENT_TIMEOUT_S
+            if await is_reachable(agent, _PROBE_TIMEOUT_S):
+                last_seen_s = self._now_s()
                 if self.job.unexplained:
                     return
-            elif self._now_s() - heard_s >= patience_s:
+            elif self._now_s() - last_seen_s >= timeout_s:
                 self.job.agent_lost(agent.agent_id, "stopped responding", self._now_s())
-                self.news.set()
+                self.wakeup.set()
                 return
 
 

@@ -165,7 +165,7 @@ def run(master: str | None, **options: Any) -> None:
     from mesos_py.operator import DEFAULT_MASTER
     from mesos_py.telemetry import logs
 
-    settings = settings_of(master or DEFAULT_MASTER, options)
+    settings = build_settings(master or DEFAULT_MASTER, options)
 
     async def go() -> int:
         return await Runner(settings).run()
@@ -176,13 +176,13 @@ def run(master: str | None, **options: Any) -> None:
     click.get_current_context().exit(code)
 
 
-def settings_of(master: str, options: dict[str, Any]) -> Settings:
+def build_settings(master: str, options: dict[str, Any]) -> Settings:
     """Build the job settings from the options. Raises InvalidValue naming the option."""
     import ipaddress
 
     from frameworks.common.gang import GangRequest, Placement
     from frameworks.mpi.backends.named import BACKENDS
-    from frameworks.mpi.files import checked
+    from frameworks.mpi.files import validate_paths
     from frameworks.mpi.settings import Settings
     from mesos_py import Resources, docker_container
     from mesos_py.base.ids import check_role
@@ -198,7 +198,7 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
         raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
     if not each:
         raise InvalidValue("--cpus", 0, "at least one of --cpus and --mem must be positive")
-    files = checked(options["files"])
+    files = validate_paths(options["files"])
     here = "/" in program[0] and not program[0].startswith("/")
     if here and not (files or options["uris"] or options["directory"] or options["image"]):
         why = "will not exist in the sandbox: copy it with --file or use an absolute path"
@@ -213,17 +213,19 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
         master=master,
         name=options["name"] or PurePath(program[0]).name or "mpi",
         backend=BACKENDS[options["backend"]](),
-        ask=GangRequest(options["ranks"], each, options["ppn"], Placement(options["placement"])),
+        request=GangRequest(
+            options["ranks"], each, options["ppn"], Placement(options["placement"])
+        ),
         program=program,
         role=check_role("--role", options["role"]),
         user=options["user"] or "",
-        env=env_of(options["env"]),
+        env=parse_env(options["env"]),
         uris=[uri_of(text) for text in options["uris"]],
         files=files,
         container=docker_container(image, network="host") if image else None,
         directory=options["directory"],
         address=options["address"],
-        beyond=options["beyond"],
+        beyond_guarantee=options["beyond"],
         timeout_s=options["timeout_s"],
         start_timeout_s=options["start_timeout_s"],
         prefix=options["prefix"],
@@ -231,7 +233,7 @@ def settings_of(master: str, options: dict[str, Any]) -> Settings:
     )
 
 
-def env_of(items: Sequence[str]) -> dict[str, str]:
+def parse_env(items: Sequence[str]) -> dict[str, str]:
     """Parse --env values into a dictionary. Raises InvalidValue."""
     import os
 

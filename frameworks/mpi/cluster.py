@@ -20,7 +20,7 @@ from mesos_py.v1.types_pb2 import Value
 
 T = TypeVar("T")
 
-ANSWER_S: Final = 10.0
+REQUEST_TIMEOUT_S: Final = 10.0
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class Agent:
 
 
 @dataclass(frozen=True)
-class Limits:
+class RoleLimits:
     """The limit and guarantee of one role."""
 
     role: str
@@ -43,11 +43,11 @@ class Limits:
     guarantee: Resources
 
 
-class Master:
+class MasterClient:
     """An async wrapper that runs blocking operator API calls on background threads."""
 
-    def __init__(self, where: str) -> None:
-        self._where = where
+    def __init__(self, address: str) -> None:
+        self._address = address
 
     async def agents(self) -> dict[str, Agent]:
         """Return the active agents by id. Raises MasterUnreachable."""
@@ -57,7 +57,7 @@ class Master:
         """Return whether agents have yet to re-register after a failover."""
         return await _in_background(self._awaits_agents)
 
-    async def limits(self, role: str) -> list[Limits]:
+    async def limits(self, role: str) -> list[RoleLimits]:
         """Return the limits and guarantees of a role and its ancestors."""
         return await _in_background(lambda: self._limits(role))
 
@@ -67,7 +67,7 @@ class Master:
 
     def _connect(self) -> OperatorClient:
         return OperatorClient(
-            self._where, timeout_s=ANSWER_S, election_timeout_s=ELECTION_TIMEOUT_S
+            self._address, timeout_s=REQUEST_TIMEOUT_S, election_timeout_s=ELECTION_TIMEOUT_S
         )
 
     def _awaits_agents(self) -> bool:
@@ -85,21 +85,23 @@ class Master:
             found[info.id.value] = Agent(info.id.value, info.hostname, address, info.port, size)
         return found
 
-    def _limits(self, role: str) -> list[Limits]:
+    def _limits(self, role: str) -> list[RoleLimits]:
         parts = role.split("/")
         names = {"/".join(parts[:count]) for count in range(1, len(parts) + 1)}
         with self._connect() as client:
             return [
-                Limits(row.name, _amounts(row.policy.limits), _amounts(row.policy.guarantees))
+                RoleLimits(
+                    row.name, _to_resources(row.policy.limits), _to_resources(row.policy.guarantees)
+                )
                 for row in client.roles()
                 if row.name in names
             ]
 
     def _reasons(self, framework_id: str) -> list[str]:
         with contextlib.suppress(MesosPyError):
-            with OperatorClient(self._where, timeout_s=ANSWER_S) as client:
-                told = client.explain(framework_id)
-            return [text for each in told for text in each.findings]
+            with OperatorClient(self._address, timeout_s=REQUEST_TIMEOUT_S) as client:
+                explanations = client.explain(framework_id)
+            return [text for each in explanations for text in each.findings]
         return []
 
 
@@ -118,24 +120,28 @@ async def _in_background(call: Callable[[], T]) -> T:
     return await asyncio.wrap_future(future)
 
 
-def refusal(
-    ask: GangRequest, agents: Mapping[str, Agent], limits: Sequence[Limits], *, beyond: bool
+def rejection_reason(
+    request: GangRequest,
+    agents: Mapping[str, Agent],
+    limits: Sequence[RoleLimits],
+    *,
+    beyond_guarantee: bool,
 ) -> str:
     """Explain why the job cannot fit the cluster or its role, or return "" if it can."""
-    found = never_fits(ask, [agent.size for agent in agents.values()])
+    found = never_fits(request, [agent.size for agent in agents.values()])
     for each in limits:
-        found = found or exceeds_limit(ask, each.limit, f"role {each.role!r} is limited to")
-        if not beyond:
-            words = f"without --beyond-guarantee, role {each.role!r} is guaranteed"
-            found = found or exceeds_limit(ask, each.guarantee, words)
+        found = found or exceeds_limit(request, each.limit, f"role {each.role!r} is limited to")
+        if not beyond_guarantee:
+            message = f"without --beyond-guarantee, role {each.role!r} is guaranteed"
+            found = found or exceeds_limit(request, each.guarantee, message)
     return found
 
 
-def _amounts(found: Mapping[str, Value.Scalar]) -> Resources:
+def _to_resources(found: Mapping[str, Value.Scalar]) -> Resources:
     return Resources.of(None, **{name: amount.value for name, amount in found.items()})
 
 
-async def answers(agent: Agent, within_s: float) -> bool:
+async def is_reachable(agent: Agent, within_s: float) -> bool:
     """Return whether the agent accepts a TCP connection in time."""
     try:
         async with asyncio.timeout(within_s):

@@ -18,11 +18,11 @@ from typing import Final
 from mesos_py import CommandInfo, InvalidValue, uri
 
 # Socket timeout for stalled clients.
-_STALLED_S: Final = 60.0
-_LOOK_S: Final = 0.1
+_CLIENT_TIMEOUT_S: Final = 60.0
+_POLL_INTERVAL_S: Final = 0.1
 
 
-def checked(paths: Sequence[str]) -> list[Path]:
+def validate_paths(paths: Sequence[str]) -> list[Path]:
     """Return absolute paths, or raise InvalidValue for an unreadable file or a duplicate name."""
     names = set()
     found = []
@@ -39,7 +39,7 @@ def checked(paths: Sequence[str]) -> list[Path]:
     return found
 
 
-class Files:
+class FileServer:
     """An HTTP file server that runs on a background thread between `start` and `close`."""
 
     def __init__(self, paths: Sequence[Path]) -> None:
@@ -54,18 +54,18 @@ class Files:
         if self._server is None:
             self._server = _Server(self._paths)
             self._thread = threading.Thread(
-                target=self._server.serve_forever, args=(_LOOK_S,), daemon=True
+                target=self._server.serve_forever, args=(_POLL_INTERVAL_S,), daemon=True
             )
             self._thread.start()
         port = self._server.server_address[1]
         return [
             uri(
-                f"http://{address}:{port}{place}",
+                f"http://{address}:{port}{url_path}",
                 executable=os.access(path, os.X_OK),
                 extract=False,
                 output_file=path.name,
             )
-            for place, path in self._paths.items()
+            for url_path, path in self._paths.items()
         ]
 
     def close(self) -> None:
@@ -91,7 +91,7 @@ class _Server(ThreadingHTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
-    timeout = _STALLED_S
+    timeout = _CLIENT_TIMEOUT_S
 
     def do_GET(self) -> None:
         assert isinstance(self.server, _Server)

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.mpi.backends.base import Backend, Launch
-from frameworks.mpi.core.streams import Text
-from frameworks.mpi.requests import Requests
+from frameworks.mpi.core.streams import Chunk
+from frameworks.mpi.requests import ProxyRequests
 from mesos_py import MesosPyError
 
 TETHER: Final = Path(__file__).with_name("tether.py")
@@ -21,7 +21,7 @@ _CHUNK: Final = 256 * 1024
 # How long to wait for end of file, since descendants may keep the launcher's pipes open.
 _DRAIN_S: Final = 2.0
 
-OnText = Callable[[str, Text], Awaitable[None]]
+OnText = Callable[[str, Chunk], Awaitable[None]]
 
 
 class Launcher:
@@ -30,7 +30,7 @@ class Launcher:
     `on_text` receives stdout and stderr chunks in order. Reading pauses until it returns.
     """
 
-    def __init__(self, backend: Backend, launch: Launch, requests: Requests, on_text: OnText):
+    def __init__(self, backend: Backend, launch: Launch, requests: ProxyRequests, on_text: OnText):
         self._backend = backend
         self._launch = launch
         self._requests = requests
@@ -97,7 +97,7 @@ class Launcher:
             elif line.strip() == last:
                 break
             else:
-                await self._on_text("stdout", Text(None, line))
+                await self._on_text("stdout", Chunk(None, line))
         await self._pump("stdout", stream)
 
     async def _pump(self, name: str, stream: asyncio.StreamReader) -> None:

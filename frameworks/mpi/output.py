@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from frameworks.mpi.core.streams import Text
+from frameworks.mpi.core.streams import Chunk
 from mesos_py.cli.running.sink import Prefixed, Sink
 
 
@@ -18,7 +18,7 @@ class Output:
         self._lines: dict[tuple[str, int], Prefixed] = {}
         self.broken = False
 
-    async def write(self, stream: str, text: Text) -> None:
+    async def write(self, stream: str, text: Chunk) -> None:
         """Write a chunk to "stdout" or "stderr". Launcher output is never prefixed."""
         data = text.data
         if self._prefix and text.rank is not None:

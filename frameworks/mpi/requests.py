@@ -13,10 +13,10 @@ from typing import Final
 from frameworks.mpi.backends.base import Backend, Proxy
 
 AGENT: Final = Path(__file__).with_name("agent.py")
-_LONGEST: Final = 1024 * 1024
+_MAX_REQUEST_BYTES: Final = 1024 * 1024
 
 
-class Requests:
+class ProxyRequests:
     """A collector that waits for one proxy command per host."""
 
     def __init__(self, backend: Backend, hosts: int) -> None:
@@ -30,7 +30,9 @@ class Requests:
         """Start the Unix socket server and return the ssh replacement command that calls it."""
         self._directory = tempfile.TemporaryDirectory(prefix="mesos-py-mpi-")
         path = f"{self._directory.name}/ask"
-        self._server = await asyncio.start_unix_server(self._asked, path, limit=_LONGEST)
+        self._server = await asyncio.start_unix_server(
+            self._handle_request, path, limit=_MAX_REQUEST_BYTES
+        )
         return [sys.executable, "-I", "-S", str(AGENT), path]
 
     @property
@@ -62,10 +64,12 @@ class Requests:
             self._directory.cleanup()
             self._directory = None
 
-    async def _asked(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle_request(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
-            order = json.loads(await reader.readline())
-            proxy = self._backend.asked(order["host"], order["words"])
+            request = json.loads(await reader.readline())
+            proxy = self._backend.asked(request["host"], request["words"])
             known = proxy is not None and self.put(proxy)
             writer.write(b"ok\n" if known else b"no\n")
             await writer.drain()

@@ -12,9 +12,9 @@ from typing import Final, cast
 
 from frameworks.common.gang import AgentSlots, Gang, GangOffer
 from frameworks.mpi.attempt import Attempt
-from frameworks.mpi.cluster import Agent, Master, refusal
-from frameworks.mpi.core.contention import Contest, Turn
-from frameworks.mpi.core.job import LOST, Verdict
+from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason
+from frameworks.mpi.core.contention import ContentionBackoff, Transition
+from frameworks.mpi.core.job import LOST, JobResult
 from frameworks.mpi.output import Output
 from frameworks.mpi.settings import Settings
 from frameworks.runtime import failover
@@ -31,15 +31,15 @@ TOO_LARGE: Final = 5
 CONNECT_S: Final = 10.0
 # Tasks survive a disconnection of this length, and outlive a SIGKILLed runner by as much.
 FAILOVER_S: Final = 5.0
-LOOK_EVERY_S: Final = 0.2
+POLL_INTERVAL_S: Final = 0.2
 EXPLAIN_EVERY_S: Final = 5.0
 EXPLAIN_AFTER_S: Final = 3.0
 # Filter duration for offers that are unneeded or unusable.
 REFUSE_S: Final = 3600.0
-KILLED_WITHIN_S: Final = 8.0
-ENDED_WITHIN_S: Final = 3.0
+KILL_TIMEOUT_S: Final = 8.0
+EXIT_TIMEOUT_S: Final = 3.0
 RECONCILE_EVERY_S: Final = 3.0
-MOST_ATTEMPTS: Final = 10
+MAX_ATTEMPTS: Final = 10
 
 
 class Runner:
@@ -47,7 +47,7 @@ class Runner:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._master = Master(settings.master)
+        self._master = MasterClient(settings.master)
         self._client = SchedulerClient(
             FrameworkInfo(
                 name=settings.name,
@@ -60,7 +60,7 @@ class Runner:
             election_timeout_s=ELECTION_TIMEOUT_S,
             on_disconnected=self._disconnected,
         )
-        self._gang = Gang(settings.ask)
+        self._gang = Gang(settings.request)
         self._agents: dict[str, Agent] = {}
         self._output = Output(prefix=settings.prefix)
         self._attempt: Attempt | None = None
@@ -68,9 +68,9 @@ class Runner:
         self._prepared: Attempt | None = None
         self._attempts = 0
         self._starting: asyncio.Task[None] | None = None
-        self._verdict: Verdict | None = None
+        self._result: JobResult | None = None
         self._wake = asyncio.Event()
-        self._said = ""
+        self._last_wait_reason = ""
         self._not_admitted = ""
         # Agents by task, for tasks that the master has not confirmed since we resubscribed.
         self._unconfirmed: dict[str, str] = {}
@@ -79,40 +79,42 @@ class Runner:
         """Run the job and return its exit code. Raises MesosPyError if it cannot be submitted."""
         settings = self._settings
         settings.backend.program()
-        self._begun_s = self._now_s()
+        self._started_s = self._now_s()
         try:
             async with asyncio.timeout(settings.timeout_s):
-                why = await self._refusal()
+                why = await self._rejection_reason()
         except TimeoutError:
-            self._say(f"timed out after {settings.timeout_s:g} s: waiting for the master")
+            self._info(f"timed out after {settings.timeout_s:g} s: waiting for the master")
             return Exit.TIMED_OUT
         if why:
-            self._say(why)
+            self._info(why)
             return TOO_LARGE
-        self._contest = Contest(settings.ask, beyond=settings.beyond)
+        self._backoff = ContentionBackoff(
+            settings.request, beyond_guarantee=settings.beyond_guarantee
+        )
         with on_ending_signals(self._on_signal):
             async with self._client:
                 self._contend()
                 helpers = [
-                    asyncio.create_task(self._events()),
+                    asyncio.create_task(self._handle_events()),
                     asyncio.create_task(self._explain()),
                     asyncio.create_task(self._reconcile()),
                 ]
                 try:
-                    await self._until_over(helpers)
-                    await self._clear()
+                    await self._wait_for_result(helpers)
+                    await self._shut_down()
                 finally:
                     for helper in helpers:
                         helper.cancel()
                     await asyncio.gather(*helpers, return_exceptions=True)
-        assert self._verdict is not None
-        if self._verdict.why:
-            self._say(self._verdict.why)
-        if self._verdict.code and self._attempt is not None and self._attempt.mismatch.hint:
-            self._say(self._attempt.mismatch.hint)
-        return self._verdict.code
+        assert self._result is not None
+        if self._result.why:
+            self._info(self._result.why)
+        if self._result.code and self._attempt is not None and self._attempt.mismatch.hint:
+            self._info(self._attempt.mismatch.hint)
+        return self._result.code
 
-    async def _refusal(self) -> str:
+    async def _rejection_reason(self) -> str:
         """Return why the job can never run, once agents had time to join a new leader."""
         settings = self._settings
         limits = await self._master.limits(settings.role)
@@ -120,7 +122,9 @@ class Runner:
         recovering = True
         while True:
             self._agents = await self._master.agents()
-            why = refusal(settings.ask, self._agents, limits, beyond=settings.beyond)
+            why = rejection_reason(
+                settings.request, self._agents, limits, beyond_guarantee=settings.beyond_guarantee
+            )
             if not why or not recovering or self._now_s() >= deadline_s:
                 return why
             if recovering := await self._master.awaits_agents():
@@ -135,25 +139,25 @@ class Runner:
             if self._unconfirmed and self._client.connected:
                 self._client.reconcile_tasks(list(self._unconfirmed.items()))
 
-    async def _until_over(self, helpers: Sequence[asyncio.Task[None]]) -> None:
-        while not self._look():
+    async def _wait_for_result(self, helpers: Sequence[asyncio.Task[None]]) -> None:
+        while not self._poll():
             for helper in [*helpers, self._starting]:
                 if helper is not None and helper.done():
                     helper.result()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_EVERY_S):
+                async with asyncio.timeout(POLL_INTERVAL_S):
                     await self._wake.wait()
             self._wake.clear()
 
     # ---- Events ----------------------------------------------------------
 
-    async def _events(self) -> None:
+    async def _handle_events(self) -> None:
         iterator = cast("AsyncGenerator[Event, None]", aiter(self._client))
         async with contextlib.aclosing(iterator) as events:
             async for event in events:
                 match event.type:
                     case Event.OFFERS:
-                        await self._offers(event.offers.offers)
+                        await self._on_offers(event.offers.offers)
                     case Event.RESCIND:
                         self._rescinded(event.rescind.offer_id.value)
                     case Event.SUBSCRIBED if self._attempt and self._attempt.job:
@@ -164,13 +168,13 @@ class Runner:
                         if self._attempt is not None:
                             self._attempt.status(event.update.status)
                     case Event.NEEDS:
-                        self._needs_answered(event.needs)
+                        self._on_needs(event.needs)
                     case Event.REFUSED:
-                        self._say(f"the master refused a call: {event.refused.message}")
+                        self._info(f"the master refused a call: {event.refused.message}")
                 self._wake.set()
         raise MesosPyError("the subscription has ended")
 
-    async def _offers(self, offers: Sequence[Offer]) -> None:
+    async def _on_offers(self, offers: Sequence[Offer]) -> None:
         now_s = self._now_s()
         if any(offer.agent_id.value not in self._agents for offer in offers):
             self._agents = await self._master.agents()
@@ -189,7 +193,7 @@ class Runner:
 
     @property
     def _gathering(self) -> bool:
-        return self._verdict is None and self._attempt is None and self._contest.contending
+        return self._result is None and self._attempt is None and self._backoff.contending
 
     def _rescinded(self, offer_id: str) -> None:
         self._gang.gone(offer_id)
@@ -197,66 +201,66 @@ class Runner:
     def _disconnected(self, why: str) -> None:
         for offer_id in self._gang.release():
             self._gang.gone(offer_id)
-        self._say(f"lost the master ({why}); trying again")
+        self._info(f"lost the master ({why}); trying again")
 
-    def _needs_answered(self, answer: Event.Needs) -> None:
-        self._not_admitted = "" if answer.admitted else answer.message
-        granted = sum(each.count for each in answer.accepted)
+    def _on_needs(self, response: Event.Needs) -> None:
+        self._not_admitted = "" if response.admitted else response.message
+        granted = sum(each.count for each in response.accepted)
         if (
-            self._contest.contending
+            self._backoff.contending
             and self._attempt is None
-            and granted < self._settings.ask.slots
+            and granted < self._settings.request.slots
         ):
-            self._over(Verdict(TOO_LARGE, answer.message))
+            self._finish(JobResult(TOO_LARGE, response.message))
 
     # --- Collecting offers -----------------------------------------------------------------------
 
     def _needs(self) -> list[Need]:
-        ask = self._settings.ask
-        return [Need("rank", ask.each, ask.slots, mandatory=True)]
+        request = self._settings.request
+        return [Need("rank", request.each, request.slots, mandatory=True)]
 
     def _contend(self) -> None:
-        ask = self._settings.ask
+        request = self._settings.request
         self._client.request_resources(self._needs())
-        self._client.state_waiting([("rank", ask.each, ask.slots)])
+        self._client.state_waiting([("rank", request.each, request.slots)])
         self._client.set_needs_offers(True)
 
-    def _rest(self) -> None:
+    def _withdraw(self) -> None:
         if held := self._gang.release():
             self._client.decline_offers(held, 0.0)
         self._client.set_needs_offers(False)
         self._client.request_resources([])
 
-    def _look(self) -> bool:
+    def _poll(self) -> bool:
         """Advance the job and return whether it has finished."""
         now_s = self._now_s()
         settings = self._settings
         if self._output.broken:
             discard_stdout()
-            self._over(Verdict(Exit.NO_READER, "output pipe closed"))
-        elif settings.timeout_s is not None and now_s >= self._begun_s + settings.timeout_s:
-            self._over(Verdict(Exit.TIMED_OUT, f"timed out after {settings.timeout_s:g} s"))
+            self._finish(JobResult(Exit.NO_READER, "output pipe closed"))
+        elif settings.timeout_s is not None and now_s >= self._started_s + settings.timeout_s:
+            self._finish(JobResult(Exit.TIMED_OUT, f"timed out after {settings.timeout_s:g} s"))
         elif self._attempt is not None:
-            self._look_at_attempt(now_s)
+            self._poll_attempt(now_s)
         else:
-            self._look_at_offers(now_s)
-        return self._verdict is not None
+            self._poll_offers(now_s)
+        return self._result is not None
 
-    def _look_at_offers(self, now_s: float) -> None:
+    def _poll_offers(self, now_s: float) -> None:
         share = self._client.guaranteed_share()
-        turn = self._contest.look(share, now_s, random.random())
-        if turn is Turn.CONTEND:
+        transition = self._backoff.poll(share, now_s, random.random())
+        if transition is Transition.CONTEND:
             self._contend()
-        elif turn is Turn.REST:
-            self._rest()
+        elif transition is Transition.WITHDRAW:
+            self._withdraw()
         if not self._gathering:
             return
         shares = self._gang.complete()
-        if shares is not None and not self._contest.short(share):
+        if shares is not None and not self._backoff.shortfall(share):
             self._launch(shares)
         elif self._gang.due(now_s):
-            self._contest.collided(now_s, self._settings.hold_s, random.random())
-            self._rest()
+            self._backoff.back_off(now_s, self._settings.hold_s, random.random())
+            self._withdraw()
 
     # --- Launch attempts -------------------------------------------------------------------------
 
@@ -269,7 +273,7 @@ class Runner:
             attempt.shares = shares
         else:
             attempt = Attempt(self._settings, shares, self._agents, self._output, self._now_s)
-            attempt.news = self._wake
+            attempt.wakeup = self._wake
         self._attempt = attempt
         self._starting = asyncio.create_task(self._start(attempt))
 
@@ -280,7 +284,7 @@ class Runner:
         try:
             tasks = await attempt.tasks()
         except MesosPyError as error:
-            self._over(Verdict(LOST, str(error)))
+            self._finish(JobResult(LOST, str(error)))
             return
         # Launch only if every offer is still valid.
         wanted = [offer for share in attempt.shares for offer in share.offer_ids]
@@ -302,45 +306,45 @@ class Runner:
         self._client.set_needs_offers(False)
         self._wake.set()
 
-    async def _again(self, attempt: Attempt, why: str) -> None:
+    async def _discard_attempt(self, attempt: Attempt, why: str) -> None:
         await attempt.close()
         self._gather_again(why)
 
     def _gather_again(self, why: str) -> None:
-        if self._attempts >= MOST_ATTEMPTS:
-            self._over(Verdict(LOST, f"gave up after {MOST_ATTEMPTS} launches: {why}"))
-        elif self._verdict is None:
+        if self._attempts >= MAX_ATTEMPTS:
+            self._finish(JobResult(LOST, f"gave up after {MAX_ATTEMPTS} launches: {why}"))
+        elif self._result is None:
             self._attempt = None
             self._contend()
         self._wake.set()
 
-    def _look_at_attempt(self, now_s: float) -> None:
+    def _poll_attempt(self, now_s: float) -> None:
         job = self._attempt.job if self._attempt is not None else None
         if job is None or (self._starting is not None and not self._starting.done()):
             return
-        job.look(now_s)
-        if job.verdict is None:
+        job.poll(now_s)
+        if job.result is None:
             return
-        if job.verdict.again and self._attempts < MOST_ATTEMPTS:
-            self._starting = asyncio.create_task(self._start_over(job.verdict.why))
+        if job.result.retryable and self._attempts < MAX_ATTEMPTS:
+            self._starting = asyncio.create_task(self._retry(job.result.why))
         else:
-            self._over(job.verdict)
+            self._finish(job.result)
 
-    async def _start_over(self, why: str) -> None:
+    async def _retry(self, why: str) -> None:
         assert self._attempt is not None
-        await self._end_tasks(self._attempt, KILLED_WITHIN_S)
-        await self._again(self._attempt, why)
+        await self._kill_tasks(self._attempt, KILL_TIMEOUT_S)
+        await self._discard_attempt(self._attempt, why)
 
     # --- Shutdown --------------------------------------------------------------------------------
 
-    def _over(self, verdict: Verdict) -> None:
-        if self._verdict is None:
-            self._verdict = verdict
+    def _finish(self, result: JobResult) -> None:
+        if self._result is None:
+            self._result = result
             self._wake.set()
 
-    async def _clear(self) -> None:
+    async def _shut_down(self) -> None:
         """Kill the launcher and then the tasks. The framework teardown kills any that remain."""
-        assert self._verdict is not None
+        assert self._result is not None
         if self._starting is not None:
             self._starting.cancel()
             await asyncio.gather(self._starting, return_exceptions=True)
@@ -348,20 +352,20 @@ class Runner:
         if self._prepared is not None:
             await self._prepared.close()
         if self._attempt is not None:
-            if self._verdict.code == 0:
-                await self._gone(self._attempt, ENDED_WITHIN_S)
-            await self._end_tasks(self._attempt, KILLED_WITHIN_S)
+            if self._result.code == 0:
+                await self._wait_for_tasks(self._attempt, EXIT_TIMEOUT_S)
+            await self._kill_tasks(self._attempt, KILL_TIMEOUT_S)
 
-    async def _end_tasks(self, attempt: Attempt, within_s: float) -> None:
+    async def _kill_tasks(self, attempt: Attempt, within_s: float) -> None:
         await attempt.close()
         if attempt.job is not None:
             for host in attempt.job.live_tasks:
                 self._client.kill_task(host.task_id, host.agent_id)
-        await self._gone(attempt, within_s)
+        await self._wait_for_tasks(attempt, within_s)
         with contextlib.suppress(BrokenPipeError):
             await self._output.end()
 
-    async def _gone(self, attempt: Attempt, within_s: float) -> None:
+    async def _wait_for_tasks(self, attempt: Attempt, within_s: float) -> None:
         until_s = self._now_s() + within_s
         while attempt.job is not None and attempt.job.awaited_tasks:
             left_s = until_s - self._now_s()
@@ -369,30 +373,30 @@ class Runner:
                 return
             self._wake.clear()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(left_s, LOOK_EVERY_S)):
+                async with asyncio.timeout(min(left_s, POLL_INTERVAL_S)):
                     await self._wake.wait()
 
     # --- Signals and messages --------------------------------------------------------------------
 
     def _on_signal(self, number: signal.Signals) -> None:
         code = Exit.INTERRUPTED if number == signal.SIGINT else of_signal(number)
-        self._over(Verdict(code, f"interrupted by {number.name}"))
+        self._finish(JobResult(code, f"interrupted by {number.name}"))
 
     async def _explain(self) -> None:
         """Print why the job is waiting whenever the reason changes."""
         await asyncio.sleep(EXPLAIN_AFTER_S)
         while True:
             if self._attempt is None and self._client.connected:
-                why = self._contest.short(self._client.guaranteed_share()) or self._not_admitted
+                why = self._backoff.shortfall(self._client.guaranteed_share()) or self._not_admitted
                 if not why:
                     found = await self._master.reasons(self._client.framework_id)
                     why = found[0] if found else "no offers so far"
-                if why != self._said and self._attempt is None:
-                    self._said = why
-                    self._say(f"waiting for {self._settings.ask.slots} slots: {why}")
+                if why != self._last_wait_reason and self._attempt is None:
+                    self._last_wait_reason = why
+                    self._info(f"waiting for {self._settings.request.slots} slots: {why}")
             await asyncio.sleep(EXPLAIN_EVERY_S)
 
-    def _say(self, text: str) -> None:
+    def _info(self, text: str) -> None:
         if not self._settings.quiet:
             sys.stderr.write(f"mesos-py mpi: {' '.join(text.split())}\n")
             sys.stderr.flush()

@@ -29,7 +29,7 @@ class Settings:
     master: str
     name: str
     backend: Backend
-    ask: GangRequest
+    request: GangRequest
     program: Sequence[str]
     role: str = "*"
     user: str = ""
@@ -39,7 +39,7 @@ class Settings:
     container: ContainerInfo | None = None
     directory: str = ""
     address: str = ""
-    beyond: bool = False
+    beyond_guarantee: bool = False
     timeout_s: float | None = None
     start_timeout_s: float = 30.0
     hold_s: float = 0.7

@@ -11,8 +11,8 @@ from frameworks.torque.core.records import Job, Node, Size
 from mesos_py import MesosPyError
 
 # Batch system commands normally take milliseconds, so a slower one is considered hung.
-COMMAND_LIMIT_S: Final = 30.0
-_SHOWN: Final = 500
+COMMAND_TIMEOUT_S: Final = 30.0
+_MAX_ERROR_CHARS: Final = 500
 
 
 class BatchError(MesosPyError):
@@ -61,7 +61,7 @@ class Backend(Protocol):
         """Return the nodes on the server that belong to this wrapper."""
 
     def daemon(self, name: str, size: Size, address: str) -> Daemon:
-        """Return the daemon command for a node. `address` comes from `node_address`."""
+        """Return the daemon command for a node. `address` comes from `place`."""
 
     def place(self, number: int, hostname: str) -> str:
         """Choose the address of node `number` on an agent, or "" to use the machine's own."""
@@ -69,7 +69,7 @@ class Backend(Protocol):
     def register(self, name: str, size: Size, address: str, life_s: float | None) -> None:
         """Add a node to the server before its daemon starts.
 
-        If `lifetime_s` is set, the node accepts only jobs that finish within that time.
+        If `life_s` is set, the node accepts only jobs that finish within that time.
         """
 
     def drain(self, name: str, why: str) -> None:
@@ -89,7 +89,7 @@ class Backend(Protocol):
 
 
 def run(
-    argv: Sequence[str], environment: Mapping[str, str], limit_s: float = COMMAND_LIMIT_S
+    argv: Sequence[str], environment: Mapping[str, str], timeout_s: float = COMMAND_TIMEOUT_S
 ) -> str:
     """Run a command and return its stdout.
 
@@ -103,14 +103,16 @@ def run(
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=limit_s,
+            timeout=timeout_s,
             check=False,
         )
     except OSError as error:
         raise BatchError(f"{argv[0]}: {error.strerror}") from error
     except subprocess.TimeoutExpired as error:
-        raise BatchError(f"{argv[0]} timed out after {limit_s:.0f} s") from error
+        raise BatchError(f"{argv[0]} timed out after {timeout_s:.0f} s") from error
     if done.returncode:
-        words = " ".join((done.stderr or done.stdout).split())[:_SHOWN]
-        raise BatchError(f"{' '.join(argv)[:_SHOWN]}: {words or f'exit code {done.returncode}'}")
+        message = " ".join((done.stderr or done.stdout).split())[:_MAX_ERROR_CHARS]
+        raise BatchError(
+            f"{' '.join(argv)[:_MAX_ERROR_CHARS]}: {message or f'exit code {done.returncode}'}"
+        )
     return done.stdout

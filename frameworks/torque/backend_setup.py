@@ -19,10 +19,10 @@ from mesos_py import InvalidValue, MesosPyError
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.formats import FORMAT_KEY, pop_format
 
-CHOSEN: Final = "chosen.json"
+PORTS_FILE: Final = "chosen.json"
 
 
-def backend_of(options: TorqueOptions) -> Backend:
+def create_backend(options: TorqueOptions) -> Backend:
     """Create the backend that the options select. Raises InvalidValue."""
     if options.backend == "torque":
         return Torque(options.node_port)
@@ -41,7 +41,7 @@ def backend_of(options: TorqueOptions) -> Backend:
         directory=str(directory),
         job_mem_mb=options.job_mem_mb,
         # The placeholder node, plus room for every node to overlap with its replacement.
-        most_nodes=2 * options.max_nodes + 1,
+        max_nodes=2 * options.max_nodes + 1,
     )
     return Slurm(settings, own_munge)
 
@@ -61,11 +61,11 @@ def _check_text(options: TorqueOptions, directory: Path) -> None:
 
 def _ports(options: TorqueOptions) -> tuple[int, int]:
     """Return the server and node ports, reusing saved ones because running nodes rely on them."""
-    path = options.state_dir / CHOSEN
+    path = options.state_dir / PORTS_FILE
     try:
-        kept = json.loads(path.read_text())
-        pop_format(path, kept)
-        before = int(kept["port"]), int(kept["node_port"])
+        saved = json.loads(path.read_text())
+        pop_format(path, saved)
+        before = int(saved["port"]), int(saved["node_port"])
     except FileNotFoundError:
         before = 0, 0
     except (ValueError, KeyError, TypeError) as error:

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Sequence
 from typing import Final, Protocol
 
 from frameworks.torque.backend import Daemon
-from frameworks.torque.core.planning import Room
+from frameworks.torque.core.planning import Capacity
 from frameworks.torque.core.records import Size
-from frameworks.torque.state_file import Entry
+from frameworks.torque.state_file import NodeEntry
 from mesos_py import (
     Need,
     Offer,
@@ -24,10 +24,10 @@ from mesos_py.v1.types_pb2 import Role
 
 _KILL_GRACE_S: Final = 5.0
 # Time deducted from a time-limited offer for starting and stopping the node.
-END_EARLY_S: Final = 20.0
+LIFETIME_MARGIN_S: Final = 20.0
 NO_LIMIT: Final = 2**31
 # Maximum length of the host name part of a node name.
-_NAME: Final = 30
+_MAX_HOST_CHARS: Final = 30
 
 
 class Cluster(Protocol):
@@ -48,11 +48,11 @@ class Cluster(Protocol):
     def guaranteed_share(self) -> Resources: ...
 
 
-def room_of(offer: Offer, now_s: float) -> Room | None:
+def offer_capacity(offer: Offer, now_s: float) -> Capacity | None:
     """Return an offer's usable capacity, or None if it is invalid or has less than one CPU.
 
     `now_s` is wall-clock time, for comparison with maintenance windows. Any time limit is reduced
-    by `END_EARLY_S`.
+    by `LIFETIME_MARGIN_S`.
     """
     try:
         resources = resources_of(offer)
@@ -63,28 +63,28 @@ def room_of(offer: Offer, now_s: float) -> Room | None:
         limits.append(offer.max_task_duration.nanoseconds / 1e9)
     if offer.HasField("unavailability"):
         limits.append(max(0.0, offer.unavailability.start.nanoseconds / 1e9 - now_s))
-    size = size_in(resources)
+    size = to_size(resources)
     if size.cpus < 1:
         return None
-    most_s = max(0.0, min(limits) - END_EARLY_S) if limits else None
-    return Room(offer.id.value, offer.agent_id.value, offer.hostname, size, most_s)
+    max_lifetime_s = max(0.0, min(limits) - LIFETIME_MARGIN_S) if limits else None
+    return Capacity(offer.id.value, offer.agent_id.value, offer.hostname, size, max_lifetime_s)
 
 
-def size_in(resources: Resources) -> Size:
+def to_size(resources: Resources) -> Size:
     """Round resources down to whole CPUs and megabytes."""
     return Size(int(resources.scalar("cpus")), int(resources.scalar("mem")))
 
 
-def limit_of(role: str, roles: Iterable[Role]) -> Size | None:
+def role_limit(role: str, roles: Iterable[Role]) -> Size | None:
     """Return the tightest limit of a role and its ancestors, or None if there is none."""
-    most = Size(NO_LIMIT, NO_LIMIT)
+    limit = Size(NO_LIMIT, NO_LIMIT)
     for each in roles:
         if role == each.name or role.startswith(f"{each.name}/"):
             limits = each.policy.limits
             cpus = int(limits["cpus"].value) if "cpus" in limits else NO_LIMIT
             mem_mb = int(limits["mem"].value) if "mem" in limits else NO_LIMIT
-            most = Size(min(most.cpus, cpus), min(most.mem_mb, mem_mb))
-    return most if most != Size(NO_LIMIT, NO_LIMIT) else None
+            limit = Size(min(limit.cpus, cpus), min(limit.mem_mb, mem_mb))
+    return limit if limit != Size(NO_LIMIT, NO_LIMIT) else None
 
 
 def resources_for(size: Size, overhead_mb: int) -> Resources:
@@ -96,12 +96,12 @@ def node_name(hostname: str, number: int) -> str:
     """Build a unique node name from the first label of the host name and the node number."""
     hostname = agent_name(hostname)
     word = hostname.partition(".")[0].lower() if not hostname[:1].isdigit() else "host"
-    word = re.sub(r"[^a-z0-9]+", "-", word).strip("-")[:_NAME].strip("-") or "host"
+    word = re.sub(r"[^a-z0-9]+", "-", word).strip("-")[:_MAX_HOST_CHARS].strip("-") or "host"
     # "-n" keeps a trailing digit of the host out of host list ranges such as "n[1-12]".
     return f"{word}-n{number}"
 
 
-def task_of(entry: Entry, offer: Offer, daemon: Daemon, overhead_mb: int) -> TaskInfo:
+def build_task(entry: NodeEntry, offer: Offer, daemon: Daemon, overhead_mb: int) -> TaskInfo:
     needs = resources_for(entry.size, overhead_mb)
     if daemon.port is not None:
         port = Resources.of(ports=[(daemon.port, daemon.port)])

@@ -17,17 +17,17 @@ from frameworks.torque.backend import Backend, BatchError
 from frameworks.torque.cluster import (
     NO_LIMIT,
     Cluster,
+    build_task,
     node_name,
+    offer_capacity,
     resources_for,
-    room_of,
-    size_in,
-    task_of,
+    to_size,
 )
-from frameworks.torque.core.feasibility import Bounds, never
-from frameworks.torque.core.planning import Limits, Plan, Room, Start, plan
+from frameworks.torque.core.feasibility import Bounds, infeasibility_reason
+from frameworks.torque.core.planning import Capacity, Limits, Plan, PlannedNode, plan
 from frameworks.torque.core.records import Job, Node, Size, size_of
 from frameworks.torque.options import TorqueOptions
-from frameworks.torque.state_file import Book, Entry
+from frameworks.torque.state_file import NodeEntry, WrapperState
 from frameworks.torque.views import NodeView, View
 from mesos_py import Need, Offer, Resources, TaskStatus
 from mesos_py.telemetry import logs
@@ -39,15 +39,15 @@ HOLD_S: Final = 3.0
 # Filter duration for unusable offers. A new job shape revives them earlier.
 REFUSE_S: Final = 10.0
 # Interval between reconciliation requests for unconfirmed tasks.
-ASK_AGAIN_S: Final = 15.0
+RECONCILE_INTERVAL_S: Final = 15.0
 # Size of a node started only for --min-nodes. With one node per agent, it fills the offer.
-_LEAST_CPUS: Final = 1
-NOTE: Final = "mesos-py: "
+_MIN_NODE_CPUS: Final = 1
+COMMENT_PREFIX: Final = "mesos-py: "
 _NO_LIMIT: Final = Size(NO_LIMIT, NO_LIMIT)
 
 
 @dataclass(frozen=True, slots=True)
-class Census:
+class ClusterInfo:
     """Cluster information from the operator API that offers do not provide.
 
     Attributes:
@@ -68,25 +68,30 @@ class Engine:
     """
 
     def __init__(
-        self, options: TorqueOptions, backend: Backend, book: Book, cluster: Cluster, now_s: float
+        self,
+        options: TorqueOptions,
+        backend: Backend,
+        state: WrapperState,
+        cluster: Cluster,
+        now_s: float,
     ) -> None:
         self._options = options
         self._backend = backend
-        self._book = book
+        self._state = state
         self._cluster = cluster
         self._pool = Pool(options.rules(backend.one_per_agent))
         self._offers: dict[str, tuple[Offer, float]] = {}
         # The job shapes for which offers were requested, or None while offers are suppressed.
         self._wanted: frozenset[tuple[int, Size]] | None = None
         self._refused_until_s = 0.0
-        self._unheard: set[str] = set()
-        self._ask_at_s = now_s
-        self._gone_since_s: dict[str, float] = {}
-        self._server = Backoff(first_s=1.0, cap_s=60.0)
-        self._linked = False
-        self.census = Census()
+        self._unconfirmed: set[str] = set()
+        self._reconcile_at_s = now_s
+        self._down_since_s: dict[str, float] = {}
+        self._restart_backoff = Backoff(first_s=1.0, cap_s=60.0)
+        self._connected = False
+        self.cluster_info = ClusterInfo()
         self.view = View()
-        for entry in book.nodes.values():
+        for entry in state.nodes.values():
             member = Member(
                 entry.name,
                 entry.agent_id,
@@ -98,33 +103,33 @@ class Engine:
             self._pool.adopt(member)
 
     @property
-    def wants_census(self) -> bool:
+    def needs_cluster_info(self) -> bool:
         """Whether jobs are waiting, so that fresh `cluster_info` could explain why."""
-        return self._linked and bool(self.view.waiting)
+        return self._connected and bool(self.view.waiting)
 
     @property
     def framework_id(self) -> str:
         """The framework id, or "" before the first subscription."""
-        return self._book.framework_id
+        return self._state.framework_id
 
     # --- Master events ---------------------------------------------------------------------------
 
     def subscribed(self, framework_id: str, now_s: float) -> None:
         """Handle a subscription or resubscription: drop stale offers and reconcile tasks."""
-        self._linked = True
+        self._connected = True
         self._offers.clear()
         self._wanted = None
         self._cluster.set_needs_offers(False)
-        if framework_id != self._book.framework_id:
-            self._book.framework_id = framework_id
-            self._book.save()
-        self._unheard = {member.task_id for member in self._pool}
-        self._ask_at_s = now_s
+        if framework_id != self._state.framework_id:
+            self._state.framework_id = framework_id
+            self._state.save()
+        self._unconfirmed = {member.task_id for member in self._pool}
+        self._reconcile_at_s = now_s
         # Implicit reconciliation finds tasks that are missing from the state file.
         self._cluster.reconcile_tasks()
 
-    def unlinked(self) -> None:
-        self._linked = False
+    def disconnected(self) -> None:
+        self._connected = False
         self._offers.clear()
 
     def offered(self, offers: Iterable[Offer], now_s: float) -> None:
@@ -140,7 +145,7 @@ class Engine:
     def status(self, status: TaskStatus, now_s: float) -> None:
         """Apply a status update, which may be a duplicate, late or for an unknown task."""
         task_id = status.task_id.value
-        self._unheard.discard(task_id)
+        self._unconfirmed.discard(task_id)
         if not has_ended(status):
             if task_id not in self._pool:
                 log.warning("killing task that belongs to no known node", task=task_id)
@@ -149,41 +154,41 @@ class Engine:
         member = self._pool.ended(task_id, now_s, fault=is_fault(status))
         if member is None:
             return
-        asked = member.phase == Phase.ENDING
-        told = log.info if asked else log.warning
-        told("node exited", node=task_id, host=member.hostname, how=describe_status(status))
-        self._gone_since_s.pop(task_id, None)
-        del self._book.nodes[task_id]
-        self._book.save()
+        expected = member.phase == Phase.ENDING
+        log_exit = log.info if expected else log.warning
+        log_exit("node exited", node=task_id, host=member.hostname, how=describe_status(status))
+        self._down_since_s.pop(task_id, None)
+        del self._state.nodes[task_id]
+        self._state.save()
 
     # ---- Rounds --------------------------------------------------------------------
 
     def round(self, now_s: float, wall_s: float) -> None:
-        if not self._have_server(now_s):
+        if not self._ensure_server(now_s):
             return
         try:
             jobs, nodes = self._backend.jobs(), self._backend.nodes()
-            self._look_at(nodes, now_s)
-            self._ask_for_unheard(now_s)
-            done, nevers = self._plan(jobs, nodes, now_s, wall_s)
-            self._give_back(nodes, done, now_s)
-            self._start(done.starts, now_s)
-            self._tell(jobs, nevers)
-            self._state_wants(done, now_s)
-            self._show(jobs, nevers, done, now_s)
+            self._sync_nodes(nodes, now_s)
+            self._reconcile(now_s)
+            node_plan, infeasible = self._plan(jobs, nodes, now_s, wall_s)
+            self._update_drains(nodes, node_plan, now_s)
+            self._start(node_plan.starts, now_s)
+            self._update_comments(jobs, infeasible)
+            self._update_demand(node_plan, now_s)
+            self._update_view(jobs, infeasible, node_plan, now_s)
         except BatchError as error:
             # The server may be busy or shutting down. Retry in the next round.
             log.warning("batch server request failed", why=error.message)
             self.view.problem = error.message
 
-    def _have_server(self, now_s: float) -> bool:
+    def _ensure_server(self, now_s: float) -> bool:
         if self._backend.alive():
             return True
-        if now_s < self._server.until_s:
+        if now_s < self._restart_backoff.until_s:
             return False
         log.warning("restarting batch server")
         # Back off even if the start succeeds, to avoid a tight crash loop.
-        self._server.failed(now_s)
+        self._restart_backoff.failed(now_s)
         try:
             self._backend.start()
         except BatchError as error:
@@ -192,7 +197,7 @@ class Engine:
             return False
         return True
 
-    def _look_at(self, nodes: Sequence[Node], now_s: float) -> None:
+    def _sync_nodes(self, nodes: Sequence[Node], now_s: float) -> None:
         """Reconcile the server's node list with the known tasks."""
         known = {node.name: node for node in nodes}
         for node in nodes:
@@ -201,16 +206,16 @@ class Engine:
         for member in self._pool:
             seen = known.get(member.task_id)
             if seen is None or seen.state == "down":
-                self._not_there(member, now_s)
+                self._on_node_down(member, now_s)
                 continue
-            self._gone_since_s.pop(member.task_id, None)
+            self._down_since_s.pop(member.task_id, None)
             if self._pool.mark_serving(member.task_id, now_s):
                 log.info("node ready", node=member.task_id, host=member.hostname)
             self._pool.set_busy(member.task_id, seen.busy, now_s)
             if seen.state == "draining":
                 self._pool.drain(member.task_id, now_s)
                 if not seen.busy:
-                    self._end(member, now_s)
+                    self._kill(member, now_s)
             elif member.phase == Phase.DRAINING:
                 # A restarted server may have lost the drain state.
                 self._backend.drain(member.task_id, "idle")
@@ -228,23 +233,23 @@ class Engine:
         else:
             log.info("node removed", node=name)
 
-    def _not_there(self, member: Member, now_s: float) -> None:
+    def _on_node_down(self, member: Member, now_s: float) -> None:
         """Kill a node's task once the server has listed it as down or missing for too long."""
         if member.phase not in (Phase.SERVING, Phase.DRAINING):
             return
-        since_s = self._gone_since_s.setdefault(member.task_id, now_s)
+        since_s = self._down_since_s.setdefault(member.task_id, now_s)
         if now_s - since_s >= self._options.start_s:
             log.warning("killing unresponsive node", node=member.task_id)
-            self._end(member, now_s)
+            self._kill(member, now_s)
 
-    def _end(self, member: Member, now_s: float) -> None:
+    def _kill(self, member: Member, now_s: float) -> None:
         if self._pool.ending(member.task_id, now_s):
             self._cluster.kill_task(member.task_id, member.agent_id)
 
-    def _ask_for_unheard(self, now_s: float) -> None:
-        if self._unheard and now_s >= self._ask_at_s:
-            self._ask_at_s = now_s + ASK_AGAIN_S
-            members = [m for m in self._pool if m.task_id in self._unheard]
+    def _reconcile(self, now_s: float) -> None:
+        if self._unconfirmed and now_s >= self._reconcile_at_s:
+            self._reconcile_at_s = now_s + RECONCILE_INTERVAL_S
+            members = [m for m in self._pool if m.task_id in self._unconfirmed]
             self._cluster.reconcile_tasks([(m.task_id, m.agent_id) for m in members])
 
     # --- Planning --------------------------------------------------------------------------------
@@ -255,24 +260,26 @@ class Engine:
         """Return the node plan and the reason for each infeasible job, by job id."""
         waiting = [job for job in jobs if job.state == "waiting"]
         bounds = self._bounds()
-        nevers = {job.job_id: why for job in waiting if (why := never(job, bounds))}
-        wanted = [job for job in waiting if job.job_id not in nevers]
-        lacking = self._options.min_nodes - self._pool.count(Phase.STARTING, Phase.SERVING)
-        if lacking > 0:
-            wanted.append(self._least(lacking))
+        infeasible = {
+            job.job_id: why for job in waiting if (why := infeasibility_reason(job, bounds))
+        }
+        wanted = [job for job in waiting if job.job_id not in infeasible]
+        missing = self._options.min_nodes - self._pool.count(Phase.STARTING, Phase.SERVING)
+        if missing > 0:
+            wanted.append(self._min_nodes_job(missing))
         free = self._free(nodes)
         limits = Limits(
             nodes=self._pool.missing(self._options.max_nodes, now_s),
-            size=self._left(),
+            size=self._remaining(),
             overhead=Size(0, self._backend.overhead_mb),
             one_per_agent=self._backend.one_per_agent,
         )
-        return plan(wanted, free, self._rooms(now_s, wall_s), limits), nevers
+        return plan(wanted, free, self._capacities(now_s, wall_s), limits), infeasible
 
-    def _least(self, count: int) -> Job:
-        mem_mb = self._options.job_mem_mb * _LEAST_CPUS
+    def _min_nodes_job(self, count: int) -> Job:
+        mem_mb = self._options.job_mem_mb * _MIN_NODE_CPUS
         # Use an array of single-node jobs so that the minimum can be met partially.
-        return Job("", "", "", "waiting", cpus=_LEAST_CPUS, mem_mb=mem_mb, count=count)
+        return Job("", "", "", "waiting", cpus=_MIN_NODE_CPUS, mem_mb=mem_mb, count=count)
 
     def _free(self, nodes: Sequence[Node]) -> dict[str, Size]:
         """Return the free capacity of starting and serving nodes.
@@ -284,111 +291,115 @@ class Engine:
         for member in self._pool:
             node = known.get(member.task_id)
             if member.phase == Phase.STARTING:
-                free[member.task_id] = self._book.nodes[member.task_id].size
+                free[member.task_id] = self._state.nodes[member.task_id].size
             elif member.phase == Phase.SERVING and node is not None and node.state == "up":
                 free[member.task_id] = Size(node.free_cpus, node.free_mem_mb)
         return free
 
-    def _rooms(self, now_s: float, wall_s: float) -> list[Room]:
-        rooms = []
+    def _capacities(self, now_s: float, wall_s: float) -> list[Capacity]:
+        capacities = []
         for offer, _ in self._offers.values():
-            room = room_of(offer, wall_s)
-            if room is None or not self._pool.allows(room.agent_id, now_s):
+            capacity = offer_capacity(offer, wall_s)
+            if capacity is None or not self._pool.allows(capacity.agent_id, now_s):
                 continue
-            if room.most_s is None or self._backend.keeps_time:
-                rooms.append(room)
-        return rooms
+            if capacity.max_lifetime_s is None or self._backend.keeps_time:
+                capacities.append(capacity)
+        return capacities
 
     def _share(self) -> Size | None:
         """Return the guaranteed share, or None with --beyond-guarantee."""
         if self._options.beyond_guarantee:
             return None
-        return size_in(self._cluster.guaranteed_share())
+        return to_size(self._cluster.guaranteed_share())
 
-    def _left(self) -> Size:
+    def _remaining(self) -> Size:
         share = self._share()
         if share is None:
             return _NO_LIMIT
         taken = Size(0, 0)
         for member in self._pool:
-            taken += size_in(member.size)
+            taken += to_size(member.size)
         return share - taken
 
     def _bounds(self) -> Bounds:
         overhead = Size(0, self._backend.overhead_mb)
-        agents = self.census.agents
+        agents = self.cluster_info.agents
         share = self._share()
         # The share is zero until subscribed, so treat zero as unknown.
         return Bounds(
-            most_nodes=self._options.max_nodes,
+            max_nodes=self._options.max_nodes,
             share=share if share is not None and share.cpus else None,
-            limit=self.census.limit,
+            limit=self.cluster_info.limit,
             agents=None if agents is None else [size - overhead for size in agents],
             one_per_agent=self._backend.one_per_agent,
         )
 
     # --- Starting and releasing nodes ------------------------------------------------------------
 
-    def _give_back(self, nodes: Sequence[Node], done: Plan, now_s: float) -> None:
+    def _update_drains(self, nodes: Sequence[Node], node_plan: Plan, now_s: float) -> None:
         idle = {node.name for node in nodes if node.state == "up" and not node.busy}
         draining = {node.name for node in nodes if node.state == "draining"}
         for member in self._pool.unneeded(now_s):
-            if member.task_id in idle and member.task_id not in done.used:
+            if member.task_id in idle and member.task_id not in node_plan.used:
                 self._backend.drain(member.task_id, "idle")
                 self._pool.drain(member.task_id, now_s)
                 log.info("draining idle node", node=member.task_id, host=member.hostname)
         for member in self._pool:
             # A node that is still draining has a job; otherwise it would have been killed.
-            back = member.phase == Phase.DRAINING and member.task_id in draining
-            size = self._book.nodes[member.task_id].size
-            if back and any(size.holds(size_of(job)) for job in done.unplaced):
+            resumable = member.phase == Phase.DRAINING and member.task_id in draining
+            size = self._state.nodes[member.task_id].size
+            if resumable and any(size.contains(size_of(job)) for job in node_plan.unplaced):
                 self._backend.resume(member.task_id)
                 self._pool.resume(member.task_id, now_s)
 
-    def _start(self, starts: Sequence[Start], now_s: float) -> None:
-        by_offer: dict[str, list[Start]] = {}
+    def _start(self, starts: Sequence[PlannedNode], now_s: float) -> None:
+        by_offer: dict[str, list[PlannedNode]] = {}
         for start in starts:
-            by_offer.setdefault(start.room.offer_id, []).append(start)
-        for offer_id, there in by_offer.items():
+            by_offer.setdefault(start.capacity.offer_id, []).append(start)
+        for offer_id, planned in by_offer.items():
             offer, _ = self._offers.pop(offer_id)
-            begun = [self._begin(start, now_s) for start in there]
-            entries = [entry for entry in begun if entry is not None]
+            started = [self._register_node(start, now_s) for start in planned]
+            entries = [entry for entry in started if entry is not None]
             daemons = [self._backend.daemon(e.name, e.size, e.address) for e in entries]
             tasks = [
-                task_of(entry, offer, daemon, self._backend.overhead_mb)
+                build_task(entry, offer, daemon, self._backend.overhead_mb)
                 for entry, daemon in zip(entries, daemons, strict=True)
             ]
             # An empty task list declines the offer.
             self._cluster.launch_tasks(offer, tasks)
 
-    def _begin(self, start: Start, now_s: float) -> Entry | None:
+    def _register_node(self, start: PlannedNode, now_s: float) -> NodeEntry | None:
         """Persist a new node, then register it with the server. Return None if it is rejected."""
-        self._book.last += 1
-        room, number = start.room, self._book.last
-        name = node_name(room.hostname, number)
-        address = self._backend.place(number, room.hostname)
-        entry = Entry(name, room.agent_id, room.hostname, start.size, address)
-        self._book.nodes[name] = entry
-        self._book.save()
+        self._state.last += 1
+        capacity, number = start.capacity, self._state.last
+        name = node_name(capacity.hostname, number)
+        address = self._backend.place(number, capacity.hostname)
+        entry = NodeEntry(name, capacity.agent_id, capacity.hostname, start.size, address)
+        self._state.nodes[name] = entry
+        self._state.save()
         try:
-            self._backend.register(name, start.size, entry.address, room.most_s)
+            self._backend.register(name, start.size, entry.address, capacity.max_lifetime_s)
         except BatchError as error:
             log.warning("batch server rejected node", node=name, why=error.message)
-            del self._book.nodes[name]
-            self._book.save()
+            del self._state.nodes[name]
+            self._state.save()
             return None
-        self._pool.begin(name, room.agent_id, room.hostname, self._resources(start.size), now_s)
+        self._pool.begin(
+            name, capacity.agent_id, capacity.hostname, self._resources(start.size), now_s
+        )
         size = start.size
-        log.info("starting node", node=name, host=room.hostname, cpus=size.cpus, mem_mb=size.mem_mb)
+        log.info(
+            "starting node", node=name, host=capacity.hostname, cpus=size.cpus, mem_mb=size.mem_mb
+        )
         return entry
 
     def _resources(self, size: Size) -> Resources:
         return resources_for(size, self._backend.overhead_mb)
 
-    def _state_wants(self, done: Plan, now_s: float) -> None:
+    def _update_demand(self, node_plan: Plan, now_s: float) -> None:
         """Report unmet demand, suppress or revive offers, and decline offers held for too long."""
-        able = self._pool.missing(self._options.max_nodes, now_s) > 0
-        shapes = Counter((job.nodes, size_of(job)) for job in done.unplaced)
+        can_grow = self._pool.missing(self._options.max_nodes, now_s) > 0
+        shapes = Counter((job.nodes, size_of(job)) for job in node_plan.unplaced)
         # The driver sends this only when it changes.
         self._cluster.state_waiting(
             [
@@ -396,33 +407,35 @@ class Engine:
                 for (nodes, size), times in shapes.items()
             ]
         )
-        wanted = frozenset(shapes) if shapes and able else None
+        wanted = frozenset(shapes) if shapes and can_grow else None
         if wanted is None and self._wanted is not None:
             self._cluster.set_needs_offers(False)
         elif wanted is not None and (self._wanted is None or wanted - self._wanted):
             self._cluster.set_needs_offers(True)
         self._wanted = wanted
-        kept_s = now_s - HOLD_S if wanted is not None else now_s
+        cutoff_s = now_s - HOLD_S if wanted is not None else now_s
         for offer_id, (offer, since_s) in list(self._offers.items()):
-            if since_s <= kept_s:
+            if since_s <= cutoff_s:
                 del self._offers[offer_id]
                 self._cluster.decline_offers([offer], REFUSE_S)
                 self._refused_until_s = now_s + REFUSE_S
 
     # --- Reporting -------------------------------------------------------------------------------
 
-    def _tell(self, jobs: Sequence[Job], nevers: dict[str, str]) -> None:
+    def _update_comments(self, jobs: Sequence[Job], infeasible: dict[str, str]) -> None:
         for job in jobs:
             if job.state not in ("waiting", "held"):
                 continue
-            why = nevers.get(job.job_id, "")
-            note = f"{NOTE}{why}" if why else ""
-            if note != job.note and (note or job.note.startswith(NOTE)):
+            why = infeasible.get(job.job_id, "")
+            note = f"{COMMENT_PREFIX}{why}" if why else ""
+            if note != job.note and (note or job.note.startswith(COMMENT_PREFIX)):
                 self._backend.tell(job.job_id, note)
                 if why:
                     log.warning("job cannot run", job=job.job_id, user=job.user, why=why)
 
-    def _show(self, jobs: Sequence[Job], nevers: dict[str, str], done: Plan, now_s: float) -> None:
+    def _update_view(
+        self, jobs: Sequence[Job], infeasible: dict[str, str], node_plan: Plan, now_s: float
+    ) -> None:
         self.view = View(
             nodes=[
                 NodeView(
@@ -430,8 +443,8 @@ class Engine:
                     host=member.hostname,
                     agent_id=member.agent_id,
                     phase=member.phase.name.lower(),
-                    cpus=self._book.nodes[member.task_id].size.cpus,
-                    mem_mb=self._book.nodes[member.task_id].size.mem_mb,
+                    cpus=self._state.nodes[member.task_id].size.cpus,
+                    mem_mb=self._state.nodes[member.task_id].size.mem_mb,
                     idle_s=None if member.idle_since_s is None else now_s - member.idle_since_s,
                 )
                 for member in self._pool
@@ -439,34 +452,34 @@ class Engine:
             running=sum(job.state == "running" for job in jobs),
             waiting=sum(job.count for job in jobs if job.state == "waiting"),
             held=sum(job.count for job in jobs if job.state == "held"),
-            never=dict(nevers),
-            waits_for=self._waits_for(done, now_s),
+            never=dict(infeasible),
+            waits_for=self._wait_reason(node_plan, now_s),
         )
 
-    def _waits_for(self, done: Plan, now_s: float) -> str:
+    def _wait_reason(self, node_plan: Plan, now_s: float) -> str:
         """Explain why feasible jobs have no nodes, or return "" if all were placed."""
-        if not done.unplaced:
+        if not node_plan.unplaced:
             return ""
-        if not self._linked:
+        if not self._connected:
             return "a master: there is no link to one"
         pause_s = self._pool.paused_until_s(now_s) - now_s
         if pause_s > 0:
             return f"nodes have failed one after the other: none is started for {pause_s:.0f} s"
         if len(self._pool) >= self._options.max_nodes:
             return f"there are {len(self._pool)} nodes, as many as --max-nodes allows"
-        return self._lacks_share(done.unplaced[0]) or next(
-            iter(self.census.findings), "offers that are large enough"
+        return self._share_shortfall(node_plan.unplaced[0]) or next(
+            iter(self.cluster_info.findings), "offers that are large enough"
         )
 
-    def _lacks_share(self, job: Job) -> str:
+    def _share_shortfall(self, job: Job) -> str:
         """Explain why a node for this job would exceed the guaranteed share, or return ""."""
-        share, left, role = self._share(), self._left(), self._options.role
+        share, left, role = self._share(), self._remaining(), self._options.role
         if share == Size(0, 0):
             return (
                 f"a guaranteed share: role {role} has none, and nodes are never beyond it "
                 "(--beyond-guarantee: what is taken may be taken back, with the jobs there)"
             )
-        if left.holds(size_of(job) + Size(0, self._backend.overhead_mb)):
+        if left.contains(size_of(job) + Size(0, self._backend.overhead_mb)):
             return ""
         return (
             f"{max(0, left.cpus)} cpus and {max(0, left.mem_mb)} MB of the guaranteed share "

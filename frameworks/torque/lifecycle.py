@@ -16,9 +16,9 @@ from typing import Any, Final
 from frameworks.runtime import failover
 from frameworks.torque import state_file
 from frameworks.torque.backend import Backend, BatchError
-from frameworks.torque.backend_setup import backend_of, environment_file, environment_text
+from frameworks.torque.backend_setup import create_backend, environment_file, environment_text
 from frameworks.torque.options import TorqueOptions
-from frameworks.torque.wrapper import BOOK, STATUS, Wrapper
+from frameworks.torque.wrapper import STATE_FILE, STATUS_FILE, Wrapper
 from mesos_py import (
     TASK_UNREACHABLE,
     Conflict,
@@ -36,10 +36,10 @@ from mesos_py.telemetry import logs
 log = logs.get("torque")
 
 # Stores the options of the last `up` for use by `down`.
-OPTIONS: Final = "options.json"
-_LEAVE_S: Final = 30.0
-_GONE_S: Final = 30.0
-_LOOK_EVERY_S: Final = 0.1
+OPTIONS_FILE: Final = "options.json"
+_WRAPPER_EXIT_TIMEOUT_S: Final = 30.0
+_NODE_EXIT_TIMEOUT_S: Final = 30.0
+_POLL_INTERVAL_S: Final = 0.1
 
 
 def serve(options: TorqueOptions, ready: Callable[[Path], None]) -> None:
@@ -50,26 +50,26 @@ def serve(options: TorqueOptions, ready: Callable[[Path], None]) -> None:
     """
     lock = DirectoryLock(options.state_dir)
     try:
-        backend = backend_of(options)
-        _remember(options)
+        backend = create_backend(options)
+        _save_options(options)
         wrapper = Wrapper(options, backend)
         path = environment_file(options.state_dir)
         write_atomically(path, environment_text(backend))
-        with _until_asked(wrapper.stop):
+        with _stop_on_signals(wrapper.stop):
             wrapper.run(lambda: ready(path))
         log.info("wrapper exiting; server, nodes and jobs keep running")
     finally:
         lock.release()
 
 
-def end(state_dir: Path, force: bool) -> None:
+def shut_down(state_dir: Path, force: bool) -> None:
     """Stop the wrapper, nodes and server, keeping queued jobs for the next `up`.
 
     Without `force`, raises Conflict if jobs are running and MasterUnreachable if the master is
     down. Raises MesosPyError if the directory has no batch server.
     """
-    options = _remembered(state_dir)
-    backend = backend_of(options)
+    options = _load_options(state_dir)
+    backend = create_backend(options)
     if backend.alive() and not force:
         running = [job.job_id for job in backend.jobs() if job.state == "running"]
         if running:
@@ -77,22 +77,22 @@ def end(state_dir: Path, force: bool) -> None:
                 f"jobs are running: {', '.join(running[:10])}; wait for them, or use --force to "
                 "requeue the rerunnable ones and fail the others"
             )
-    lock = _wrapper_left(state_dir)
+    lock = _stop_wrapper(state_dir)
     try:
-        kept = state_file.read(state_dir / BOOK)
-        if kept.framework_id:
+        saved = state_file.read(state_dir / STATE_FILE)
+        if saved.framework_id:
             try:
-                _tear_down(options.master, kept.framework_id)
+                _tear_down(options.master, saved.framework_id)
             except MasterUnreachable:
                 if not force:
                     raise
                 log.warning("master unreachable; nodes will be killed after the failover timeout")
-        _forget_nodes(backend)
+        _remove_nodes(backend)
         backend.stop()
-        kept.framework_id = ""
-        kept.nodes.clear()
-        kept.save()
-        (state_dir / STATUS).unlink(missing_ok=True)
+        saved.framework_id = ""
+        saved.nodes.clear()
+        saved.save()
+        (state_dir / STATUS_FILE).unlink(missing_ok=True)
     finally:
         lock.release()
 
@@ -101,18 +101,18 @@ def _tear_down(address: str, framework_id: str) -> None:
     master = OperatorClient(address, election_timeout_s=ELECTION_TIMEOUT_S)
     with master, contextlib.suppress(NotFound):
         failover.teardown(master, framework_id)
-        until_s = time.monotonic() + _GONE_S
-        while time.monotonic() < until_s and not all(
+        deadline_s = time.monotonic() + _NODE_EXIT_TIMEOUT_S
+        while time.monotonic() < deadline_s and not all(
             is_terminal(task.state) or task.state == TASK_UNREACHABLE
             for task in master.tasks(framework_id)
         ):
-            time.sleep(_LOOK_EVERY_S)
+            time.sleep(_POLL_INTERVAL_S)
 
 
-def _forget_nodes(backend: Backend) -> None:
+def _remove_nodes(backend: Backend) -> None:
     """Try to remove all nodes from the server. The next `up` removes any that remain."""
-    until_s = time.monotonic() + _GONE_S
-    while backend.alive() and time.monotonic() < until_s:
+    deadline_s = time.monotonic() + _NODE_EXIT_TIMEOUT_S
+    while backend.alive() and time.monotonic() < deadline_s:
         # Removal fails while jobs are still completing.
         with contextlib.suppress(BatchError):
             nodes = backend.nodes()
@@ -120,36 +120,36 @@ def _forget_nodes(backend: Backend) -> None:
                 backend.lose(node.name, "the batch system is shutting down")
             if not nodes:
                 return
-        time.sleep(_LOOK_EVERY_S)
+        time.sleep(_POLL_INTERVAL_S)
 
 
-def _wrapper_left(state_dir: Path) -> DirectoryLock:
+def _stop_wrapper(state_dir: Path) -> DirectoryLock:
     """Terminate the running wrapper, if any, and acquire the state directory lock."""
-    until_s = time.monotonic() + _LEAVE_S
+    deadline_s = time.monotonic() + _WRAPPER_EXIT_TIMEOUT_S
     asked = False
     while True:
         try:
             return DirectoryLock(state_dir)
         except Conflict as error:
-            if time.monotonic() > until_s:
+            if time.monotonic() > deadline_s:
                 raise
             pid = str(error.fields.get("pid", ""))
             if not asked and pid.isdecimal():
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(int(pid), signal.SIGTERM)
                 asked = True
-        time.sleep(_LOOK_EVERY_S)
+        time.sleep(_POLL_INTERVAL_S)
 
 
-def _remember(options: TorqueOptions) -> None:
+def _save_options(options: TorqueOptions) -> None:
     write_atomically(
-        options.state_dir / OPTIONS,
+        options.state_dir / OPTIONS_FILE,
         json.dumps({FORMAT_KEY: 1, **asdict(options)}, default=str) + "\n",
     )
 
 
-def _remembered(state_dir: Path) -> TorqueOptions:
-    path = state_dir / OPTIONS
+def _load_options(state_dir: Path) -> TorqueOptions:
+    path = state_dir / OPTIONS_FILE
     try:
         content: dict[str, Any] = json.loads(path.read_text())
         pop_format(path, content)
@@ -164,7 +164,7 @@ def _remembered(state_dir: Path) -> TorqueOptions:
 
 
 @contextlib.contextmanager
-def _until_asked(stop: Callable[[], None]) -> Iterator[None]:
+def _stop_on_signals(stop: Callable[[], None]) -> Iterator[None]:
     before = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
 
     def asked(number: int, frame: FrameType | None) -> None:

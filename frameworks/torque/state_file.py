@@ -14,7 +14,7 @@ from mesos_py.formats import FORMAT_KEY, pop_format
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class NodeEntry:
     """A node whose task was launched or was about to be. Its name is the task id."""
 
     name: str
@@ -25,7 +25,7 @@ class Entry:
 
 
 @dataclass(slots=True)
-class Book:
+class WrapperState:
     """The wrapper's persistent state. Changes are written only by `save`.
 
     Attributes:
@@ -36,7 +36,7 @@ class Book:
     path: Path
     framework_id: str = ""
     last: int = 0
-    nodes: dict[str, Entry] = field(default_factory=dict)
+    nodes: dict[str, NodeEntry] = field(default_factory=dict)
 
     def save(self) -> None:
         """Write the state atomically. On OSError, the previous file is left intact."""
@@ -49,29 +49,29 @@ class Book:
         write_atomically(self.path, json.dumps(content, indent=1) + "\n")
 
 
-def read(path: Path) -> Book:
+def read(path: Path) -> WrapperState:
     """Load the state, or return an empty one if the file does not exist.
 
     A damaged file raises MesosPyError, because it may list nodes that are still running.
     """
-    book = Book(path)
+    state = WrapperState(path)
     try:
         content: Any = json.loads(path.read_text())
         pop_format(path, content)
-        book.framework_id = str(content["framework_id"])
-        book.last = int(content["last"])
+        state.framework_id = str(content["framework_id"])
+        state.last = int(content["last"])
         for each in content["nodes"]:
             size = Size(int(each["size"]["cpus"]), int(each["size"]["mem_mb"]))
-            entry = Entry(
+            entry = NodeEntry(
                 str(each["name"]),
                 str(each["agent_id"]),
                 str(each["hostname"]),
                 size,
                 str(each["address"]),
             )
-            book.nodes[entry.name] = entry
+            state.nodes[entry.name] = entry
     except FileNotFoundError:
-        return book
+        return state
     except (ValueError, KeyError, TypeError) as error:
         raise MesosPyError(f"{path} is damaged ({error!r}): repair or remove it") from error
-    return book
+    return state

@@ -50,7 +50,7 @@ class View:
     since_s: float = 0.0
 
     @property
-    def is_served(self) -> bool:
+    def wrapper_running(self) -> bool:
         """Whether the wrapper that wrote this snapshot is running. Needs no privileges."""
         try:
             process = psutil.Process(self.pid)

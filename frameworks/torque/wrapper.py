@@ -12,8 +12,8 @@ from typing import Final
 from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.torque import state_file
 from frameworks.torque.backend import Backend
-from frameworks.torque.cluster import limit_of, size_in
-from frameworks.torque.engine import Census, Engine
+from frameworks.torque.cluster import role_limit, to_size
+from frameworks.torque.engine import ClusterInfo, Engine
 from frameworks.torque.options import TorqueOptions
 from mesos_py import (
     FrameworkInfo,
@@ -31,12 +31,12 @@ from mesos_py.telemetry import logs
 
 log = logs.get("torque")
 
-BOOK: Final = "wrapper.json"
-STATUS: Final = "status.json"
+STATE_FILE: Final = "wrapper.json"
+STATUS_FILE: Final = "status.json"
 # Interval between operator API queries while jobs are waiting.
-_CENSUS_EVERY_S: Final = 5.0
-_CENSUS_LIMIT_S: Final = 5.0
-_AWAY: Final = frozenset({"gone", "unreachable"})
+_QUERY_INTERVAL_S: Final = 5.0
+_QUERY_TIMEOUT_S: Final = 5.0
+_UNAVAILABLE_STATES: Final = frozenset({"gone", "unreachable"})
 
 Event = Callable[[Engine, float], None]
 
@@ -59,7 +59,7 @@ class _Callbacks(Scheduler):
         self._events.put(lambda engine, now_s: engine.subscribed(framework_id, now_s))
 
     def disconnected(self, driver: SchedulerDriver) -> None:
-        self._events.put(lambda engine, now_s: engine.unlinked())
+        self._events.put(lambda engine, now_s: engine.disconnected())
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         listed = list(offers)
@@ -69,9 +69,9 @@ class _Callbacks(Scheduler):
         self._events.put(lambda engine, now_s: engine.rescinded(offer_id))
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        kept = TaskStatus()
-        kept.CopyFrom(status)
-        self._events.put(lambda engine, now_s: engine.status(kept, now_s))
+        saved = TaskStatus()
+        saved.CopyFrom(status)
+        self._events.put(lambda engine, now_s: engine.status(saved, now_s))
 
     def guarantee_changed(self, driver: SchedulerDriver, share: Resources) -> None:
         self._events.put(lambda engine, now_s: None)
@@ -87,7 +87,7 @@ class Wrapper:
         self._options = options
         self._backend = backend
         self._events: queue.SimpleQueue[Event | None] = queue.SimpleQueue()
-        self._census_at_s = 0.0
+        self._next_query_s = 0.0
         self._stopping = False
 
     def stop(self) -> None:
@@ -103,27 +103,27 @@ class Wrapper:
         """
         self._backend.start()
         ready()
-        kept = state_file.read(self._options.state_dir / BOOK)
+        saved = state_file.read(self._options.state_dir / STATE_FILE)
         while not self._stopping:
             callbacks = _Callbacks(self._events)
             try:
-                self._drive(kept, callbacks)
+                self._drive(saved, callbacks)
                 return
             except Refused as error:
-                expired, kept.framework_id = kept.framework_id, ""
+                expired, saved.framework_id = saved.framework_id, ""
                 if is_framework_removed(error):
-                    kept.nodes.clear()
-                kept.save()
+                    saved.nodes.clear()
+                saved.save()
                 # A teardown while we are subscribed is an operator's decision.
                 if callbacks.was_registered or not (expired and is_framework_removed(error)):
                     raise
                 log.warning("framework was removed, registering again", id=expired)
                 self._events = queue.SimpleQueue()
 
-    def _drive(self, kept: state_file.Book, callbacks: _Callbacks) -> None:
-        framework = self._framework(kept.framework_id)
+    def _drive(self, saved: state_file.WrapperState, callbacks: _Callbacks) -> None:
+        framework = self._framework(saved.framework_id)
         driver = SchedulerDriver(callbacks, framework, self._options.master)
-        engine = Engine(self._options, self._backend, kept, driver, time.monotonic())
+        engine = Engine(self._options, self._backend, saved, driver, time.monotonic())
         driver.start()
         try:
             self._rounds(engine, driver)
@@ -156,35 +156,35 @@ class Wrapper:
                 if not self._events.empty():
                     continue
             engine.round(time.monotonic(), time.time())
-            engine.view.write(self._options.state_dir / STATUS)
+            engine.view.write(self._options.state_dir / STATUS_FILE)
             next_s = time.monotonic() + self._options.poll_s
-            if engine.wants_census and time.monotonic() >= self._census_at_s:
-                self._census_at_s = time.monotonic() + _CENSUS_EVERY_S
+            if engine.needs_cluster_info and time.monotonic() >= self._next_query_s:
+                self._next_query_s = time.monotonic() + _QUERY_INTERVAL_S
                 threading.Thread(
-                    target=self._census,
+                    target=self._fetch_cluster_info,
                     args=[engine.framework_id],
                     name="torque cluster info",
                     daemon=True,
                 ).start()
 
-    def _census(self, framework_id: str) -> None:
+    def _fetch_cluster_info(self, framework_id: str) -> None:
         """Fetch agent sizes, the role limit and explain findings, and queue them for the engine."""
         try:
-            with OperatorClient(self._options.master, timeout_s=_CENSUS_LIMIT_S) as master:
+            with OperatorClient(self._options.master, timeout_s=_QUERY_TIMEOUT_S) as master:
                 sizes = [
-                    size_in(Resources.from_proto("agent", row.total_resources))
+                    to_size(Resources.from_proto("agent", row.total_resources))
                     for row in master.agents()
-                    if row.state not in _AWAY
+                    if row.state not in _UNAVAILABLE_STATES
                 ]
-                limit = limit_of(self._options.role, master.roles())
-                told = master.explain(framework_id)
+                limit = role_limit(self._options.role, master.roles())
+                explanations = master.explain(framework_id)
         except MesosPyError as error:
             log.debug("failed to fetch cluster information", why=error.message)
             return
-        findings = [text for each in told for text in each.findings]
-        found = Census(sizes, limit, findings)
+        findings = [text for each in explanations for text in each.findings]
+        found = ClusterInfo(sizes, limit, findings)
 
-        def tell(engine: Engine, now_s: float) -> None:
-            engine.census = found
+        def store(engine: Engine, now_s: float) -> None:
+            engine.cluster_info = found
 
-        self._events.put(tell)
+        self._events.put(store)

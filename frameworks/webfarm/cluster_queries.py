@@ -10,10 +10,12 @@ from typing import Final
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.operator import OperatorClient
 
-ANSWER_S: Final = 5.0
+REQUEST_TIMEOUT_S: Final = 5.0
 
 
-class Places:
+class ClusterQueries:
+    """Operator API and DNS lookups for the wrapper."""
+
     # How long to decline the offers of an agent whose host name does not resolve.
     retry_s: Final = 60.0
 
@@ -32,7 +34,7 @@ class Places:
 
     def _registered(self) -> dict[str, str]:
         try:
-            with OperatorClient(self._master, timeout_s=ANSWER_S) as client:
+            with OperatorClient(self._master, timeout_s=REQUEST_TIMEOUT_S) as client:
                 infos = [each.agent_info for each in client.agents()]
         except MesosPyError:
             return {}
@@ -51,9 +53,9 @@ class Places:
         """Return the master's explain findings for a framework, or [] on failure."""
 
         def ask() -> list[str]:
-            with OperatorClient(self._master, timeout_s=ANSWER_S) as client:
-                answer = client.explain(framework_id)
-            return [text for each in answer for text in each.findings]
+            with OperatorClient(self._master, timeout_s=REQUEST_TIMEOUT_S) as client:
+                response = client.explain(framework_id)
+            return [text for each in response for text in each.findings]
 
         try:
             return await asyncio.to_thread(ask)

@@ -13,15 +13,15 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from frameworks.common.task_outcomes import is_framework_removed
-from frameworks.webfarm.cluster_queries import Places
+from frameworks.webfarm.cluster_queries import ClusterQueries
 from frameworks.webfarm.core.balancer import Balancer, Reading
-from frameworks.webfarm.core.farm import Farm, FarmRules, Instance, Order
+from frameworks.webfarm.core.farm import Action, Farm, FarmRules, Instance
 from frameworks.webfarm.core.policy import SAMPLES, Limits, Meter, Policy
 from frameworks.webfarm.core.report import Report
 from frameworks.webfarm.core.rollout import Rollout
 from frameworks.webfarm.core.server import LINGER_S, PORT_IN_USE, Server
-from frameworks.webfarm.state import Record, StateDirectory, Wish
-from frameworks.webfarm.supervisor import guard
+from frameworks.webfarm.state import Record, Request, StateDirectory
+from frameworks.webfarm.supervisor import supervise_balancer
 from mesos_py import (
     InverseOffer,
     Need,
@@ -55,15 +55,15 @@ Capability = FrameworkInfo.Capability
 
 ROUND_S: Final = 0.5
 # Shorter interval while instances start or stop, since each transition takes a round.
-MOVING_ROUND_S: Final = 0.1
+FAST_ROUND_S: Final = 0.1
 CONNECT_S: Final = 10.0
 # Declined offers are revived whenever the demand changes.
 REFUSE_S: Final = 3600.0
 # Must exceed LINGER_S plus Apache's graceful shutdown timeout (core/server.py).
 KILL_GRACE_S: Final = 20.0
 # Filter duration for maintenance inverse offers, long enough to vacate the machine.
-ABSENCE_AGAIN_S: Final = 600.0
-_PORTS_LOOKED_AT: Final = 256
+MAINTENANCE_FILTER_S: Final = 600.0
+_MAX_PORT_CANDIDATES: Final = 256
 # Periodic reconciliation recovers lost status updates.
 _RECONCILE_S: Final = 15.0
 # Agents only report failed checks: on their own they would all kill at the same time.
@@ -107,12 +107,12 @@ class Wrapper:
         self._reconcile_s = 0.0
         self._outcome = record.rollout.outcome
         self._report = Report(settings.limits.target)
-        self._places = Places(settings.master)
-        self._wants = 0
+        self._queries = ClusterQueries(settings.master)
+        self._demand = 0
         self._closing = False
         self._finished = asyncio.Event()
         # Concurrent rounds could assign the same instance to two slots.
-        self._one_round = asyncio.Lock()
+        self._round_lock = asyncio.Lock()
         # A restart with an unchanged --site must not undo a later `deploy`.
         if settings.site and settings.site != record.asked:
             record.rollout.begin(settings.site)
@@ -171,18 +171,18 @@ class Wrapper:
         for instance in self._farm.instances:
             self._farm.ended(instance.task_id, self._now_s(), fault=False, why="framework removed")
         self._record.framework_id = ""
-        self._keep()
+        self._save()
         self._client = self._new_client()
 
     async def _supervise(self) -> None:
-        least = self._settings.limits.minimum
-        self._client.request_resources([Need("web servers", self._settings.rules.each, least)])
+        minimum = self._settings.limits.minimum
+        self._client.request_resources([Need("web servers", self._settings.rules.each, minimum)])
         with self._signals():
             async with self._client, asyncio.TaskGroup() as group:
-                guarded = guard(self._balancer, self._report)
+                guarded = supervise_balancer(self._balancer, self._report)
                 workers = [
                     group.create_task(work)
-                    for work in (self._events(), self._rounds(), guarded, self._explain())
+                    for work in (self._handle_events(), self._rounds(), guarded, self._explain())
                 ]
                 await self._finished.wait()
                 for worker in workers:
@@ -210,7 +210,7 @@ class Wrapper:
 
     # --- Master events ---------------------------------------------------------------------------
 
-    async def _events(self) -> None:
+    async def _handle_events(self) -> None:
         iterator = cast("AsyncGenerator[Event, None]", aiter(self._client))
         async with contextlib.aclosing(iterator) as events:
             async for event in events:
@@ -218,22 +218,22 @@ class Wrapper:
                     case Event.SUBSCRIBED:
                         self._subscribed()
                     case Event.OFFERS:
-                        await self._offers(event.offers.offers)
+                        await self._on_offers(event.offers.offers)
                     case Event.INVERSE_OFFERS:
-                        await self._asked_back(event.inverse_offers.inverse_offers)
+                        await self._on_inverse_offers(event.inverse_offers.inverse_offers)
                     case Event.UPDATE:
-                        await self._update(event.update.status)
+                        await self._on_update(event.update.status)
                     case Event.REFUSED:
                         log.warning("call refused", why=event.refused.message)
 
     def _subscribed(self) -> None:
         self._was_subscribed = True
         self._record.framework_id = self._client.framework_id
-        self._keep()
+        self._save()
         self._reconcile()
         # Reset the demand so that offers are requested again if needed.
-        self._wants = 0
-        self._want()
+        self._demand = 0
+        self._update_demand()
 
     def _reconcile(self) -> None:
         """Request the status of all instances, to detect those that have terminated."""
@@ -242,14 +242,14 @@ class Wrapper:
         if asked:
             self._client.reconcile_tasks(asked)
 
-    async def _offers(self, offers: Sequence[Offer]) -> None:
+    async def _on_offers(self, offers: Sequence[Offer]) -> None:
         for offer in sorted(offers, key=lambda each: self._farm.is_used(each.agent_id.value)):
-            refuse_s = await self._consider(offer)
+            refuse_s = await self._try_launch(offer)
             if refuse_s is not None:
                 self._client.decline_offers(offer, refuse_s)
-        self._want()
+        self._update_demand()
 
-    async def _consider(self, offer: Offer) -> float | None:
+    async def _try_launch(self, offer: Offer) -> float | None:
         """Launch an instance on the offer and return None, or return how long to decline it."""
         now_s = self._now_s()
         if not self._farm.to_start(now_s):
@@ -259,15 +259,15 @@ class Wrapper:
         refuse_s = self._farm.refusal_s(offer.agent_id.value, now_s)
         if refuse_s is not None:
             return min(refuse_s, REFUSE_S)
-        room = Room(offer)
-        if not room.take(self._settings.rules.each):
+        capacity = Room(offer)
+        if not capacity.take(self._settings.rules.each):
             return REFUSE_S
         try:
-            address = await self._places.address(offer.agent_id.value, offer.hostname)
+            address = await self._queries.address(offer.agent_id.value, offer.hostname)
         except Unavailable as error:
             log.warning("skipping agent", host=offer.hostname, why=str(error))
-            return self._places.retry_s
-        port = self._farm.port_of(address, _ports(room.left))
+            return self._queries.retry_s
+        port = self._farm.pick_port(address, _ports(capacity.left))
         if port is None:
             return REFUSE_S
         self._launch(offer, address, port, now_s)
@@ -299,11 +299,11 @@ class Wrapper:
         )
         self._farm.begin(instance, now_s)
         # Persist before launching, so that a restarted wrapper reconciles the task.
-        self._keep()
+        self._save()
         self._client.launch_tasks(offer, task, REFUSE_S)
         log.info("instance launched", task=instance.task_id, host=offer.hostname, at=instance.at)
 
-    async def _update(self, status: TaskStatus) -> None:
+    async def _on_update(self, status: TaskStatus) -> None:
         task_id, now_s = status.task_id.value, self._now_s()
         if not is_terminal(status.state):
             if task_id not in self._farm:
@@ -311,17 +311,21 @@ class Wrapper:
                 self._client.kill_task(status.task_id, status.agent_id)
             elif status.state == TASK_RUNNING:
                 if status.HasField("healthy"):
-                    self._farm.checked(task_id, now_s, healthy=status.healthy, why=status.message)
+                    self._farm.record_health(
+                        task_id, now_s, healthy=status.healthy, why=status.message
+                    )
                     if not status.healthy:
                         log.warning("instance is unhealthy", task=task_id, why=status.message)
-                        self._report.trouble = f"{task_id} is unhealthy: {status.message}"
+                        self._report.last_error = f"{task_id} is unhealthy: {status.message}"
                 if self._farm.running(task_id):
                     await self._round()
             elif status.state == TASK_KILLING:
-                await self._leave([task_id], LINGER_S / 2, status.message or "task is being killed")
+                await self._evict([task_id], LINGER_S / 2, status.message or "task is being killed")
             return
-        ill = status.state == TASK_KILLED and status.HasField("healthy") and not status.healthy
-        fault = (status.state in _FAULTS or ill) and not is_preempted(status)
+        unhealthy = (
+            status.state == TASK_KILLED and status.HasField("healthy") and not status.healthy
+        )
+        fault = (status.state in _FAULTS or unhealthy) and not is_preempted(status)
         why = status.message or short_name(status.state)
         port_in_use = status.state == TASK_FAILED and why.endswith(f" status {PORT_IN_USE}")
         if port_in_use:
@@ -331,34 +335,34 @@ class Wrapper:
             return
         log.info("instance ended", task=task_id, at=gone.at, host=gone.hostname, why=why)
         if fault:
-            self._report.trouble = f"{gone.task_id} on {gone.hostname} ({gone.at}): {why}"
-        self._keep()
+            self._report.last_error = f"{gone.task_id} on {gone.hostname} ({gone.at}): {why}"
+        self._save()
         # Its agent may be used again.
-        self._wants = 0
+        self._demand = 0
         await self._round()
 
-    async def _asked_back(self, offers: Sequence[InverseOffer]) -> None:
+    async def _on_inverse_offers(self, offers: Sequence[InverseOffer]) -> None:
         for offer in offers:
             asked = asked_back(offer)
             if asked is not None:
                 self._client.accept_inverse_offers(offer)
                 # Allow half of the time for replacements to start and half for draining.
                 within_s = max(0.0, asked.deadline_s - time.time()) / 2
-                await self._leave(
+                await self._evict(
                     asked.task_ids, within_s, f"resources are being revoked: {asked.reason}"
                 )
             else:
-                self._client.accept_inverse_offers(offer, ABSENCE_AGAIN_S)
+                self._client.accept_inverse_offers(offer, MAINTENANCE_FILTER_S)
                 agent_id = offer.agent_id.value
-                there = [e.task_id for e in self._farm.instances if e.agent_id == agent_id]
+                present = [e.task_id for e in self._farm.instances if e.agent_id == agent_id]
                 left_s = offer.unavailability.start.nanoseconds / 1e9 - time.time()
                 within_s = max(0.0, left_s - self._settings.rules.drain_s)
-                await self._leave(there, within_s, "machine is scheduled for maintenance")
+                await self._evict(present, within_s, "machine is scheduled for maintenance")
 
-    async def _leave(self, task_ids: Sequence[str], within_s: float, why: str) -> None:
-        if self._farm.leave(task_ids, self._now_s(), within_s):
+    async def _evict(self, task_ids: Sequence[str], within_s: float, why: str) -> None:
+        if self._farm.evict(task_ids, self._now_s(), within_s):
             log.info("evicting instances", tasks=list(task_ids), within_s=within_s, why=why)
-            self._wants = 0
+            self._demand = 0
             await self._round()
 
     # ---- Rounds --------------------------------------------------------------------
@@ -366,57 +370,57 @@ class Wrapper:
     async def _rounds(self) -> None:
         while True:
             try:
-                self._take_up(self._state.wish())
+                self._apply_request(self._state.request())
             except InvalidValue as error:
-                self._report.trouble = str(error)
+                self._report.last_error = str(error)
             await self._round()
             if self._client.connected and self._now_s() >= self._reconcile_s:
                 self._reconcile()
-            await asyncio.sleep(ROUND_S if self._farm.is_settled else MOVING_ROUND_S)
+            await asyncio.sleep(ROUND_S if self._farm.is_settled else FAST_ROUND_S)
 
-    def _take_up(self, wish: Wish | None) -> None:
-        if wish is None or wish.number <= self._record.handled:
+    def _apply_request(self, request: Request | None) -> None:
+        if request is None or request.number <= self._record.handled:
             return
-        if wish.down:
+        if request.down:
             self._closing = True
             self._finished.set()
             return
         rollout = self._farm.rollout
         try:
-            self._server.command("", 1, wish.site)
-            rollout.begin(wish.site)
+            self._server.command("", 1, request.site)
+            rollout.begin(request.site)
         except InvalidValue as error:
             rollout.outcome, rollout.why = "failed", str(error)
-        self._record.handled = wish.number
-        self._keep()
-        self._wants = 0
+        self._record.handled = request.number
+        self._save()
+        self._demand = 0
 
     async def _round(self) -> None:
-        async with self._one_round:
-            await self._look_and_act()
+        async with self._round_lock:
+            await self._run_round()
 
-    async def _look_and_act(self) -> None:
+    async def _run_round(self) -> None:
         try:
             reading = await self._balancer.read()
         except MesosPyError as error:
-            self._report.trouble = str(error)
-            self._measured(None)
-            self._show(None)
+            self._report.last_error = str(error)
+            self._sample_load(None)
+            self._write_status(None)
             return
-        self._measured(reading)
-        await self._carry_out(self._farm.round(self._now_s(), reading))
-        self._deployed()
-        self._want()
-        self._show(reading)
+        self._sample_load(reading)
+        await self._execute_all(self._farm.round(self._now_s(), reading))
+        self._record_rollout()
+        self._update_demand()
+        self._write_status(reading)
 
-    def _deployed(self) -> None:
+    def _record_rollout(self) -> None:
         rollout = self._farm.rollout
         if rollout.outcome != self._outcome:
             self._outcome = rollout.outcome
             log.info("deployment", now=rollout.outcome, site=rollout.site, why=rollout.why)
-            self._keep()
+            self._save()
 
-    def _measured(self, reading: Reading | None) -> None:
+    def _sample_load(self, reading: Reading | None) -> None:
         now_s = self._now_s()
         if now_s < self._measure_s:
             return
@@ -426,48 +430,48 @@ class Wrapper:
         if reading is not None:
             rate = self._meter.read(now_s, reading.epoch, reading.sessions)
         decision = self._policy.decide(now_s, rate)
-        self._report.measured(rate, decision)
+        self._report.record_sample(rate, decision)
         if decision.servers != self._farm.wanted:
             log.info("resizing farm", why=decision.why)
             self._farm.wanted = decision.servers
-            self._wants = 0
-            self._keep()
+            self._demand = 0
+            self._save()
 
-    async def _carry_out(self, orders: Sequence[Order]) -> None:
-        for order in orders:
+    async def _execute_all(self, actions: Sequence[Action]) -> None:
+        for action in actions:
             try:
-                await self._do(order)
+                await self._execute(action)
             except MesosPyError as error:
                 # The next round issues the action again.
-                self._report.trouble = str(error)
-                log.warning("action failed", what=order.what, why=str(error))
+                self._report.last_error = str(error)
+                log.warning("action failed", what=action.kind, why=str(error))
 
-    async def _do(self, order: Order) -> None:
-        instance = order.instance
-        if order.what == "kill" and instance is not None:
-            grace_s = 0.0 if order.idle else None
+    async def _execute(self, action: Action) -> None:
+        instance = action.instance
+        if action.kind == "kill" and instance is not None:
+            grace_s = 0.0 if action.idle else None
             self._client.kill_task(instance.task_id, instance.agent_id, grace_s=grace_s)
-        elif order.what == "put" and instance is not None:
-            await self._balancer.put(order.slot, instance.address, instance.port)
-        elif order.what == "open":
-            await self._balancer.open(order.slot)
-        elif order.what == "hold":
-            await self._balancer.hold(order.slot)
-        elif order.what == "free":
-            await self._balancer.free(order.slot)
+        elif action.kind == "put" and instance is not None:
+            await self._balancer.put(action.slot, instance.address, instance.port)
+        elif action.kind == "open":
+            await self._balancer.open(action.slot)
+        elif action.kind == "hold":
+            await self._balancer.hold(action.slot)
+        elif action.kind == "free":
+            await self._balancer.free(action.slot)
         if instance is not None:
-            log.debug("order", what=order.what, slot=order.slot, task=instance.task_id)
+            log.debug("order", what=action.kind, slot=action.slot, task=instance.task_id)
 
     # --- Demand, persistence and status ----------------------------------------------------------
 
-    def _want(self) -> None:
+    def _update_demand(self) -> None:
         """Report the demand, reviving offers when it grows and suppressing them at zero."""
         more = self._farm.to_start(self._now_s())
-        if more > self._wants:
+        if more > self._demand:
             self._client.set_needs_offers(True)
-        elif not more and self._wants:
+        elif not more and self._demand:
             self._client.set_needs_offers(False)
-        self._wants = more
+        self._demand = more
         each = self._settings.rules.each
         self._client.state_waiting([("web servers", each, more)] if more else [])
         self._report.missing = more
@@ -477,29 +481,29 @@ class Wrapper:
         while True:
             await asyncio.sleep(2.0)
             self._report.waits = (
-                await self._places.reasons(self._client.framework_id)
+                await self._queries.reasons(self._client.framework_id)
                 if self._report.missing and self._client.connected
                 else []
             )
 
-    def _keep(self) -> None:
+    def _save(self) -> None:
         self._record.wanted = self._farm.wanted
         self._record.instances = self._farm.instances
-        self._state.keep(self._record)
+        self._state.save(self._record)
 
-    def _show(self, reading: Reading | None) -> None:
+    def _write_status(self, reading: Reading | None) -> None:
         status = self._report.of(self._farm, reading, self._now_s())
         status |= {"master": self._settings.master, "framework_id": self._client.framework_id}
         status["handled"] = self._record.handled
-        self._state.show(status)
+        self._state.write_status(status)
 
     def _now_s(self) -> float:
         return asyncio.get_running_loop().time()
 
 
 def _ports(resources: Resources) -> list[int]:
-    """Return the first `_PORTS_LOOKED_AT` port numbers in `resources`."""
+    """Return the first `_MAX_PORT_CANDIDATES` port numbers in `resources`."""
     numbers = itertools.chain.from_iterable(
         range(low, high + 1) for low, high in resources.ranges.get("ports", ())
     )
-    return list(itertools.islice(numbers, _PORTS_LOOKED_AT))
+    return list(itertools.islice(numbers, _MAX_PORT_CANDIDATES))

@@ -21,9 +21,9 @@ from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.formats import FORMAT_KEY, UnsupportedFormat, pop_format
 
-FARM: Final = "farm.json"
-WISH: Final = "wish.json"
-STATUS: Final = "status.json"
+FARM_FILE: Final = "farm.json"
+REQUEST_FILE: Final = "wish.json"
+STATUS_FILE: Final = "status.json"
 _FORMAT: Final = 1
 # The wrapper is considered stopped if status.json is older than this.
 _STALE_S: Final = 15.0
@@ -49,7 +49,7 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class Request:
     """A request to deploy `site` or, if `down`, to stop the farm. `number` always increases."""
 
     number: int
@@ -58,53 +58,55 @@ class Wish:
 
 
 class StateDirectory:
+    """Access to the JSON files through which the wrapper and the CLI communicate."""
+
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def record(self) -> Record | None:
         """Load farm.json, or return None if there is no farm. Raises InvalidValue."""
-        found = self._read(FARM)
+        found = self._read(FARM_FILE)
         if found is None:
             return None
         try:
             instances = [Instance(**each) for each in found.pop("instances")]
             return Record(rollout=Rollout(**found.pop("rollout")), instances=instances, **found)
         except (KeyError, TypeError, ValueError, AttributeError) as error:
-            raise self._broken(FARM, error) from error
+            raise self._unreadable(FARM_FILE, error) from error
 
-    def keep(self, record: Record) -> None:
-        write_atomically(self.path / FARM, json.dumps({FORMAT_KEY: _FORMAT, **asdict(record)}))
+    def save(self, record: Record) -> None:
+        write_atomically(self.path / FARM_FILE, json.dumps({FORMAT_KEY: _FORMAT, **asdict(record)}))
 
-    def wish(self) -> Wish | None:
+    def request(self) -> Request | None:
         """Load the latest request, or return None. Raises InvalidValue naming the file."""
-        found = self._read(WISH)
+        found = self._read(REQUEST_FILE)
         try:
-            return None if found is None else Wish(**found)
+            return None if found is None else Request(**found)
         except TypeError as error:
-            raise self._broken(WISH, error) from error
+            raise self._unreadable(REQUEST_FILE, error) from error
 
-    def make_wish(self, *, site: str = "", down: bool = False) -> Wish:
+    def submit_request(self, *, site: str = "", down: bool = False) -> Request:
         """Write a request for the wrapper with the next sequence number."""
-        last, record = self.wish(), self.record()
+        last, record = self.request(), self.record()
         number = max(last.number if last else 0, record.handled if record else 0) + 1
-        wish = Wish(number, site, down)
+        request = Request(number, site, down)
         # Version 1 stays implicit: a wrapper started before the upgrade rejects unknown keys.
-        write_atomically(self.path / WISH, json.dumps(asdict(wish)))
-        return wish
+        write_atomically(self.path / REQUEST_FILE, json.dumps(asdict(request)))
+        return request
 
     def no_farm(self) -> NotFound:
         """Build the error for a directory that holds no farm."""
         why = "does not exist; start one with `mesos-py webfarm up`"
         return NotFound("farm", str(self.path), why)
 
-    def show(self, status: dict[str, Any]) -> None:
+    def write_status(self, status: dict[str, Any]) -> None:
         """Write status.json with this process's id and the current time."""
-        told = {FORMAT_KEY: _FORMAT, "pid": os.getpid(), "at_s": time.time(), **status}
-        write_atomically(self.path / STATUS, json.dumps(told))
+        content = {FORMAT_KEY: _FORMAT, "pid": os.getpid(), "at_s": time.time(), **status}
+        write_atomically(self.path / STATUS_FILE, json.dumps(content))
 
     def status(self) -> dict[str, Any] | None:
         """Load status.json, if present, adding `running` to show whether the wrapper is alive."""
-        found = self._read(STATUS)
+        found = self._read(STATUS_FILE)
         if found is None:
             return None
         fresh = abs(time.time() - found.get("at_s", 0.0)) < _STALE_S
@@ -114,7 +116,7 @@ class StateDirectory:
 
     def clear(self) -> None:
         """Delete the farm's state files."""
-        for name in (WISH, STATUS, FARM):
+        for name in (REQUEST_FILE, STATUS_FILE, FARM_FILE):
             (self.path / name).unlink(missing_ok=True)
 
     def _read(self, name: str) -> dict[str, Any] | None:
@@ -123,9 +125,9 @@ class StateDirectory:
         except FileNotFoundError:
             return None
         except (OSError, ValueError, RecursionError) as error:
-            raise self._broken(name, error) from error
+            raise self._unreadable(name, error) from error
         if not isinstance(found, dict):
-            raise self._broken(name, ValueError("not a JSON object"))
+            raise self._unreadable(name, ValueError("not a JSON object"))
         try:
             pop_format(FORMAT_KEY, found, _FORMAT)
         except UnsupportedFormat as error:
@@ -134,5 +136,5 @@ class StateDirectory:
             ) from None
         return found
 
-    def _broken(self, name: str, error: Exception) -> InvalidValue:
+    def _unreadable(self, name: str, error: Exception) -> InvalidValue:
         return InvalidValue("state-dir", str(self.path / name), f"cannot be read: {error}")

@@ -13,11 +13,11 @@ from mesos_py.telemetry import logs
 log = logs.get("webfarm.guard")
 
 # Delays before consecutive restarts, and the uptime that resets the sequence.
-PAUSES_S: Final = (0.0, 0.2, 1.0, 5.0)
-LIVED_S: Final = 60.0
+RESTART_DELAYS_S: Final = (0.0, 0.2, 1.0, 5.0)
+STABLE_UPTIME_S: Final = 60.0
 
 
-async def guard(balancer: Balancer, report: Report) -> None:
+async def supervise_balancer(balancer: Balancer, report: Report) -> None:
     """Restart a running balancer whenever it exits, until cancelled.
 
     Restart counts, downtime and start-up errors are recorded in `report`.
@@ -28,19 +28,19 @@ async def guard(balancer: Balancer, report: Report) -> None:
     while True:
         await balancer.died()
         died_s = loop.time() if died_s is None else died_s
-        if loop.time() - started_s > LIVED_S:
+        if loop.time() - started_s > STABLE_UPTIME_S:
             failures = 0
-        await asyncio.sleep(PAUSES_S[min(failures, len(PAUSES_S) - 1)])
+        await asyncio.sleep(RESTART_DELAYS_S[min(failures, len(RESTART_DELAYS_S) - 1)])
         failures += 1
         try:
             await balancer.start()
         except MesosPyError as error:
-            report.trouble = str(error)
+            report.last_error = str(error)
             log.error("failed to restart balancer", why=str(error))
         else:
-            away_s = round(loop.time() - died_s, 3)
+            downtime_s = round(loop.time() - died_s, 3)
             report.balancer_restarts += 1
-            report.balancer_away_s += away_s
+            report.balancer_downtime_s += downtime_s
             died_s = None
-            log.warning("balancer restarted", away_s=away_s)
+            log.warning("balancer restarted", away_s=downtime_s)
         started_s = loop.time()

@@ -39,7 +39,7 @@ from frameworks.rdd import SparkContext, StorageLevel
 from frameworks.rdd.api.checkpoints import read as read_checkpoint
 from frameworks.rdd.compute.hashing import portable_hash
 from frameworks.torque.backend_setup import _ports as read_ports
-from frameworks.torque.lifecycle import _remembered as read_options
+from frameworks.torque.lifecycle import _load_options as read_options
 from frameworks.torque.options import TorqueOptions
 from frameworks.torque.state_file import read as read_wrapper_state
 from frameworks.torque.views import read as read_status
@@ -309,7 +309,7 @@ def test_webfarm_state(stored):
     farm = load("webfarm/farm.json")
     assert farm.pop("format") == 1
     assert_retains(state.record(), farm)
-    assert_retains(state.wish(), load("webfarm/wish.json"))
+    assert_retains(state.request(), load("webfarm/wish.json"))
     assert_retains(state.status(), load("webfarm/status.json"))
 
 
@@ -335,7 +335,7 @@ _READERS: dict[str, Any] = {
     "torque/options.json": lambda path: read_options(path.parent),
     "torque/chosen.json": lambda path: read_ports(TorqueOptions(master="", state_dir=path.parent)),
     "webfarm/farm.json": lambda path: StateDirectory(path.parent).record(),
-    "webfarm/wish.json": lambda path: StateDirectory(path.parent).make_wish(down=True),
+    "webfarm/wish.json": lambda path: StateDirectory(path.parent).submit_request(down=True),
     "webfarm/status.json": lambda path: StateDirectory(path.parent).status(),
 }
 
@@ -375,7 +375,7 @@ def test_new_files_record_their_version(tmp_path):
 
 
 def test_a_running_webfarm_wrapper_of_the_release_can_read_new_requests(tmp_path):
-    StateDirectory(tmp_path).make_wish(down=True)
+    StateDirectory(tmp_path).submit_request(down=True)
     assert (
         json.loads((tmp_path / "wish.json").read_text()).keys() == load("webfarm/wish.json").keys()
     )

@@ -33,8 +33,8 @@ class Launch:
     Attributes:
         address: The launcher's address, reachable from all hosts.
         rank: The command that each rank runs.
-        token: A random marker unique to this launch.
-        agent: The ssh replacement command. See `Backend.end_marker`.
+        word: A random marker unique to this launch.
+        agent: The ssh replacement command. See `Backend.last_printed`.
     """
 
     hosts: Sequence[Host]
@@ -102,7 +102,7 @@ class Backend(ABC):
         """Parse a launcher stdout line as a proxy command, or return None."""
         return None
 
-    def asked(self, host: str, words: Sequence[str]) -> Proxy | None:
+    def asked(self, host: str, args: Sequence[str]) -> Proxy | None:
         """Convert a `Launch.agent` call to a proxy command, or return None for an unknown host."""
         return None
 

@@ -9,7 +9,7 @@ from typing import ClassVar, Final
 from frameworks.mpi.backends.base import Backend, Launch, Proxy
 from frameworks.mpi.core.streams import Marks
 
-_PRINTED: Final = re.compile(rb"HYDRA_LAUNCH: (.*?--proxy-id (\d+).*?)\s*")
+_LAUNCH_LINE: Final = re.compile(rb"HYDRA_LAUNCH: (.*?--proxy-id (\d+).*?)\s*")
 
 
 class Mpich(Backend):
@@ -23,7 +23,7 @@ class Mpich(Backend):
 
     def argv(self, launch: Launch) -> list[str]:
         hosts = ",".join(f"{host.name}:{host.slots}" for host in launch.hosts)
-        before, after = _mark(launch)
+        before, after = _tag_delimiters(launch)
         # -genvnone makes ranks inherit the task's environment instead of the client's.
         return [
             self.program(),
@@ -37,12 +37,12 @@ class Mpich(Backend):
         return {}
 
     def marks(self, launch: Launch, stream: str) -> Marks:
-        return Marks(*_mark(launch))
+        return Marks(*_tag_delimiters(launch))
 
     def printed(self, line: bytes) -> Proxy | None:
-        found = _PRINTED.fullmatch(line)
+        found = _LAUNCH_LINE.fullmatch(line)
         return Proxy(int(found[2]), found[1].decode()) if found else None
 
 
-def _mark(launch: Launch) -> tuple[bytes, bytes]:
+def _tag_delimiters(launch: Launch) -> tuple[bytes, bytes]:
     return b"\x01" + launch.word + b":", b"\x02"

@@ -55,11 +55,11 @@ class OpenMpi(Backend):
     def marks(self, launch: Launch, stream: str) -> Marks:
         return Marks(b"[1,", f"]<{stream}>:".encode())
 
-    def asked(self, host: str, words: Sequence[str]) -> Proxy | None:
+    def asked(self, host: str, args: Sequence[str]) -> Proxy | None:
         number = host.removeprefix(_HOST)
         if not number.isdigit():
             return None
-        command = _OWN_INTERFACE.sub("", " ".join(words))
+        command = _OWN_INTERFACE.sub("", " ".join(args))
         # Keep session files in the sandbox so that they are always cleaned up.
         return Proxy(int(number), f'TMPDIR="$PWD" {command.strip()}')
 

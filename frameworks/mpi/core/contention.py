@@ -18,59 +18,59 @@ from mesos_py import Resources
 
 # Must exceed the interval of guarantee updates, which is about one second.
 CONTEND_S: Final = 2.5
-REST_S: Final = 1.0
+WITHDRAW_S: Final = 1.0
 # Caps a 0.7 s backoff at about 22 s, which is enough for dozens of jobs.
-MOST_DOUBLINGS: Final = 5
+MAX_DOUBLINGS: Final = 5
 
 
-class Turn(Enum):
+class Transition(Enum):
     """A decision to start or stop competing for resources."""
 
     CONTEND = "contend"
-    REST = "rest"
+    WITHDRAW = "rest"
 
 
-class Contest:
+class ContentionBackoff:
     """The backoff state of one job, which starts out competing."""
 
-    def __init__(self, ask: GangRequest, *, beyond: bool) -> None:
+    def __init__(self, request: GangRequest, *, beyond_guarantee: bool) -> None:
         """Create the state. `beyond_guarantee` disables the guaranteed share check."""
-        self._ask = ask
-        self._beyond = beyond
+        self._request = request
+        self._beyond_guarantee = beyond_guarantee
         self.contending = True
         self._until_s: float | None = None
         self._collisions = 0
 
-    def short(self, share: Resources) -> str:
+    def shortfall(self, share: Resources) -> str:
         """Explain why the guaranteed `share` is too small for the job, or return ""."""
-        if self._beyond:
+        if self._beyond_guarantee:
             return ""
         if not share:
-            return f"needs {self._ask.total}; is guaranteed nothing at the moment"
-        return exceeds_limit(self._ask, share, "is guaranteed at the moment")
+            return f"needs {self._request.total}; is guaranteed nothing at the moment"
+        return exceeds_limit(self._request, share, "is guaranteed at the moment")
 
-    def collided(self, now_s: float, hold_s: float, draw: float) -> None:
+    def back_off(self, now_s: float, hold_s: float, jitter: float) -> None:
         """Back off after releasing an incomplete set of offers. `poll` ends the backoff.
 
         `hold_s` is the minimum time that offers are held, and `jitter` is random in [0, 1).
         """
-        pause_s = hold_s * (0.5 + draw) * 2 ** min(self._collisions, MOST_DOUBLINGS)
+        pause_s = hold_s * (0.5 + jitter) * 2 ** min(self._collisions, MAX_DOUBLINGS)
         self._collisions += 1
         self.contending, self._until_s = False, now_s + pause_s
 
-    def look(self, share: Resources, now_s: float, draw: float) -> Turn | None:
+    def poll(self, share: Resources, now_s: float, jitter: float) -> Transition | None:
         """Return the state change that is due, if any. `jitter` is random in [0, 1)."""
         if not self.contending:
             if self._until_s is not None and now_s >= self._until_s:
                 self.contending, self._until_s = True, None
-                return Turn.CONTEND
+                return Transition.CONTEND
             return None
-        if not self.short(share):
+        if not self.shortfall(share):
             self._until_s = None
             return None
         if self._until_s is None:
-            self._until_s = now_s + CONTEND_S * (1 + draw)
+            self._until_s = now_s + CONTEND_S * (1 + jitter)
         if now_s < self._until_s:
             return None
-        self.contending, self._until_s = False, now_s + REST_S * (0.5 + 3 * draw)
-        return Turn.REST
+        self.contending, self._until_s = False, now_s + WITHDRAW_S * (0.5 + 3 * jitter)
+        return Transition.WITHDRAW

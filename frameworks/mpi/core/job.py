@@ -35,12 +35,12 @@ from mesos_py import (
 )
 
 # Rank reports travel through the launcher and may arrive after the task's terminal update.
-REPORTS_LATE_S: Final = 5.0
+REPORT_GRACE_S: Final = 5.0
 
 LOST: Final = 4
 # The exit code of a proxy task when a rank's wrapper shell was killed.
-VANISHED: Final = 81
-_NAMED: Final = 5
+WRAPPER_KILLED: Final = 81
+_MAX_LISTED_RANKS: Final = 5
 
 
 class _Cause(IntEnum):
@@ -53,22 +53,22 @@ class _Cause(IntEnum):
     KILLED = 0
     AGENT = 1
     RANK = 2
-    TOLD = 3
+    RANK_VIA_LAUNCHER = 3
     PROXY = 4
     LAUNCHER = 5
 
 
 # How long to wait after a failure for a report of a more likely root cause.
-SETTLE_S: Final = dict.fromkeys(_Cause, 1.0) | {_Cause.TOLD: 2.5, _Cause.LAUNCHER: 2.5}
+SETTLE_S: Final = dict.fromkeys(_Cause, 1.0) | {_Cause.RANK_VIA_LAUNCHER: 2.5, _Cause.LAUNCHER: 2.5}
 # How long to wait for terminal task updates after the launcher exits.
-LAST_WORDS_S: Final = 2.5
+FINAL_UPDATES_S: Final = 2.5
 
 _AGENT_GONE: Final = (
     TaskStatus.REASON_AGENT_REMOVED,
     TaskStatus.REASON_AGENT_REMOVED_BY_OPERATOR,
 )
 # Exit codes that indicate an external kill.
-_BY_FORCE: Final = (VANISHED, 128 + signal.SIGKILL, 128 + signal.SIGTERM)
+_KILL_CODES: Final = (WRAPPER_KILLED, 128 + signal.SIGKILL, 128 + signal.SIGTERM)
 _LIMITS: Final = (
     TaskStatus.REASON_CONTAINER_LIMITATION,
     TaskStatus.REASON_CONTAINER_LIMITATION_DISK,
@@ -87,7 +87,7 @@ class Host:
 
 
 @dataclass(frozen=True)
-class Verdict:
+class JobResult:
     """The result of a job.
 
     `why` is the error message, empty on success. `retryable` means that nothing ran, because an
@@ -96,7 +96,7 @@ class Verdict:
 
     code: int
     why: str = ""
-    again: bool = False
+    retryable: bool = False
 
 
 @dataclass
@@ -108,14 +108,16 @@ class _Rank:
     finished: bool | None = None
     ended_s: float = 0.0
 
-    def left_early(self, told: bool) -> bool:
+    def left_early(self, reports_init: bool) -> bool:
         """Return whether the rank is known to have exited with 0 without MPI_Finalize.
 
         A launcher that `reports_init` handles ranks that called MPI_Init itself.
         """
         if self.code != 0:
             return False
-        return self.finished is False or (told and self.finished is None and not self.entered)
+        return self.finished is False or (
+            reports_init and self.finished is None and not self.entered
+        )
 
 
 @dataclass
@@ -125,7 +127,7 @@ class _Task:
     running: bool = False
     ended_s: float | None = None
     # A proxy failure that was tolerated because all its ranks had succeeded.
-    excused: Verdict | None = None
+    tolerated: JobResult | None = None
 
 
 class Job:
@@ -137,14 +139,14 @@ class Job:
         *,
         start_timeout_s: float,
         now_s: float,
-        orphaned: Collection[int] = (),
-        unbegun: Collection[int] = (),
-        told: bool = False,
+        orphan_codes: Collection[int] = (),
+        start_failure_codes: Collection[int] = (),
+        reports_init: bool = False,
     ) -> None:
-        """Create the state. See `Backend` for the exit code sets and `reports_init`."""
-        self._told = told
-        self._orphaned = orphaned
-        self._unbegun = unbegun
+        """Create the state from the hosts and the properties of the `Backend`."""
+        self._reports_init = reports_init
+        self._orphan_codes = orphan_codes
+        self._start_failure_codes = start_failure_codes
         self._start_timeout_s = start_timeout_s
         self._start_until_s = now_s + start_timeout_s
         self._ranks: list[_Rank] = []
@@ -153,7 +155,7 @@ class Job:
             self._tasks[host.task_id] = _Task(host, len(self._ranks))
             self._ranks += [_Rank(host) for _ in range(host.slots)]
         # The most likely root cause so far, and the deadline for finding a better one.
-        self._failure: Verdict | None = None
+        self._failure: JobResult | None = None
         self._failure_until_s = 0.0
         self._cause = _Cause.LAUNCHER
         # Set if that failure came from a proxy task.
@@ -162,7 +164,7 @@ class Job:
         self._lost_agents: set[str] = set()
         # The launcher failed for an unknown reason, so the caller should probe the agents.
         self.unexplained = False
-        self.verdict: Verdict | None = None
+        self.result: JobResult | None = None
 
     # --- Queries ---------------------------------------------------------------------------------
 
@@ -181,7 +183,7 @@ class Job:
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def reported(self, report: Report, now_s: float) -> None:
+    def on_report(self, report: Report, now_s: float) -> None:
         """Apply a report from a rank's wrapper shell."""
         if not 0 <= report.rank < len(self._ranks):
             return
@@ -193,14 +195,14 @@ class Job:
             return
         rank.code, rank.ended_s = report.code, now_s
         if report.code:
-            what = f"{self.rank_name(report.rank)} {ended_words(report.code)}"
-            self._failed(Verdict(report.code, what), now_s, _Cause.RANK)
+            description = f"{self.rank_name(report.rank)} {describe_exit(report.code)}"
+            self._record_failure(JobResult(report.code, description), now_s, _Cause.RANK)
 
-    def told_failed(self, rank: int, now_s: float) -> None:
+    def on_rank_failure(self, rank: int, now_s: float) -> None:
         """Record a rank failure seen by the launcher. The wrapper may die before reporting it."""
         if 0 <= rank < len(self._ranks):
-            what = f"{self.rank_name(rank)} has failed"
-            self._failed(Verdict(1, what), now_s, _Cause.TOLD)
+            description = f"{self.rank_name(rank)} has failed"
+            self._record_failure(JobResult(1, description), now_s, _Cause.RANK_VIA_LAUNCHER)
 
     def entered(self, rank: int) -> None:
         """Record that a rank has called MPI_Init."""
@@ -226,72 +228,74 @@ class Job:
         self._lost_agents.add(agent_id)
         for task in self._tasks.values():
             if task.host.agent_id == agent_id and task.ended_s is None:
-                words = f"agent {task.host.hostname} ({agent_id}) {why}"
-                self._failed(Verdict(LOST, words), now_s, _Cause.AGENT)
+                message = f"agent {task.host.hostname} ({agent_id}) {why}"
+                self._record_failure(JobResult(LOST, message), now_s, _Cause.AGENT)
 
-    def launcher_ended(self, code: int, now_s: float) -> None:
+    def on_launcher_exit(self, code: int, now_s: float) -> None:
         """Record the launcher's exit, after all its output has been processed.
 
         As in `subprocess`, a negative `code` is a signal number.
         """
-        if self.verdict is not None:
+        if self.result is not None:
             return
         self._launcher_code = code
         if self._failure is not None:
-            if self._cause is _Cause.TOLD and code > 0:
-                why = self._failure.why.removesuffix("has failed") + ended_words(code)
-                self._failure = Verdict(code, why)
-            self._failure_until_s = now_s + LAST_WORDS_S
+            if self._cause is _Cause.RANK_VIA_LAUNCHER and code > 0:
+                why = self._failure.why.removesuffix("has failed") + describe_exit(code)
+                self._failure = JobResult(code, why)
+            self._failure_until_s = now_s + FINAL_UPDATES_S
         elif code:
             self._launcher_failed(code, now_s)
         else:
-            self.verdict = self._end()
+            self.result = self._result_after_clean_exit()
 
     def _launcher_failed(self, code: int, now_s: float) -> None:
         shown = 128 - code if code < 0 else code
-        gone = [n for n, rank in enumerate(self._ranks) if rank.left_early(self._told)]
+        gone = [n for n, rank in enumerate(self._ranks) if rank.left_early(self._reports_init)]
         after = f", after {self._names(gone)} exited without MPI_Finalize" if gone else ""
-        excused = [task.excused for task in self._tasks.values() if task.excused is not None]
-        why = f"the launcher {ended_words(shown)}{after}"
+        tolerated = [task.tolerated for task in self._tasks.values() if task.tolerated is not None]
+        why = f"the launcher {describe_exit(shown)}{after}"
         # The cause may be a proxy exit whose status update has not arrived yet.
-        self._failed(excused[0] if excused else Verdict(shown, why), now_s, _Cause.LAUNCHER)
-        self.unexplained = code > 0 and not excused
+        self._record_failure(
+            tolerated[0] if tolerated else JobResult(shown, why), now_s, _Cause.LAUNCHER
+        )
+        self.unexplained = code > 0 and not tolerated
         if code < 0:
-            self.verdict = self._failure
+            self.result = self._failure
 
-    def look(self, now_s: float) -> None:
+    def poll(self, now_s: float) -> None:
         """Check the timeouts and set `result` once the outcome is settled."""
-        if self.verdict is not None:
+        if self.result is not None:
             return
         for task in self._tasks.values():
-            if task.ended_s is not None and now_s >= task.ended_s + REPORTS_LATE_S:
-                self._ended_before_its_ranks(task, now_s)
-        self._not_started(now_s)
-        self._left_early(now_s)
+            if task.ended_s is not None and now_s >= task.ended_s + REPORT_GRACE_S:
+                self._check_missing_reports(task, now_s)
+        self._check_start_timeout(now_s)
+        self._check_early_exits(now_s)
         if self._failure is None:
             return
-        all_said = (
+        all_reported = (
             self._launcher_code is not None and not self.awaited_tasks and not self.unexplained
         )
-        if now_s >= self._failure_until_s or all_said:
-            self._judge()
+        if now_s >= self._failure_until_s or all_reported:
+            self._settle()
 
     # --- Failure attribution ---------------------------------------------------------------------
 
     def _task_ended(self, task: _Task, status: TaskStatus, now_s: float) -> None:
         if status.state == TASK_FINISHED:
             return  # `poll` waits for the reports of its ranks.
-        if status.exit_status.exit_code in self._orphaned:
+        if status.exit_status.exit_code in self._orphan_codes:
             return  # The proxy exited only because the launcher did.
-        words = f"the proxy on {task.host.hostname}: {_words(status)}"
-        again = not task.running and status.state in (TASK_DROPPED, TASK_LOST)
-        if status.exit_status.exit_code in self._unbegun:
-            again = not any(rank.started for rank in self._ranks)
-        cause = _Cause.KILLED if _by_force(status) else _Cause.PROXY
-        self._failed(Verdict(LOST, words, again=again), now_s, cause, task)
+        message = f"the proxy on {task.host.hostname}: {_describe_status(status)}"
+        retryable = not task.running and status.state in (TASK_DROPPED, TASK_LOST)
+        if status.exit_status.exit_code in self._start_failure_codes:
+            retryable = not any(rank.started for rank in self._ranks)
+        cause = _Cause.KILLED if _was_killed(status) else _Cause.PROXY
+        self._record_failure(JobResult(LOST, message, retryable=retryable), now_s, cause, task)
 
-    def _failed(
-        self, verdict: Verdict, now_s: float, cause: _Cause, task: _Task | None = None
+    def _record_failure(
+        self, result: JobResult, now_s: float, cause: _Cause, task: _Task | None = None
     ) -> None:
         """Record a failure if it is the first or a more likely root cause than the current one."""
         until_s = now_s + SETTLE_S[cause]
@@ -300,40 +304,42 @@ class Job:
         elif cause >= self._cause:
             return
         self._failure_until_s = min(self._failure_until_s, until_s)
-        self._failure, self._cause, self._failed_task = verdict, cause, task
+        self._failure, self._cause, self._failed_task = result, cause, task
         self.unexplained = False
 
-    def _judge(self) -> None:
+    def _settle(self) -> None:
         task = self._failed_task
         if self._cause is _Cause.PROXY and task is not None and self._is_done(task):
             # Proxies sometimes fail during shutdown. If that matters, the launcher fails too.
-            task.excused, self._failure = self._failure, None
+            task.tolerated, self._failure = self._failure, None
             if self._launcher_code is not None:
-                self.verdict = self._end() if self._launcher_code == 0 else task.excused
+                self.result = (
+                    self._result_after_clean_exit() if self._launcher_code == 0 else task.tolerated
+                )
         else:
-            self.verdict = self._failure
+            self.result = self._failure
 
-    def _end(self) -> Verdict:
+    def _result_after_clean_exit(self) -> JobResult:
         """Return the result after the launcher has exited with 0."""
         unseen = [number for number, rank in enumerate(self._ranks) if rank.code is None]
         if not unseen:
-            return Verdict(0)
+            return JobResult(0)
         why = f"the launcher exited, but no exit status was reported for {self._names(unseen)}"
-        return Verdict(LOST, why)
+        return JobResult(LOST, why)
 
     def _is_done(self, task: _Task) -> bool:
         """Return whether all ranks of a task have exited with 0."""
         ranks = self._ranks[task.first_rank : task.first_rank + task.host.slots]
         return all(rank.code == 0 for rank in ranks)
 
-    def _ended_before_its_ranks(self, task: _Task, now_s: float) -> None:
+    def _check_missing_reports(self, task: _Task, now_s: float) -> None:
         numbers = range(task.first_rank, task.first_rank + task.host.slots)
         unseen = [number for number in numbers if self._ranks[number].code is None]
         if unseen:
             why = f"the proxy on {task.host.hostname} exited before {self._names(unseen)}"
-            self._failed(Verdict(LOST, why), now_s, _Cause.PROXY)
+            self._record_failure(JobResult(LOST, why), now_s, _Cause.PROXY)
 
-    def _not_started(self, now_s: float) -> None:
+    def _check_start_timeout(self, now_s: float) -> None:
         if now_s < self._start_until_s:
             return
         missing = [number for number, rank in enumerate(self._ranks) if not rank.started]
@@ -347,29 +353,29 @@ class Job:
             )
             within = f"within {self._start_timeout_s:g} s"
             why = f"{self._names(missing)} did not start {within}{hint}"
-            self._failed(Verdict(LOST, why), now_s, _Cause.PROXY)
+            self._record_failure(JobResult(LOST, why), now_s, _Cause.PROXY)
 
-    def _left_early(self, now_s: float) -> None:
+    def _check_early_exits(self, now_s: float) -> None:
         if all(rank.code is not None for rank in self._ranks):
             return
         for number, rank in enumerate(self._ranks):
-            if not rank.left_early(self._told):
+            if not rank.left_early(self._reports_init):
                 continue
             if now_s >= rank.ended_s + self._start_timeout_s:
                 why = (
                     f"{self.rank_name(number)} exited with code 0 without MPI_Finalize, and other "
                     f"ranks are still running after {self._start_timeout_s:g} s (--start-timeout)"
                 )
-                self._failed(Verdict(1, why), now_s, _Cause.RANK)
+                self._record_failure(JobResult(1, why), now_s, _Cause.RANK)
                 return
 
     def _names(self, numbers: Sequence[int]) -> str:
-        shown = ", ".join(self.rank_name(number) for number in numbers[:_NAMED])
-        more = len(numbers) - _NAMED
+        shown = ", ".join(self.rank_name(number) for number in numbers[:_MAX_LISTED_RANKS])
+        more = len(numbers) - _MAX_LISTED_RANKS
         return f"{shown} and {more} more" if more > 0 else shown
 
 
-def ended_words(code: int) -> str:
+def describe_exit(code: int) -> str:
     """Describe a shell-style exit code for an error message."""
     if code > 128:
         try:
@@ -383,19 +389,19 @@ def ended_words(code: int) -> str:
     return f"exited with code {code}"
 
 
-def _by_force(status: TaskStatus) -> bool:
+def _was_killed(status: TaskStatus) -> bool:
     """Return whether a task was killed, preempted or stopped by a resource limit."""
     return (
         is_preempted(status)
         or status.state in (TASK_KILLED, TASK_GONE, TASK_GONE_BY_OPERATOR)
         or status.reason in _LIMITS
-        or status.exit_status.exit_code in _BY_FORCE
+        or status.exit_status.exit_code in _KILL_CODES
     )
 
 
-def _words(status: TaskStatus) -> str:
-    if status.exit_status.exit_code == VANISHED:
+def _describe_status(status: TaskStatus) -> str:
+    if status.exit_status.exit_code == WRAPPER_KILLED:
         return "a rank's wrapper shell was killed"
-    words = "revoked for another framework" if is_preempted(status) else status.message
+    message = "revoked for another framework" if is_preempted(status) else status.message
     name = short_name(status.state)
-    return f"{name}: {words}" if words else name
+    return f"{name}: {message}" if message else name

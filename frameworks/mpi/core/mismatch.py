@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from frameworks.mpi.core.streams import Text
+from frameworks.mpi.core.streams import Chunk
 
 _MARKER: Final = "wrong-mpi-backend"
 # By backend: the other library, its backend, and the variables that stop it.
@@ -39,7 +39,7 @@ class MismatchGuard:
         self._advice = f"the program was built with {library}: use --backend {other}"
         self._tails: dict[int | None, bytes] = {}
 
-    def feed(self, text: Text) -> None:
+    def feed(self, text: Chunk) -> None:
         """Search a piece of stderr for the marker."""
         data = self._tails.get(text.rank, b"") + text.data
         self._tails[text.rank] = data[-len(_MARKER) :]

@@ -34,7 +34,7 @@ class Report:
 
 
 @dataclass(frozen=True)
-class Text:
+class Chunk:
     """A chunk of output from a rank, or from the launcher if `rank` is None."""
 
     rank: int | None
@@ -51,50 +51,50 @@ class Marks:
     def __init__(self, before: bytes, after: bytes) -> None:
         self._before, self._after = before, after
         self._pattern = re.compile(re.escape(before) + rb"(\d{1,%d})" % _DIGITS + re.escape(after))
-        self._longest = len(before) + _DIGITS + len(after)
-        self._rest = b""
+        self._max_tag_length = len(before) + _DIGITS + len(after)
+        self._buffer = b""
         self._rank: int | None = None
 
-    def feed(self, data: bytes, *, last: bool = False) -> Iterator[Text]:
+    def feed(self, data: bytes, *, last: bool = False) -> Iterator[Chunk]:
         """Yield the chunks whose source is now known. Pass `last` at end of file.
 
         Launcher output is yielded in whole lines.
         """
-        data = self._rest + data
+        data = self._buffer + data
         start = 0
         for found in self._pattern.finditer(data):
-            yield from self._pieces(data[start : found.start()])
+            yield from self._chunks(data[start : found.start()])
             self._rank, start = int(found[1]), found.end()
-        certain = len(data) if last else len(data) - self._unsure(data[start:])
+        certain = len(data) if last else len(data) - self._partial_tag_length(data[start:])
         line_at = data.rfind(b"\n", start, certain) + 1
         if not last and (self._rank is None or line_at):
             # Hold back an incomplete untagged line.
-            certain = max(line_at, start) if self._longest_own(data, line_at) else certain
-        yield from self._pieces(data[start:certain])
-        self._rest = data[certain:]
+            certain = max(line_at, start) if self._within_line_limit(data, line_at) else certain
+        yield from self._chunks(data[start:certain])
+        self._buffer = data[certain:]
 
-    def _longest_own(self, data: bytes, line_at: int) -> bool:
+    def _within_line_limit(self, data: bytes, line_at: int) -> bool:
         return len(data) - line_at <= MAX_LINE
 
-    def _pieces(self, data: bytes) -> Iterator[Text]:
+    def _chunks(self, data: bytes) -> Iterator[Chunk]:
         """Attribute the first line to the last tagged rank and the rest to the launcher."""
         if self._rank is not None:
             line, newline, data = data.partition(b"\n")
             if line or newline:
-                yield Text(self._rank, line + newline)
+                yield Chunk(self._rank, line + newline)
             if newline:
                 self._rank = None
         if data:
-            yield Text(None, data)
+            yield Chunk(None, data)
 
-    def _unsure(self, tail: bytes) -> int:
+    def _partial_tag_length(self, tail: bytes) -> int:
         """Return the length of the longest suffix that could be the start of a tag."""
-        for size in range(min(self._longest - 1, len(tail)), 0, -1):
-            if self._may_begin(tail[-size:]):
+        for size in range(min(self._max_tag_length - 1, len(tail)), 0, -1):
+            if self._is_tag_prefix(tail[-size:]):
                 return size
         return 0
 
-    def _may_begin(self, piece: bytes) -> bool:
+    def _is_tag_prefix(self, piece: bytes) -> bool:
         if len(piece) <= len(self._before):
             return self._before.startswith(piece)
         if not piece.startswith(self._before):
@@ -104,47 +104,47 @@ class Marks:
 
 
 @dataclass
-class Reports:
+class ReportParser:
     """An incremental parser that extracts wrapper reports from the ranks' stderr."""
 
-    word: bytes
+    token: bytes
 
     def __post_init__(self) -> None:
-        self._rests: dict[int | None, bytes] = {}
+        self._buffers: dict[int | None, bytes] = {}
 
-    def feed(self, text: Text) -> tuple[bytes, list[Report]]:
+    def feed(self, text: Chunk) -> tuple[bytes, list[Report]]:
         """Split a chunk into the rank's own output and the reports embedded in it."""
-        data = self._rests.pop(text.rank, b"") + text.data
+        data = self._buffers.pop(text.rank, b"") + text.data
         own = b""
         reports: list[Report] = []
         while True:
-            at = data.find(self.word)
+            at = data.find(self.token)
             if at < 0:
                 break
             end = data.find(b"\n", at)
             if end < 0 and len(data) - at <= MAX_REPORT:
-                self._rests[text.rank] = data[at:]
+                self._buffers[text.rank] = data[at:]
                 return own + data[:at], reports
             own += data[:at]
-            report = parse_report(data[at + len(self.word) : end])
+            report = parse_report(data[at + len(self.token) : end])
             if report is not None:
                 reports.append(report)
             data = data[end + 1 :]
-        keep = held_back(data, self.word)
+        keep = partial_match_length(data, self.token)
         if keep:
-            self._rests[text.rank] = data[len(data) - keep :]
+            self._buffers[text.rank] = data[len(data) - keep :]
         return own + data[: len(data) - keep], reports
 
-    def rests(self) -> list[Text]:
+    def flush(self) -> list[Chunk]:
         """Return the buffered output at end of file."""
-        rests, self._rests = self._rests, {}
-        return [Text(rank, data) for rank, data in rests.items()]
+        rests, self._buffers = self._buffers, {}
+        return [Chunk(rank, data) for rank, data in rests.items()]
 
 
-def held_back(data: bytes, word: bytes) -> int:
+def partial_match_length(data: bytes, token: bytes) -> int:
     """Return the length of the longest suffix of `data` that is a proper prefix of `token`."""
-    for size in range(min(len(word) - 1, len(data)), 0, -1):
-        if data.endswith(word[:size]):
+    for size in range(min(len(token) - 1, len(data)), 0, -1):
+        if data.endswith(token[:size]):
             return size
     return 0
 

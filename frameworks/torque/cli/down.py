@@ -24,7 +24,7 @@ def command(state_dir: Path, force: bool) -> None:
 
     Queued jobs stay in the state directory for the next `up`.
     """
-    from frameworks.torque.lifecycle import end
+    from frameworks.torque.lifecycle import shut_down
 
-    end(state_dir, force)
+    shut_down(state_dir, force)
     click.echo("down")

@@ -121,7 +121,7 @@ class UpFlags:
     log_format: str = flag("text", kind=config.choice(*logs.FORMATS), help="Log format")
 
 
-def options_of(flags: UpFlags) -> TorqueOptions:
+def build_options(flags: UpFlags) -> TorqueOptions:
     """Convert the flags to validated options. Raises InvalidValue naming the flag."""
     try:
         # Checked before the batch server starts, because it would be left running.

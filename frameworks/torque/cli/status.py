@@ -21,12 +21,12 @@ def command(state_dir: Path, as_json: bool) -> int:
     existing nodes keep running jobs, but no nodes are added or released.
     """
     from frameworks.torque import views
-    from frameworks.torque.wrapper import STATUS
+    from frameworks.torque.wrapper import STATUS_FILE
     from mesos_py.cli.output import Column, show, show_json
 
-    view = views.read(state_dir / STATUS)
+    view = views.read(state_dir / STATUS_FILE)
     problem = view.problem
-    if not view.is_served:
+    if not view.wrapper_running:
         problem = "no wrapper runs: nodes neither come nor go (mesos-py torque up)"
     if as_json:
         show_json([{**asdict(view), "problem": problem}])

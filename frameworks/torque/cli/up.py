@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from frameworks.torque.cli.flags import ENV_PREFIX, UpFlags, options_of
+from frameworks.torque.cli.flags import ENV_PREFIX, UpFlags, build_options
 from mesos_py.cli.options import environ_with_master
 from mesos_py.config import flags as config
 from mesos_py.telemetry import logs
@@ -31,4 +31,4 @@ def command(**options: Any) -> None:
     logs.setup(flags.log_level, flags.log_format)
     from frameworks.torque.lifecycle import serve
 
-    serve(options_of(flags), ready=lambda path: click.echo(f"ready {path}"))
+    serve(build_options(flags), ready=lambda path: click.echo(f"ready {path}"))

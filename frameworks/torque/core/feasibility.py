@@ -20,36 +20,36 @@ class Bounds:
         one_per_agent: Whether each node of a job needs a separate agent.
     """
 
-    most_nodes: int
+    max_nodes: int
     share: Size | None
     limit: Size | None
     agents: Sequence[Size] | None
     one_per_agent: bool
 
 
-def never(job: Job, bounds: Bounds) -> str:
+def infeasibility_reason(job: Job, bounds: Bounds) -> str:
     """Explain in one line why a job exceeds the bounds, or return "" if it fits."""
-    if job.nodes > bounds.most_nodes:
-        return f"asks for {job.nodes} nodes, there are never more than {bounds.most_nodes}"
-    why = _over(job, bounds.limit, "its role is limited to {}")
-    why = why or _over(job, bounds.share, "no more than {} are guaranteed")
+    if job.nodes > bounds.max_nodes:
+        return f"asks for {job.nodes} nodes, there are never more than {bounds.max_nodes}"
+    why = _check_limit(job, bounds.limit, "its role is limited to {}")
+    why = why or _check_limit(job, bounds.share, "no more than {} are guaranteed")
     if why:
         return why
     if bounds.agents is None:
         return ""
-    return _no_agents(job, bounds.agents, bounds.one_per_agent)
+    return _check_agents(job, bounds.agents, bounds.one_per_agent)
 
 
-def _over(job: Job, most: Size | None, words: str) -> str:
+def _check_limit(job: Job, limit: Size | None, message: str) -> str:
     cpus, mem_mb = job.cpus * job.nodes, job.mem_mb * job.nodes
-    if most is not None and cpus > most.cpus:
-        return f"asks for {cpus} cpus, {words.format(most.cpus)}"
-    if most is not None and mem_mb > most.mem_mb:
-        return f"asks for {mem_mb} MB of memory, {words.format(most.mem_mb)}"
+    if limit is not None and cpus > limit.cpus:
+        return f"asks for {cpus} cpus, {message.format(limit.cpus)}"
+    if limit is not None and mem_mb > limit.mem_mb:
+        return f"asks for {mem_mb} MB of memory, {message.format(limit.mem_mb)}"
     return ""
 
 
-def _no_agents(job: Job, agents: Sequence[Size], one_per_agent: bool) -> str:
+def _check_agents(job: Job, agents: Sequence[Size], one_per_agent: bool) -> str:
     if not agents:
         return ""  # Agents may register later. An empty cluster is reported separately.
     cpus = max(size.cpus for size in agents)
@@ -58,7 +58,7 @@ def _no_agents(job: Job, agents: Sequence[Size], one_per_agent: bool) -> str:
     mem_mb = max(size.mem_mb for size in agents)
     if job.mem_mb > mem_mb:
         return f"asks for {job.mem_mb} MB of memory on a node, the largest agent has {mem_mb}"
-    fit = sum(_times(size, job, one_per_agent) for size in agents)
+    fit = sum(_nodes_that_fit(size, job, one_per_agent) for size in agents)
     if fit < job.nodes:
         return (
             f"asks for {job.nodes} nodes with {job.cpus} cpus and {job.mem_mb} MB each, "
@@ -67,10 +67,10 @@ def _no_agents(job: Job, agents: Sequence[Size], one_per_agent: bool) -> str:
     return ""
 
 
-def _times(size: Size, job: Job, one_per_agent: bool) -> int:
+def _nodes_that_fit(size: Size, job: Job, one_per_agent: bool) -> int:
     """Return how many of the job's nodes fit on an agent of this size."""
     by_cpus = size.cpus // job.cpus if job.cpus else job.nodes
     by_mem = size.mem_mb // job.mem_mb if job.mem_mb else job.nodes
-    most = 1 if one_per_agent else job.nodes
+    limit = 1 if one_per_agent else job.nodes
     # The size is negative if the agent has less than the node overhead.
-    return max(0, min(by_cpus, by_mem, most))
+    return max(0, min(by_cpus, by_mem, limit))

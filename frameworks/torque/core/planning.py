@@ -13,25 +13,25 @@ from dataclasses import dataclass, field
 from frameworks.torque.core.records import Job, Size, size_of
 
 # Maximum number of jobs of one array to plan per round.
-MOST_OF_ARRAY = 1000
+MAX_ARRAY_JOBS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class Capacity:
     """The capacity offered on one agent. `max_lifetime_s` is None if there is no time limit."""
 
     offer_id: str
     agent_id: str
     hostname: str
     size: Size
-    most_s: float | None = None
+    max_lifetime_s: float | None = None
 
 
 @dataclass(slots=True)
-class Start:
+class PlannedNode:
     """A node to start on an offer. `size` excludes the daemon's overhead."""
 
-    room: Room
+    capacity: Capacity
     size: Size
 
 
@@ -62,13 +62,13 @@ class Plan:
         unplaced: The jobs that did not fit.
     """
 
-    starts: list[Start] = field(default_factory=list)
+    starts: list[PlannedNode] = field(default_factory=list)
     used: set[str] = field(default_factory=set)
     unplaced: list[Job] = field(default_factory=list)
 
 
 def plan(
-    jobs: Iterable[Job], nodes: dict[str, Size], rooms: Sequence[Room], limits: Limits
+    jobs: Iterable[Job], nodes: dict[str, Size], capacities: Sequence[Capacity], limits: Limits
 ) -> Plan:
     """Decide which nodes to start.
 
@@ -77,107 +77,111 @@ def plan(
         nodes: The free capacity of running and starting nodes, by name.
         capacities: The offered capacity, at most one entry per agent.
     """
-    planner = _Planner(nodes, rooms, limits)
+    planner = _Planner(nodes, capacities, limits)
     # Capacity only shrinks during a round, so a shape that failed once can be skipped.
-    hopeless: set[tuple[int, Size, float | None]] = set()
+    failed_shapes: set[tuple[int, Size, float | None]] = set()
     for job in jobs:
         shape = (job.nodes, size_of(job), job.walltime_s)
-        for _ in range(min(job.count, MOST_OF_ARRAY)):
-            if shape in hopeless or not planner.place(job):
-                hopeless.add(shape)
+        for _ in range(min(job.count, MAX_ARRAY_JOBS)):
+            if shape in failed_shapes or not planner.place(job):
+                failed_shapes.add(shape)
                 planner.result.unplaced.append(job)
                 break
     if limits.one_per_agent:
-        planner.take_the_rest()
+        planner.fill_offers()
     return planner.result
 
 
 class _Planner:
-    def __init__(self, nodes: dict[str, Size], rooms: Sequence[Room], limits: Limits) -> None:
+    def __init__(
+        self, nodes: dict[str, Size], capacities: Sequence[Capacity], limits: Limits
+    ) -> None:
         self.result = Plan()
         self._free = dict(nodes)
-        self._rooms = {room.offer_id: room for room in rooms}
-        self._left = {room.offer_id: room.size for room in rooms}
+        self._capacities = {capacity.offer_id: capacity for capacity in capacities}
+        self._remaining = {capacity.offer_id: capacity.size for capacity in capacities}
         self._share = limits.size
         self._limits = limits
 
     def place(self, job: Job) -> bool:
         """Allocate all nodes of a job, or change nothing and return False."""
         need = size_of(job)
-        names = [name for name, free in self._free.items() if free.holds(need)][: job.nodes]
-        lacking = job.nodes - len(names)
+        names = [name for name, free in self._free.items() if free.contains(need)][: job.nodes]
+        missing = job.nodes - len(names)
         grown: list[int] = []
         share = self._share
-        left = dict(self._left)
+        left = dict(self._remaining)
         for index, start in enumerate(self.result.starts):
-            if len(grown) == lacking:
+            if len(grown) == missing:
                 break
-            if _lasts(start.room, job) and _take(left, start.room, share, need):
+            if _fits_lifetime(start.capacity, job) and _take(left, start.capacity, share, need):
                 share -= need
                 grown.append(index)
-        opened: list[Room] = []
-        for room in self._open(lacking - len(grown), need, job, left, share):
-            opened.append(room)
+        opened: list[Capacity] = []
+        for capacity in self._choose_offers(missing - len(grown), need, job, left, share):
+            opened.append(capacity)
             share -= need + self._limits.overhead
-        if len(grown) + len(opened) < lacking:
+        if len(grown) + len(opened) < missing:
             return False
-        self._settle(need, names, grown, opened)
-        self._share, self._left = share, left
+        self._commit(need, names, grown, opened)
+        self._share, self._remaining = share, left
         return True
 
-    def _open(
+    def _choose_offers(
         self, count: int, need: Size, job: Job, left: dict[str, Size], share: Size
-    ) -> list[Room]:
+    ) -> list[Capacity]:
         """Choose offers for up to `count` new nodes, round-robin across agents."""
-        taken: list[Room] = []
+        taken: list[Capacity] = []
         allowed = min(count, self._limits.nodes - len(self.result.starts))
-        begun = {start.room.offer_id for start in self.result.starts}
+        started = {start.capacity.offer_id for start in self.result.starts}
         while len(taken) < allowed:
             before = len(taken)
-            for room in self._rooms.values():
+            for capacity in self._capacities.values():
                 if len(taken) == allowed:
                     break
-                if self._limits.one_per_agent and room.offer_id in begun:
+                if self._limits.one_per_agent and capacity.offer_id in started:
                     continue
                 whole = need + self._limits.overhead
-                if _lasts(room, job) and _take(left, room, share, whole):
+                if _fits_lifetime(capacity, job) and _take(left, capacity, share, whole):
                     share -= whole
-                    begun.add(room.offer_id)
-                    taken.append(room)
+                    started.add(capacity.offer_id)
+                    taken.append(capacity)
             if len(taken) == before:
                 break
         return taken
 
-    def _settle(self, need: Size, names: list[str], grown: list[int], opened: list[Room]) -> None:
+    def _commit(
+        self, need: Size, names: list[str], grown: list[int], opened: list[Capacity]
+    ) -> None:
         for name in names:
             self._free[name] -= need
             self.result.used.add(name)
         for index in grown:
             self.result.starts[index].size += need
-        self.result.starts.extend(Start(room, need) for room in opened)
+        self.result.starts.extend(PlannedNode(capacity, need) for capacity in opened)
 
-    def take_the_rest(self) -> None:
+    def fill_offers(self) -> None:
         """Grow each planned node to fill its offer, as far as the share allows."""
         for start in self.result.starts:
-            left = self._left[start.room.offer_id]
+            left = self._remaining[start.capacity.offer_id]
             rest = Size(
                 max(0, min(left.cpus, self._share.cpus)),
                 max(0, min(left.mem_mb, self._share.mem_mb)),
             )
             start.size += rest
             self._share -= rest
-            self._left[start.room.offer_id] -= rest
+            self._remaining[start.capacity.offer_id] -= rest
 
 
-def _take(left: dict[str, Size], room: Room, share: Size, need: Size) -> bool:
-    if not left[room.offer_id].holds(need) or not share.holds(need):
+def _take(left: dict[str, Size], capacity: Capacity, share: Size, need: Size) -> bool:
+    if not left[capacity.offer_id].contains(need) or not share.contains(need):
         return False
-    left[room.offer_id] -= need
+    left[capacity.offer_id] -= need
     return True
 
 
-def _lasts(room: Room, job: Job) -> bool:
+def _fits_lifetime(capacity: Capacity, job: Job) -> bool:
     """Return whether the job's walltime fits within the offer's time limit."""
-    if room.most_s is None:
+    if capacity.max_lifetime_s is None:
         return True
-    return job.walltime_s is not None and job.walltime_s <= room.most_s
+    return job.walltime_s is not None and job.walltime_s <= capacity.max_lifetime_s

@@ -57,7 +57,7 @@ class Size:
     cpus: int
     mem_mb: int
 
-    def holds(self, other: Size) -> bool:
+    def contains(self, other: Size) -> bool:
         return self.cpus >= other.cpus and self.mem_mb >= other.mem_mb
 
     def __add__(self, other: Size) -> Size:

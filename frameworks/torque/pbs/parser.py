@@ -28,7 +28,7 @@ PROPERTY: Final = "mesospy"
 _PREFIXES: Final = ("", "k", "m", "g", "t")
 _WORD_BYTES: Final = 8
 # Sanity limit for a CPU range of one node.
-_MOST_CPUS: Final = 100_000
+_MAX_CPUS: Final = 100_000
 _DOWN: Final = frozenset({"down", "state-unknown"})
 
 
@@ -67,7 +67,7 @@ def _job(element: ElementTree.Element) -> Job:
     state = _STATES.get(letter)
     if state is None:
         raise ValueError(f"job_state is {letter!r}")
-    nodes, cpus = _chunks(_text(element, "Resource_List/nodes") or "1")
+    nodes, cpus = _parse_node_request(_text(element, "Resource_List/nodes") or "1")
     memory = _text(element, "Resource_List/mem")
     each = _text(element, "Resource_List/pmem")
     # `mem` is per job and `pmem` is per process.
@@ -87,22 +87,22 @@ def _job(element: ElementTree.Element) -> Job:
     )
 
 
-def _chunks(text: str) -> tuple[int, int]:
+def _parse_node_request(text: str) -> tuple[int, int]:
     """Parse a node request such as "2:ppn=4+1:ppn=8" into (node count, largest ppn).
 
     A host name counts as one node. Node properties are ignored.
     """
-    nodes, most = 0, 1
+    nodes, limit = 0, 1
     for chunk in text.partition("#")[0].split("+"):
         first, *rest = chunk.split(":")
         nodes += int(first) if first.isdecimal() else 1
         for word in rest:
             name, _, value = word.partition("=")
             if name == "ppn":
-                most = max(most, int(value))
+                limit = max(limit, int(value))
     if nodes < 1:
         raise ValueError(f"invalid node request {text!r}")
-    return nodes, most
+    return nodes, limit
 
 
 def _megabytes(text: str) -> int:
@@ -129,30 +129,30 @@ def _node(element: ElementTree.Element) -> tuple[str, Node, list[str]] | None:
     properties = [word.strip() for word in _text(element, "properties").split(",")]
     if PROPERTY not in properties[:-1]:
         return None
-    words = {word.strip() for word in _text(element, "state").split(",")}
+    states = {word.strip() for word in _text(element, "state").split(",")}
     cpus = int(_text(element, "np") or "1")
-    there = _jobs_there(_text(element, "jobs"))
+    cpu_jobs = _jobs_by_cpu(_text(element, "jobs"))
     mem_mb = _physmem_mb(_text(element, "status"))
     state: NodeState = "up"
-    if words & _DOWN or words == {""}:
+    if states & _DOWN or states == {""}:
         state = "down"
-    elif "offline" in words:
+    elif "offline" in states:
         state = "draining"
     node = Node(
         name=properties[properties.index(PROPERTY) + 1],
         state=state,
         cpus=cpus,
         mem_mb=mem_mb,
-        free_cpus=max(0, cpus - len(there)),
+        free_cpus=max(0, cpus - len(cpu_jobs)),
         # Torque does not track allocated memory.
         free_mem_mb=mem_mb,
-        busy=bool(there),
+        busy=bool(cpu_jobs),
         why=_text(element, "note"),
     )
-    return _text(element, "name"), node, list(dict.fromkeys(there))
+    return _text(element, "name"), node, list(dict.fromkeys(cpu_jobs))
 
 
-def _jobs_there(text: str) -> list[str]:
+def _jobs_by_cpu(text: str) -> list[str]:
     """Return the job id on each occupied virtual processor.
 
     Accepts "0/12.server, 1/12.server" and the range form of Torque 5, "0-1/12.server".
@@ -165,7 +165,7 @@ def _jobs_there(text: str) -> list[str]:
             if not job_id or not first.isdecimal() or (last and not last.isdecimal()):
                 raise ValueError(f"invalid job list {text!r}")
             count = int(last or first) - int(first) + 1
-            if not 0 < count <= _MOST_CPUS:
+            if not 0 < count <= _MAX_CPUS:
                 raise ValueError(f"invalid job list {text!r}")
             jobs += [job_id] * count
     return jobs

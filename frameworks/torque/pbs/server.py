@@ -13,7 +13,7 @@ from frameworks.torque.pbs.parser import PROPERTY
 _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _NO_NODE: Final = ("Unknown node", "cannot locate specified nodes", "No nodes found")
 _NO_JOB: Final = ("Unknown Job", "Request invalid for state of job")
-_NOT_AGAIN: Final = ("Job is not rerunnable",)
+_NOT_RERUNNABLE: Final = ("Job is not rerunnable",)
 # pbs_mom reads the server name from the Torque installation and logs to the sandbox.
 _MOM: Final = 'set -eu\nmkdir -p log\nexec pbs_mom -D -p -L "$PWD/log/mom" -H "$NODE_HOST"\n'
 
@@ -78,14 +78,14 @@ class Torque:
         if not re.fullmatch(r"\w[\w.-]*", address):
             raise BatchError(f"{address!r} is not a valid host name for qmgr")
         if self._find(name) is None:
-            what = f"create node {address} np={size.cpus},properties='{PROPERTY},{name}'"
-            self._run("qmgr", "-c", what)
+            command = f"create node {address} np={size.cpus},properties='{PROPERTY},{name}'"
+            self._run("qmgr", "-c", command)
 
     def drain(self, name: str, why: str) -> None:
-        self._at(name, "-o")
+        self._pbsnodes(name, "-o")
 
     def resume(self, name: str) -> None:
-        self._at(name, "-c")
+        self._pbsnodes(name, "-c")
 
     def lose(self, name: str, why: str) -> None:
         found = self._find(name)
@@ -94,12 +94,12 @@ class Torque:
         host, jobs = found
         for job_id in jobs:
             # The dead node cannot report the job's exit, so requeue or purge the job.
-            if self._says(_NOT_AGAIN, "qrerun", "-f", job_id):
-                self._says(_NO_JOB, "qdel", "-p", job_id)
-        self._says(_NO_NODE, "qmgr", "-c", f"delete node {host}")
+            if self._fails_with(_NOT_RERUNNABLE, "qrerun", "-f", job_id):
+                self._fails_with(_NO_JOB, "qdel", "-p", job_id)
+        self._fails_with(_NO_NODE, "qmgr", "-c", f"delete node {host}")
 
     def tell(self, job_id: str, why: str) -> None:
-        self._says(_NO_JOB, "qalter", "-W", f"comment={why}", job_id)
+        self._fails_with(_NO_JOB, "qalter", "-W", f"comment={why}", job_id)
 
     # --- Helpers ---------------------------------------------------------------------------------
 
@@ -108,7 +108,7 @@ class Torque:
             return parser.read_nodes(self._run("pbsnodes", "-x"))
         except BatchError as error:
             # pbsnodes reports an empty node list as an error.
-            if any(words in error.message for words in _NO_NODE):
+            if any(text in error.message for text in _NO_NODE):
                 return []
             raise
 
@@ -116,12 +116,12 @@ class Torque:
         """Return a node's host name and job ids, or None if the node is unknown."""
         return next(((host, jobs) for host, node, jobs in self._nodes() if node.name == name), None)
 
-    def _at(self, name: str, option: str) -> None:
+    def _pbsnodes(self, name: str, option: str) -> None:
         found = self._find(name)
         if found is not None:
-            self._says(_NO_NODE, "pbsnodes", option, found[0])
+            self._fails_with(_NO_NODE, "pbsnodes", option, found[0])
 
-    def _says(self, words: tuple[str, ...], *argv: str) -> bool:
+    def _fails_with(self, messages: tuple[str, ...], *argv: str) -> bool:
         """Run a command and return whether it failed with one of the given messages.
 
         A missing job is ignored. Other failures raise BatchError.
@@ -129,7 +129,7 @@ class Torque:
         try:
             self._run(*argv)
         except BatchError as error:
-            if any(each in error.message for each in words):
+            if any(each in error.message for each in messages):
                 return True
             if any(each in error.message for each in _NO_JOB):
                 return False

@@ -8,26 +8,26 @@ from typing import Final
 from frameworks.torque.core.records import Size
 
 # A huge node that never starts. Without it, Slurm rejects jobs larger than the current nodes.
-ROOM_NODE: Final = "room"
+PLACEHOLDER_NODE: Final = "room"
 # An address where nothing listens.
-ROOM_ADDRESS: Final = "127.255.255.254"
-ROOM_CPUS: Final = 32_768
-ROOM_MEM_MB: Final = 1_000_000_000
+PLACEHOLDER_ADDRESS: Final = "127.255.255.254"
+PLACEHOLDER_CPUS: Final = 32_768
+PLACEHOLDER_MEM_MB: Final = 1_000_000_000
 PLUGINS: Final = "optional spank_pbs.so\n"
 # The sandbox is bind-mounted here because socket paths are limited to 108 bytes and jobs of all
 # users need access. This empty mount point exists in every /proc.
-HERE: Final = "/proc/fs/nfsd"
+SANDBOX_MOUNT: Final = "/proc/fs/nfsd"
 
 # Jobs detach from slurmd and survive its exit, so each node gets a PID namespace that dies with its
 # init process. Mounts propagate from the host into the node, but not back.
-_APART: Final = (
+_UNSHARE: Final = (
     *("unshare", "--pid", "--fork", "--kill-child"),
     *("--mount", "--propagation=slave", "--mount-proc"),
 )
 # The start of the init script, which writes the configuration from its environment.
 _START: Final = f"""set -eu
 chmod o+x .
-mount --bind . {HERE}
+mount --bind . {SANDBOX_MOUNT}
 mkdir -p spool
 printf '%s' "$NODE_CONF" > slurm.conf
 printf '%s' "$NODE_PLUGINS" > plugstack.conf
@@ -35,8 +35,8 @@ chmod 644 slurm.conf plugstack.conf
 unset NODE_CONF NODE_PLUGINS
 """
 # srun within a job must listen on all addresses, so jobs get a separate configuration.
-_FOR_JOBS: Final = f"""sed '/^CommunicationParameters=/d' slurm.conf > jobs.conf
-printf '#!/bin/sh\\necho "export SLURM_CONF={HERE}/jobs.conf"\\n' > prolog
+_JOB_CONFIG: Final = f"""sed '/^CommunicationParameters=/d' slurm.conf > jobs.conf
+printf '#!/bin/sh\\necho "export SLURM_CONF={SANDBOX_MOUNT}/jobs.conf"\\n' > prolog
 chmod 644 jobs.conf
 chmod 755 prolog
 """
@@ -78,7 +78,7 @@ class Settings:
     user: str
     directory: str
     job_mem_mb: int
-    most_nodes: int
+    max_nodes: int
 
 
 def server_text(settings: Settings) -> str:
@@ -92,32 +92,32 @@ def node_text(settings: Settings, name: str, size: Size, address: str) -> str:
     With an `address`, the node is declared in the file and listens only there. Otherwise it
     registers dynamically.
     """
-    lines = _common(settings, HERE)
+    lines = _common(settings, SANDBOX_MOUNT)
     if address:
         lines["CommunicationParameters"] = "NoInAddrAny"
-        lines["NodeName"] = f"{name} {node_words(size)} NodeAddr={address}"
-        lines["TaskProlog"] = f"{HERE}/prolog"
+        lines["NodeName"] = f"{name} {size_parameters(size)} NodeAddr={address}"
+        lines["TaskProlog"] = f"{SANDBOX_MOUNT}/prolog"
     return _lines(lines)
 
 
-def node_words(size: Size) -> str:
+def size_parameters(size: Size) -> str:
     """Format a node size as Slurm node parameters."""
     return f"CPUs={size.cpus} RealMemory={size.mem_mb}"
 
 
 def node_script(name: str, size: Size, address: str) -> tuple[str, ...]:
     """Return the node's task command, which needs NODE_CONF and NODE_PLUGINS set."""
-    slurmd = ("slurmd", "-D", "-f", f"{HERE}/slurm.conf", "-N", name)
+    slurmd = ("slurmd", "-D", "-f", f"{SANDBOX_MOUNT}/slurm.conf", "-N", name)
     if not address:
-        itself = ("-Z", "--conf", node_words(size))
-        return (*_APART, "/bin/sh", "-c", _START + _SERVE, *slurmd, *itself)
+        itself = ("-Z", "--conf", size_parameters(size))
+        return (*_UNSHARE, "/bin/sh", "-c", _START + _SERVE, *slurmd, *itself)
     # slurmd binds to the address of its host name. In a UTS namespace, set that name to the address
     # as an integer, which resolves without DNS.
-    named = f"hostname {number_of(address)}\n"
-    return (*_APART, "--uts", "/bin/sh", "-c", _START + named + _FOR_JOBS + _SERVE, *slurmd)
+    named = f"hostname {address_to_int(address)}\n"
+    return (*_UNSHARE, "--uts", "/bin/sh", "-c", _START + named + _JOB_CONFIG + _SERVE, *slurmd)
 
 
-def number_of(address: str) -> int:
+def address_to_int(address: str) -> int:
     """Convert a dotted IPv4 address to an integer."""
     number = 0
     for part in address.split("."):
@@ -164,7 +164,7 @@ def _common(settings: Settings, directory: str) -> dict[str, str]:
         # Trust the configured node size even if the machine has fewer cores.
         "SlurmdParameters": "config_overrides",
         "DebugFlags": "NO_CONF_HASH",
-        "MaxNodeCount": str(settings.most_nodes),
+        "MaxNodeCount": str(settings.max_nodes),
         # Disable message forwarding through nodes, since they can disappear at any time.
         "TreeWidth": "65533",
         "ReturnToService": "2",

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from frameworks.torque.backend import BatchError
 from frameworks.torque.core.records import Job, JobState, Node, NodeState
-from frameworks.torque.slurm.config import ROOM_NODE
+from frameworks.torque.slurm.config import PLACEHOLDER_NODE
 from mesos_py.telemetry import logs
 
 log = logs.get("torque.slurm")
@@ -43,7 +43,7 @@ _ENDED: Final = frozenset(
     }
 )
 # Pending reasons that more nodes would not resolve.
-_OTHER_REASONS: Final = (
+_HOLD_REASONS: Final = (
     "Dependency",
     "JobHeld",
     "BeginTime",
@@ -68,12 +68,12 @@ _OTHER_REASONS: Final = (
     "PartitionTimeLimit",
     "NodeDown",
 )
-_TOO_MUCH: Final = 2**63
+_INT_LIMIT: Final = 2**63
 _DOWN: Final = frozenset({"down", "unknown", "error", "future"})
 _DOWN_FLAGS: Final = frozenset(
     {"NOT_RESPONDING", "FAIL", "POWERED_DOWN", "POWERING_DOWN", "POWERING_UP", "INVALID_REG"}
 )
-_NOT_NOW_FLAGS: Final = frozenset({"DRAIN", "MAINTENANCE", "REBOOT_REQUESTED"})
+_DRAIN_FLAGS: Final = frozenset({"DRAIN", "MAINTENANCE", "REBOOT_REQUESTED"})
 
 
 def read_jobs(text: str) -> list[Job]:
@@ -86,7 +86,7 @@ def read_jobs(text: str) -> list[Job]:
         try:
             # Finished jobs lack many fields.
             if (state := _state(raw)) != "ended":
-                jobs.append((_whole("squeue", raw, "priority"), _job(raw, state)))
+                jobs.append((_int_field("squeue", raw, "priority"), _job(raw, state)))
         except BatchError as error:
             # One malformed job must not block the others.
             log.warning("skipping malformed job", job=raw.get("job_id"), why=error.message)
@@ -97,23 +97,23 @@ def read_jobs(text: str) -> list[Job]:
 def read_nodes(text: str) -> list[Node]:
     """Parse `sinfo --json` output, omitting the placeholder node. Raises BatchError."""
     nodes = [_node(each) for each in _records("sinfo", text, "nodes")]
-    return [node for node in nodes if node.name != ROOM_NODE]
+    return [node for node in nodes if node.name != PLACEHOLDER_NODE]
 
 
-def has_room_node(text: str) -> bool:
-    return any(each.get("name") == ROOM_NODE for each in _records("sinfo", text, "nodes"))
+def has_placeholder_node(text: str) -> bool:
+    return any(each.get("name") == PLACEHOLDER_NODE for each in _records("sinfo", text, "nodes"))
 
 
 def _job(raw: dict[str, Any], state: JobState) -> Job:
-    said = "squeue"
-    nodes = max(1, _whole(said, raw, "node_count"))
-    cpus = max(1, -(-_whole(said, raw, "cpus") // nodes))
-    per_cpu = _maybe_whole(said, raw, "memory_per_cpu") or 0
-    per_node = _maybe_whole(said, raw, "memory_per_node")
-    limit_min = _maybe_whole(said, raw, "time_limit")
+    command = "squeue"
+    nodes = max(1, _int_field(command, raw, "node_count"))
+    cpus = max(1, -(-_int_field(command, raw, "cpus") // nodes))
+    per_cpu = _optional_int_field(command, raw, "memory_per_cpu") or 0
+    per_node = _optional_int_field(command, raw, "memory_per_node")
+    limit_min = _optional_int_field(command, raw, "time_limit")
     why = str(raw.get("state_description") or raw.get("state_reason") or "")
     return Job(
-        job_id=str(_whole(said, raw, "job_id")),
+        job_id=str(_int_field(command, raw, "job_id")),
         name=str(raw.get("name", "")),
         user=str(raw.get("user_name", "")),
         state=state,
@@ -136,7 +136,7 @@ def _state(raw: dict[str, Any]) -> JobState:
     if state in _WAITING:
         reason = str(raw.get("state_reason") or "")
         # Other reasons, such as the partition's size limits, can be resolved by adding nodes.
-        return "held" if reason.startswith(_OTHER_REASONS) else "waiting"
+        return "held" if reason.startswith(_HOLD_REASONS) else "waiting"
     if state in _ENDED:
         return "ended"
     raise BatchError(f"squeue --json: job_state is {raw.get('job_state')!r}")
@@ -160,9 +160,9 @@ def array_size(text: str) -> int:
 
 
 def _node(raw: dict[str, Any]) -> Node:
-    said = "sinfo"
-    cpus, mem_mb = _whole(said, raw, "cpus"), _whole(said, raw, "real_memory")
-    used = _whole(said, raw, "alloc_cpus")
+    command = "sinfo"
+    cpus, mem_mb = _int_field(command, raw, "cpus"), _int_field(command, raw, "real_memory")
+    used = _int_field(command, raw, "alloc_cpus")
     name, state, flags = raw.get("name"), raw.get("state"), raw.get("state_flags") or []
     if not name or not isinstance(name, str) or not isinstance(flags, list):
         raise BatchError(f"sinfo --json: invalid node {name!r} with flags {flags!r}")
@@ -172,7 +172,7 @@ def _node(raw: dict[str, Any]) -> Node:
         cpus=cpus,
         mem_mb=mem_mb,
         free_cpus=max(0, cpus - used),
-        free_mem_mb=max(0, mem_mb - _whole(said, raw, "alloc_memory")),
+        free_mem_mb=max(0, mem_mb - _int_field(command, raw, "alloc_memory")),
         busy=used > 0 or "COMPLETING" in flags or state in ("allocated", "mixed"),
         why=str(raw.get("reason") or ""),
     )
@@ -181,13 +181,13 @@ def _node(raw: dict[str, Any]) -> Node:
 def _node_state(state: str, flags: set[str]) -> NodeState:
     if state in _DOWN or flags & _DOWN_FLAGS:
         return "down"
-    return "draining" if flags & _NOT_NOW_FLAGS else "up"
+    return "draining" if flags & _DRAIN_FLAGS else "up"
 
 
 def _records(command: str, text: str, key: str) -> list[dict[str, Any]]:
     try:
-        answer = json.loads(text)
-        errors, found = answer["errors"], answer[key]
+        response = json.loads(text)
+        errors, found = response["errors"], response[key]
     except (ValueError, KeyError, TypeError) as error:
         raise BatchError(f"{command} --json returned no list of {key}: {text[:200]!r}") from error
     if errors:
@@ -197,12 +197,12 @@ def _records(command: str, text: str, key: str) -> list[dict[str, Any]]:
     return found
 
 
-def _whole(command: str, raw: dict[str, Any], key: str) -> int:
+def _int_field(command: str, raw: dict[str, Any], key: str) -> int:
     value = raw.get(key)
-    if type(value) is not int or not 0 <= value < _TOO_MUCH:
+    if type(value) is not int or not 0 <= value < _INT_LIMIT:
         raise BatchError(f"{command} --json: {key} is {value!r}, not a non-negative integer")
     return value
 
 
-def _maybe_whole(command: str, raw: dict[str, Any], key: str) -> int | None:
-    return None if raw.get(key) is None else _whole(command, raw, key)
+def _optional_int_field(command: str, raw: dict[str, Any], key: str) -> int | None:
+    return None if raw.get(key) is None else _int_field(command, raw, key)

@@ -26,12 +26,12 @@ log = logs.get("torque.slurm")
 
 _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _READY_S: Final = 30.0
-_ANSWERS_S: Final = 5.0
-_LOOK_EVERY_S: Final = 0.1
-_END_S: Final = 10.0
+_PROBE_TIMEOUT_S: Final = 5.0
+_POLL_INTERVAL_S: Final = 0.1
+_STOP_TIMEOUT_S: Final = 10.0
 # Maximum length of a Unix socket path in bytes.
-_SOCKET_NAME: Final = 107
-_NOT_THERE: Final = ("Invalid node name specified",)
+_MAX_SOCKET_PATH: Final = 107
+_NO_NODE: Final = ("Invalid node name specified",)
 _NO_RESERVATION: Final = ("Requested reservation is invalid",)
 _ENDED: Final = ("Invalid job id specified", "Job has already finished", "is already completing")
 
@@ -55,19 +55,19 @@ class Slurm:
         self._own_munge = own_munge
         self._conf = self.directory / "slurm.conf"
         self._environment = {"PATH": _PATH, "LC_ALL": "C", "SLURM_CONF": str(self._conf)}
-        self._slurmctld = _Standing(
+        self._slurmctld = _DetachedDaemon(
             ["slurmctld", "-D", "-f", str(self._conf)],
             self._environment,
             self.directory / "slurmctld.out",
         )
-        self._munged = _Standing(
+        self._munged = _DetachedDaemon(
             self._munged_argv(), self._environment, self.directory / "munged.out"
         )
-        if len(os.fsencode(settings.munge_socket)) > _SOCKET_NAME:
+        if len(os.fsencode(settings.munge_socket)) > _MAX_SOCKET_PATH:
             raise InvalidValue(
                 "state-dir",
                 str(self.directory),
-                f"is too long: the socket path {settings.munge_socket} exceeds {_SOCKET_NAME} "
+                f"is too long: the socket path {settings.munge_socket} exceeds {_MAX_SOCKET_PATH} "
                 "bytes",
             )
 
@@ -89,8 +89,8 @@ class Slurm:
         if self._slurmctld.find() is None:
             log.info("starting slurmctld", port=self.settings.port, config=str(self._conf))
             self._slurmctld.start()
-        self._wait(self._answers, *self._daemons())
-        self._have_room_node()
+        self._wait(self._responds, *self._daemons())
+        self._ensure_placeholder_node()
 
     def alive(self) -> bool:
         return all(daemon.find() is not None for daemon in self._daemons())
@@ -99,9 +99,9 @@ class Slurm:
         # Stop every daemon even if one fails.
         with contextlib.ExitStack() as stack:
             for daemon in reversed(self._daemons()):
-                stack.callback(daemon.end)
+                stack.callback(daemon.stop)
 
-    def _daemons(self) -> list[_Standing]:
+    def _daemons(self) -> list[_DetachedDaemon]:
         """Return the managed daemons in shutdown order."""
         return [self._slurmctld, self._munged] if self._own_munge else [self._slurmctld]
 
@@ -138,41 +138,41 @@ class Slurm:
         where = self.settings.munge_socket
         self._wait(lambda: _listens(where), self._munged)
 
-    def _answers(self) -> bool:
+    def _responds(self) -> bool:
         try:
             # Use a short timeout: without munged, sinfo retries for 30 s.
-            parser.read_nodes(run(("sinfo", "--json"), self._environment, _ANSWERS_S))
+            parser.read_nodes(run(("sinfo", "--json"), self._environment, _PROBE_TIMEOUT_S))
         except BatchError:
             return False
         return True
 
-    def _have_room_node(self) -> None:
-        if not parser.has_room_node(self._run("sinfo", "--json")):
-            size = Size(config.ROOM_CPUS, config.ROOM_MEM_MB)
+    def _ensure_placeholder_node(self) -> None:
+        if not parser.has_placeholder_node(self._run("sinfo", "--json")):
+            size = Size(config.PLACEHOLDER_CPUS, config.PLACEHOLDER_MEM_MB)
             why = "placeholder for future nodes"
-            self._create(config.ROOM_NODE, size, config.ROOM_ADDRESS, why)
+            self._create(config.PLACEHOLDER_NODE, size, config.PLACEHOLDER_ADDRESS, why)
 
     def _create(self, name: str, size: Size, address: str, why: str) -> None:
         """Create a node that stays DOWN until its daemon registers.
 
         The initial FUTURE state keeps jobs off the node between the two commands; CLOUD would not.
         """
-        words = [f"NodeName={name}", f"NodeAddr={address}", *config.node_words(size).split()]
-        self._run("scontrol", "create", *words, "State=FUTURE")
+        args = [f"NodeName={name}", f"NodeAddr={address}", *config.size_parameters(size).split()]
+        self._run("scontrol", "create", *args, "State=FUTURE")
         self._run("scontrol", "update", f"NodeName={name}", "State=DOWN", f"Reason={why}")
 
     @staticmethod
-    def _wait(done: Callable[[], bool], *daemons: _Standing) -> None:
+    def _wait(done: Callable[[], bool], *daemons: _DetachedDaemon) -> None:
         """Poll until `done()` is true. Raises BatchError on timeout or if a daemon exits."""
-        until_s = time.monotonic() + _READY_S
+        deadline_s = time.monotonic() + _READY_S
         while not done():
             for daemon in daemons:
                 if daemon.find() is None:
-                    raise BatchError(f"{daemon} exited: {daemon.last_words()}")
-            if time.monotonic() > until_s:
-                words = daemons[0].last_words()
-                raise BatchError(f"{daemons[0]} was not ready within {_READY_S:.0f} s: {words}")
-            time.sleep(_LOOK_EVERY_S)
+                    raise BatchError(f"{daemon} exited: {daemon.log_tail()}")
+            if time.monotonic() > deadline_s:
+                tail = daemons[0].log_tail()
+                raise BatchError(f"{daemons[0]} was not ready within {_READY_S:.0f} s: {tail}")
+            time.sleep(_POLL_INTERVAL_S)
 
     # ---- Jobs and nodes -----------------------------------------------------------
 
@@ -198,13 +198,13 @@ class Slurm:
         if address and all(node.name != name for node in self.nodes()):
             self._create(name, size, address, "starts")
             if life_s is not None:
-                self._book_the_end(name, life_s)
+                self._reserve_from_deadline(name, life_s)
 
-    def _book_the_end(self, name: str, life_s: float) -> None:
+    def _reserve_from_deadline(self, name: str, life_s: float) -> None:
         """Reserve the node from its deadline on, so that it gets only jobs that finish earlier."""
-        words = [f"ReservationName=end-{name}", f"Nodes={name}", f"StartTime=now+{int(life_s)}"]
-        words += ["Duration=UNLIMITED", f"Users={self.settings.user}", "Flags=MAINT,IGNORE_JOBS"]
-        self._run("scontrol", "create", "reservation", *words)
+        args = [f"ReservationName=end-{name}", f"Nodes={name}", f"StartTime=now+{int(life_s)}"]
+        args += ["Duration=UNLIMITED", f"Users={self.settings.user}", "Flags=MAINT,IGNORE_JOBS"]
+        self._run("scontrol", "create", "reservation", *args)
 
     def drain(self, name: str, why: str) -> None:
         self._update_node(name, "State=DRAIN", f"Reason={why}")
@@ -216,21 +216,21 @@ class Slurm:
         # Setting DOWN immediately requeues or fails the node's jobs.
         if self._update_node(name, "State=DOWN", f"Reason={why}"):
             # A reserved node cannot be deleted, so first remove its reservation, if any.
-            with _passing_over(_NO_RESERVATION):
+            with _ignore_errors(_NO_RESERVATION):
                 self._run("scontrol", "delete", f"ReservationName=end-{name}")
-            with _passing_over(_NOT_THERE):
+            with _ignore_errors(_NO_NODE):
                 self._run("scontrol", "delete", f"NodeName={name}")
 
     def tell(self, job_id: str, why: str) -> None:
-        with _passing_over(_ENDED):
+        with _ignore_errors(_ENDED):
             self._run("scontrol", "update", f"JobId={job_id}", f"AdminComment={why}")
 
-    def _update_node(self, name: str, *words: str) -> bool:
+    def _update_node(self, name: str, *args: str) -> bool:
         """Run `scontrol update` on a node and return whether the node exists."""
         try:
-            self._run("scontrol", "update", f"NodeName={name}", *words)
+            self._run("scontrol", "update", f"NodeName={name}", *args)
         except BatchError as error:
-            if _says(error, _NOT_THERE):
+            if _matches(error, _NO_NODE):
                 return False
             raise
         return True
@@ -240,25 +240,25 @@ class Slurm:
 
 
 @contextlib.contextmanager
-def _passing_over(words: Sequence[str]) -> Iterator[None]:
+def _ignore_errors(messages: Sequence[str]) -> Iterator[None]:
     try:
         yield
     except BatchError as error:
-        if not _says(error, words):
+        if not _matches(error, messages):
             raise
 
 
-def _says(error: BatchError, words: Sequence[str]) -> bool:
-    return any(each in error.message for each in words)
+def _matches(error: BatchError, messages: Sequence[str]) -> bool:
+    return any(each in error.message for each in messages)
 
 
-class _Standing:
+class _DetachedDaemon:
     """A daemon that outlives the wrapper and is found again by its command line."""
 
-    def __init__(self, argv: Sequence[str], environment: dict[str, str], told: Path) -> None:
+    def __init__(self, argv: Sequence[str], environment: dict[str, str], log_path: Path) -> None:
         self._argv = list(argv)
         self._environment = environment
-        self._told = told
+        self._log_path = log_path
         self._process: psutil.Process | None = None
         # Set if this process started the daemon and must therefore reap it.
         self._child: subprocess.Popen[bytes] | None = None
@@ -266,9 +266,9 @@ class _Standing:
     def __str__(self) -> str:
         return self._argv[0]
 
-    def last_words(self) -> str:
+    def log_tail(self) -> str:
         try:
-            lines = self._told.read_text(errors="replace").splitlines()
+            lines = self._log_path.read_text(errors="replace").splitlines()
         except OSError as error:
             return error.strerror or str(error)
         return " / ".join(lines[-3:])
@@ -278,12 +278,12 @@ class _Standing:
             self._child = None
         if self._process is not None and is_alive(self._process):
             return self._process
-        self._process = next(filter(self._is_it, psutil.process_iter()), None)
+        self._process = next(filter(self._matches_argv, psutil.process_iter()), None)
         return self._process
 
     def start(self) -> None:
         """Start the daemon in a new session, out of reach of the wrapper's terminal signals."""
-        with self._told.open("wb") as out:
+        with self._log_path.open("wb") as out:
             self._child = subprocess.Popen(
                 self._argv,
                 env=self._environment,
@@ -296,22 +296,22 @@ class _Standing:
         # A search would miss it: /proc/PID/cmdline can still be empty.
         self._process = psutil.Process(self._child.pid)
 
-    def end(self) -> None:
+    def stop(self) -> None:
         process = self.find()
         if process is None:
             return
         try:
             with contextlib.suppress(psutil.NoSuchProcess):
                 process.terminate()
-                if not wait_for_exit(process, _END_S):
+                if not wait_for_exit(process, _STOP_TIMEOUT_S):
                     process.kill()
         except psutil.AccessDenied:
             raise BatchError(f"no permission to stop {self} (pid {process.pid})") from None
-        if not wait_for_exit(process, _END_S):
+        if not wait_for_exit(process, _STOP_TIMEOUT_S):
             raise BatchError(f"{self} (pid {process.pid}) did not exit after SIGKILL")
         self.find()
 
-    def _is_it(self, process: psutil.Process) -> bool:
+    def _matches_argv(self, process: psutil.Process) -> bool:
         try:
             argv = process.cmdline()
         except psutil.Error:

@@ -24,13 +24,13 @@ from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unav
 from mesos_py.operator import DEFAULT_MASTER, OperatorClient
 from mesos_py.scheduler.aio import default_user
 
-LOOK_EVERY_S: Final = 0.1
-MASTER_ANSWERS_S: Final = 10.0
+POLL_INTERVAL_S: Final = 0.1
+MASTER_TIMEOUT_S: Final = 10.0
 
 
 def run_farm(master: str | None, flags: FarmFlags) -> None:
     """Run the wrapper until a signal or a `down` request. Raises MesosPyError."""
-    lock = _locked(flags.state_dir)
+    lock = _acquire_lock(flags.state_dir)
     try:
         limits = flags.limits()
         settings = Settings(
@@ -56,12 +56,12 @@ async def _run(settings: Settings, flags: FarmFlags) -> None:
         await Wrapper(settings, state, balancer, flags.apache()).run()
     except* MesosPyError as group:
         # Report the first failure; the task group cancelled the other workers.
-        raise _first(group) from group
+        raise _first_error(group) from group
     finally:
         balancer.leave()
 
 
-def _first(error: BaseException) -> BaseException:
+def _first_error(error: BaseException) -> BaseException:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error
@@ -75,34 +75,34 @@ def deploy_site(directory: Path, site: str, timeout_s: float) -> None:
     if not site:
         raise InvalidValue("SITE", site, "must not be empty")
     state = StateDirectory(directory)
-    status = _shown(state)
+    status = _require_status(state)
     if not status["running"]:
         raise Unavailable(
             f"the farm in {directory} is unmanaged: `mesos-py webfarm up` is not running"
         )
-    wish = state.make_wish(site=site)
-    said = ""
+    request = state.submit_request(site=site)
+    last_progress = ""
 
-    def over() -> str | None:
-        nonlocal said
-        status = _shown(state)
-        if status["handled"] < wish.number:
+    def poll_outcome() -> str | None:
+        nonlocal last_progress
+        status = _require_status(state)
+        if status["handled"] < request.number:
             return None
-        if status["handled"] > wish.number:
+        if status["handled"] > request.number:
             raise Conflict("a newer request superseded this deployment")
         rollout = status["rollout"]
         text = _progress(status)
-        if rollout["outcome"] == "rolling" and text != said:
-            said = text
+        if rollout["outcome"] == "rolling" and text != last_progress:
+            last_progress = text
             click.echo(text, err=True)
         return None if rollout["outcome"] == "rolling" else str(rollout["outcome"])
 
-    if _until(over, timeout_s, "the deployment is still in progress") == "failed":
-        raise MesosPyError(f"deployment stopped: {_shown(state)['rollout']['why']}")
-    click.echo(f"deployed {site} to {len(_shown(state)['servers'])} servers")
+    if _wait_until(poll_outcome, timeout_s, "the deployment is still in progress") == "failed":
+        raise MesosPyError(f"deployment stopped: {_require_status(state)['rollout']['why']}")
+    click.echo(f"deployed {site} to {len(_require_status(state)['servers'])} servers")
 
 
-def end_farm(directory: Path, master: str | None, timeout_s: float) -> None:
+def stop_farm(directory: Path, master: str | None, timeout_s: float) -> None:
     """Shut down a farm, through its wrapper if one is running. Raises NotFound if there is none."""
     state = StateDirectory(directory)
     record = state.record()
@@ -111,8 +111,8 @@ def end_farm(directory: Path, master: str | None, timeout_s: float) -> None:
     try:
         lock = DirectoryLock(directory)
     except Conflict:
-        state.make_wish(down=True)
-        _until(lambda: state.record() is None, timeout_s, "the farm is still running")
+        state.submit_request(down=True)
+        _wait_until(lambda: state.record() is None, timeout_s, "the farm is still running")
         return
     try:
         asyncio.run(_close_balancer(directory))
@@ -120,7 +120,7 @@ def end_farm(directory: Path, master: str | None, timeout_s: float) -> None:
             where = master or record.master
             with OperatorClient(
                 where,
-                timeout_s=MASTER_ANSWERS_S,
+                timeout_s=MASTER_TIMEOUT_S,
                 election_timeout_s=min(timeout_s, ELECTION_TIMEOUT_S),
             ) as client:
                 try:
@@ -140,7 +140,7 @@ async def _close_balancer(directory: Path) -> None:
         balancer.leave()
 
 
-def _locked(directory: Path) -> DirectoryLock:
+def _acquire_lock(directory: Path) -> DirectoryLock:
     try:
         return DirectoryLock(directory)
     except Conflict as error:
@@ -156,7 +156,7 @@ def _server_user() -> str:
     return "www-data" if os.geteuid() == 0 else default_user()
 
 
-def _shown(state: StateDirectory) -> dict[str, Any]:
+def _require_status(state: StateDirectory) -> dict[str, Any]:
     status = state.status()
     if status is None:
         raise state.no_farm()
@@ -171,11 +171,11 @@ def _progress(status: dict[str, Any]) -> str:
     return f"{serving} of {status['wanted']} replaced{waits}"
 
 
-def _until(look: Callable[[], Any], timeout_s: float, else_say: str) -> Any:
+def _wait_until(check: Callable[[], Any], timeout_s: float, message: str) -> Any:
     """Poll until `check` returns a true value, and return it. Raises Unavailable on timeout."""
     end_s = time.monotonic() + timeout_s
-    while not (found := look()):
+    while not (found := check()):
         if time.monotonic() > end_s:
-            raise Unavailable(f"{else_say} after {timeout_s:g} s")
-        time.sleep(LOOK_EVERY_S)
+            raise Unavailable(f"{message} after {timeout_s:g} s")
+        time.sleep(POLL_INTERVAL_S)
     return found

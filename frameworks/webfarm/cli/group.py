@@ -129,6 +129,6 @@ def down(state_dir: Path, master: str | None, timeout_s: float) -> None:
     Works whether or not `up` is running. --master defaults to the address given to `up`. To stop
     only `up` and keep serving, send it SIGTERM instead.
     """
-    from frameworks.webfarm.cli.actions import end_farm
+    from frameworks.webfarm.cli.actions import stop_farm
 
-    end_farm(state_dir, master, timeout_s)
+    stop_farm(state_dir, master, timeout_s)

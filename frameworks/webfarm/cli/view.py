@@ -17,7 +17,7 @@ from mesos_py.cli.output import Column
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-LOOK_EVERY_S: Final = 0.5
+REFRESH_INTERVAL_S: Final = 0.5
 
 
 def show(directory: Path, *, watch: bool, as_json: bool) -> int:
@@ -49,8 +49,8 @@ def headline(status: dict[str, Any]) -> list[str]:
     else:
         lines.append("haproxy: not responding")
     if restarts := status["balancer_restarts"]:
-        away = f"{status['balancer_away_s']:.1f} s"
-        lines.append(f"haproxy restarts: {restarts}; total downtime {away}")
+        downtime = f"{status['balancer_away_s']:.1f} s"
+        lines.append(f"haproxy restarts: {restarts}; total downtime {downtime}")
     rollout = status["rollout"]
     site = rollout["site"] or "(default page)"
     state = "" if rollout["outcome"] == "none" else f"; last deployment: {rollout['outcome']}"
@@ -79,7 +79,7 @@ def _watch(state: StateDirectory) -> None:
 
     with Live(now(), console=Console(highlight=False), auto_refresh=False) as live:
         while True:
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(REFRESH_INTERVAL_S)
             live.update(now(), refresh=True)
 
 
@@ -97,10 +97,10 @@ def _rate(row: Any) -> str:
 COLUMNS: Final = (
     Column("SERVER", lambda row: row["task_id"]),
     Column("HOST", lambda row: row["host"]),
-    Column("AT", lambda row: row["at"]),
+    Column("ADDRESS", lambda row: row["at"]),
     Column("VERSION", lambda row: str(row["version"]), right=True),
     Column("PHASE", lambda row: row["phase"]),
-    Column("WELL", lambda row: "yes" if row["well"] else "no"),
+    Column("HEALTHY", lambda row: "yes" if row["well"] else "no"),
     Column("OPEN", lambda row: str(row["sessions"]), right=True),
     Column("SESSIONS/s", _rate, right=True),
 )

@@ -28,7 +28,7 @@ class Slot:
     Attributes:
         sessions: The number of open sessions.
         total: The number of sessions since the balancer started.
-        healthy: Whether the last health check passed. False before the first check.
+        well: Whether the last health check passed. False before the first check.
     """
 
     name: str

@@ -17,9 +17,9 @@ from frameworks.webfarm.core.rollout import Rollout
 from mesos_py import Resources
 
 # Stride through the free ports, so that successive launches try different ones.
-_STEP: Final = 7
+_PORT_STRIDE: Final = 7
 # Interval at which an unconfirmed kill is repeated.
-_KILL_AGAIN_S: Final = 10.0
+_KILL_RETRY_S: Final = 10.0
 # An instance is replaced after failing its health checks for this long.
 UNHEALTHY_S: Final = 5.0
 
@@ -45,7 +45,7 @@ class FarmRules:
     """Size limits and timeouts for the farm's instances.
 
     Attributes:
-        max_instances: The maximum number of serving instances.
+        most: The maximum number of serving instances.
         batch: The number of instances that a deployment replaces at a time.
         each: The resources of one instance, excluding its port.
         start_s: The time limit for a new instance to start serving.
@@ -61,13 +61,13 @@ class FarmRules:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class Action:
     """A change to a balancer slot, or the kill of an instance.
 
     An `idle` instance has no open sessions and can be killed without a grace period.
     """
 
-    what: Literal["put", "open", "hold", "free", "kill"]
+    kind: Literal["put", "open", "hold", "free", "kill"]
     slot: str = ""
     instance: Instance | None = None
     idle: bool = False
@@ -93,11 +93,11 @@ class Farm:
         self._running: set[str] = set()
         # Endpoints to which the balancer may still send traffic.
         self._taken: set[str] = set()
-        self._begun = 0
+        self._launch_count = 0
         # The time of each instance's last kill request, and whether it was idle at the first.
         self._killed: dict[str, tuple[float, bool]] = {}
         # Drain deadlines of evicted instances.
-        self._leaving: dict[str, float] = {}
+        self._evictions: dict[str, float] = {}
         # Since when and why each instance fails the agent's health check.
         self._unhealthy: dict[str, tuple[float, str]] = {}
         self._replace_after_s = 0.0
@@ -139,18 +139,18 @@ class Farm:
 
     def to_start(self, now_s: float) -> int:
         """Return the number of instances that may be launched now."""
-        wanted = self.wanted + len(self._going())
+        wanted = self.wanted + len(self._evicted())
         if not self.rollout.active:
             return self.pool.missing(wanted, now_s)
-        new = [m for m in self._staying() if self._is_new(m)]
+        new = [m for m in self._retained() if self._is_new(m)]
         starting = sum(member.phase == Phase.STARTING for member in new)
-        room = min(self.rules.batch - starting, self.wanted - len(new))
+        capacity = min(self.rules.batch - starting, self.wanted - len(new))
         if any(member.phase == Phase.SERVING for member in new):
             # The new site works, so launch all missing instances at once.
-            room = max(room, self.pool.missing(wanted, now_s))
+            capacity = max(capacity, self.pool.missing(wanted, now_s))
         if self.pool.paused_until_s(now_s) > now_s:
             return 0
-        return max(0, min(room, self.pool.rules.max_size - len(self.pool)))
+        return max(0, min(capacity, self.pool.rules.max_size - len(self.pool)))
 
     def refusal_s(self, agent_id: str, now_s: float) -> float | None:
         """Return how long to decline an agent's offers, or None if it can be used.
@@ -171,15 +171,15 @@ class Farm:
         """Return whether an agent already runs an instance. Unused agents are preferred."""
         return any(each.agent_id == agent_id for each in self._instances.values())
 
-    def port_of(self, address: str, ports: Iterator[int] | Iterable[int]) -> int | None:
+    def pick_port(self, address: str, ports: Iterator[int] | Iterable[int]) -> int | None:
         """Pick a port that no instance or balancer slot uses, or return None."""
         used = self._taken | {each.at for each in self._instances.values()}
         free = [port for port in ports if f"{address}:{port}" not in used]
-        return free[self._begun * _STEP % len(free)] if free else None
+        return free[self._launch_count * _PORT_STRIDE % len(free)] if free else None
 
     def begin(self, instance: Instance, now_s: float) -> None:
         """Record the launch of an instance of the current site version."""
-        self._begun += 1
+        self._launch_count += 1
         self._instances[instance.task_id] = instance
         self.pool.begin(
             instance.task_id, instance.agent_id, instance.hostname, self.rules.each, now_s
@@ -189,11 +189,11 @@ class Farm:
 
     def running(self, task_id: str) -> bool:
         """Record that a task is running, and return whether that was previously unknown."""
-        news = task_id not in self._running
+        changed = task_id not in self._running
         self._running.add(task_id)
-        return news
+        return changed
 
-    def checked(self, task_id: str, now_s: float, *, healthy: bool, why: str = "") -> None:
+    def record_health(self, task_id: str, now_s: float, *, healthy: bool, why: str = "") -> None:
         """Record the result of the agent's health check."""
         if healthy:
             self._unhealthy.pop(task_id, None)
@@ -212,62 +212,64 @@ class Farm:
         instance = self._instances.pop(task_id, None)
         self._running.discard(task_id)
         self._killed.pop(task_id, None)
-        self._leaving.pop(task_id, None)
+        self._evictions.pop(task_id, None)
         self._unhealthy.pop(task_id, None)
-        unasked = member is not None and member.phase < Phase.ENDING
-        if instance is not None and unasked and fault and site:
-            self._failed(instance, why)
+        unexpected = member is not None and member.phase < Phase.ENDING
+        if instance is not None and unexpected and fault and site:
+            self._fail_rollout(instance, why)
         return instance
 
-    def leave(self, task_ids: Iterable[str], now_s: float, within_s: float = 0.0) -> bool:
+    def evict(self, task_ids: Iterable[str], now_s: float, within_s: float = 0.0) -> bool:
         """Mark instances for replacement, and return whether any was newly marked.
 
         A serving instance is drained once its replacement serves, or after `within_s`. The last
         serving instance stays until it is replaced or killed externally.
         """
-        news = False
+        changed = False
         for task_id in task_ids:
             member = self.pool.get(task_id)
             if member is None or member.phase > Phase.SERVING:
                 continue
-            news = news or task_id not in self._leaving
+            changed = changed or task_id not in self._evictions
             at_s = now_s + within_s
-            self._leaving[task_id] = min(at_s, self._leaving.get(task_id, at_s))
-        return news
+            self._evictions[task_id] = min(at_s, self._evictions.get(task_id, at_s))
+        return changed
 
-    def _going(self) -> list[Member]:
+    def _evicted(self) -> list[Member]:
         """Return the evicted instances that are not yet draining, earliest deadline first."""
-        going = [m for m in self.pool if m.phase <= Phase.SERVING and m.task_id in self._leaving]
-        return sorted(going, key=lambda member: self._leaving[member.task_id])
+        evicted = [
+            m for m in self.pool if m.phase <= Phase.SERVING and m.task_id in self._evictions
+        ]
+        return sorted(evicted, key=lambda member: self._evictions[member.task_id])
 
-    def _staying(self) -> list[Member]:
-        there = [m for m in self.pool if m.phase <= Phase.SERVING]
-        return [member for member in there if member.task_id not in self._leaving]
+    def _retained(self) -> list[Member]:
+        present = [m for m in self.pool if m.phase <= Phase.SERVING]
+        return [member for member in present if member.task_id not in self._evictions]
 
     # --- Rounds ----------------------------------------------------------------------------------
 
-    def round(self, now_s: float, reading: Reading) -> list[Order]:
+    def round(self, now_s: float, reading: Reading) -> list[Action]:
         """Advance the state from a balancer snapshot and return the actions to run in order."""
         slots = {slot.at: slot for slot in reading.slots if slot.mode is not Mode.FREE}
         self._taken = set(slots)
         free = [slot for slot in reading.slots if slot.mode is Mode.FREE]
         ready = self._serve(now_s, slots)
         self._replace_unhealthy(now_s, slots)
-        self._relieve(now_s, slots)
+        self._drain_evicted(now_s, slots)
         self._shrink(now_s, slots)
-        orders = [
-            *self._late(now_s),
+        actions = [
+            *self._kill_overdue(now_s),
             *ready,
-            *self._slots(slots, free),
-            *self._drained(now_s, slots),
-            *self._strays(reading),
+            *self._update_slots(slots, free),
+            *self._kill_drained(now_s, slots),
+            *self._free_orphaned_slots(reading),
         ]
-        self._settle()
-        return orders
+        self._complete_rollout()
+        return actions
 
-    def _serve(self, now_s: float, slots: dict[str, Slot]) -> list[Order]:
+    def _serve(self, now_s: float, slots: dict[str, Slot]) -> list[Action]:
         """Mark healthy instances as serving and open their slots."""
-        orders = []
+        actions = []
         for instance in self.instances:
             slot = slots.get(instance.at)
             if slot is None or not slot.well or self.phase(instance) > Phase.SERVING:
@@ -277,11 +279,11 @@ class Farm:
                 continue
             self.pool.set_busy(instance.task_id, slot.sessions > 0, now_s)
             if slot.mode is Mode.HELD:
-                orders.append(Order("open", slot.name, instance))
+                actions.append(Action("open", slot.name, instance))
             if self.pool.mark_serving(instance.task_id, now_s):
                 # New instances work.  Give the unhealthy ones time to recover as well.
                 self._replace_after_s = now_s + UNHEALTHY_S
-        return orders
+        return actions
 
     def _replace_unhealthy(self, now_s: float, slots: dict[str, Slot]) -> None:
         """Replace unhealthy instances one at a time, because the cause may be outside them."""
@@ -297,36 +299,36 @@ class Farm:
             instance = self._instances[task_id]
             if now_s < since_s + UNHEALTHY_S or self.phase(instance) > Phase.SERVING:
                 continue
-            self._failed(instance, why)
+            self._fail_rollout(instance, why)
             if self.phase(instance) == Phase.SERVING:
                 if now_s < self._replace_after_s:
                     continue
                 self._replace_after_s = retry_s
             self.pool.give_up(task_id, now_s)
 
-    def _slots(self, slots: dict[str, Slot], free: list[Slot]) -> Iterator[Order]:
+    def _update_slots(self, slots: dict[str, Slot], free: list[Slot]) -> Iterator[Action]:
         """Assign slots to running instances and hold the slots of draining ones."""
         for instance in self.instances:
             slot, phase = slots.get(instance.at), self.phase(instance)
             if slot is None and phase <= Phase.SERVING and free:
                 if instance.task_id in self._running:
-                    yield Order("put", free.pop(0).name, instance)
+                    yield Action("put", free.pop(0).name, instance)
             elif slot is not None and slot.mode is Mode.OPEN and phase > Phase.SERVING:
-                yield Order("hold", slot.name, instance)
+                yield Action("hold", slot.name, instance)
 
     def _serving(self, slots: dict[str, Slot]) -> list[Member]:
         """Return the serving instances whose slots are open and healthy."""
-        return [m for m in self.pool if m.phase == Phase.SERVING and self._well(m, slots)]
+        return [m for m in self.pool if m.phase == Phase.SERVING and self._is_healthy(m, slots)]
 
-    def _relieve(self, now_s: float, slots: dict[str, Slot]) -> None:
+    def _drain_evicted(self, now_s: float, slots: dict[str, Slot]) -> None:
         """Drain evicted instances once enough others are serving."""
         left = len(self._serving(slots))
-        for member in self._going():
+        for member in self._evicted():
             if member.phase == Phase.SERVING:
-                well = self._well(member, slots)
-                late = now_s >= self._leaving[member.task_id]
-                others = left - well
-                if others < (1 if late or not well else self.wanted):
+                healthy = self._is_healthy(member, slots)
+                late = now_s >= self._evictions[member.task_id]
+                others = left - healthy
+                if others < (1 if late or not healthy else self.wanted):
                     continue
                 left = others
             self._drain(member, now_s)
@@ -334,7 +336,7 @@ class Farm:
     def _shrink(self, now_s: float, slots: dict[str, Slot]) -> None:
         """Drain surplus instances or, during a deployment, old ones that have been replaced."""
         if not self.rollout.active:
-            for member in self.pool.surplus(self.wanted + len(self._going())):
+            for member in self.pool.surplus(self.wanted + len(self._evicted())):
                 self._drain(member, now_s)
             return
         serving = self._serving(slots)
@@ -349,7 +351,7 @@ class Farm:
         # The new site works, so old instances that are starting or unhealthy can be removed.
         for member in self.pool:
             old_one = member.phase <= Phase.SERVING and not self._is_new(member)
-            if old_one and not self._well(member, slots):
+            if old_one and not self._is_healthy(member, slots):
                 self._drain(member, now_s)
 
     def _drain(self, member: Member, now_s: float) -> None:
@@ -357,7 +359,7 @@ class Farm:
             # The instance never served, so there is nothing to drain.
             self.pool.ending(member.task_id, now_s)
 
-    def _drained(self, now_s: float, slots: dict[str, Slot]) -> Iterator[Order]:
+    def _kill_drained(self, now_s: float, slots: dict[str, Slot]) -> Iterator[Action]:
         """Free and kill draining instances that are idle or past the drain timeout."""
         for instance in self.instances:
             member = self.pool.get(instance.task_id)
@@ -367,52 +369,52 @@ class Farm:
             # The session count is final only in a snapshot taken after the slot was held.
             idle = slot is None or (slot.mode is Mode.HELD and slot.sessions == 0)
             if member.phase == Phase.DRAINING:
-                over = now_s >= member.since_s + self.rules.drain_s
-                if not (over or idle):
+                finished = now_s >= member.since_s + self.rules.drain_s
+                if not (finished or idle):
                     continue
                 self.pool.ending(instance.task_id, now_s)
             if slot is not None:
-                yield Order("free", slot.name, instance)
+                yield Action("free", slot.name, instance)
             yield from self._kill(instance, now_s, idle)
 
-    def _kill(self, instance: Instance, now_s: float, idle: bool) -> list[Order]:
-        before_s, was_idle = self._killed.get(instance.task_id, (-_KILL_AGAIN_S, idle))
-        if now_s < before_s + _KILL_AGAIN_S:
+    def _kill(self, instance: Instance, now_s: float, idle: bool) -> list[Action]:
+        before_s, was_idle = self._killed.get(instance.task_id, (-_KILL_RETRY_S, idle))
+        if now_s < before_s + _KILL_RETRY_S:
             return []
         # Keep the first value: without a slot, an instance looks idle even with open sessions.
         self._killed[instance.task_id] = now_s, was_idle
-        return [Order("kill", instance=instance, idle=was_idle)]
+        return [Action("kill", instance=instance, idle=was_idle)]
 
-    def _late(self, now_s: float) -> Iterator[Order]:
+    def _kill_overdue(self, now_s: float) -> Iterator[Action]:
         for member in self.pool.overdue(now_s):
             instance = self._instances[member.task_id]
             self.pool.give_up(member.task_id, now_s)
-            self._failed(instance, f"it does not serve within {self.rules.start_s:g} s")
+            self._fail_rollout(instance, f"it does not serve within {self.rules.start_s:g} s")
             yield from self._kill(instance, now_s, idle=True)
 
-    def _strays(self, reading: Reading) -> Iterator[Order]:
+    def _free_orphaned_slots(self, reading: Reading) -> Iterator[Action]:
         """Free the slots that point to unknown servers or duplicate another slot."""
         known = {each.at for each in self._instances.values()}
         for slot in reading.slots:
             if slot.mode is Mode.FREE:
                 continue
             if slot.at not in known:
-                yield Order("free", slot.name)
+                yield Action("free", slot.name)
             known.discard(slot.at)
 
-    def _settle(self) -> None:
+    def _complete_rollout(self) -> None:
         """Complete the deployment once only new instances remain and at least one is serving."""
-        over = self.pool.count(Phase.SERVING) and all(self._is_new(each) for each in self.pool)
-        if self.rollout.active and over:
+        finished = self.pool.count(Phase.SERVING) and all(self._is_new(each) for each in self.pool)
+        if self.rollout.active and finished:
             self.rollout.done()
 
-    def _failed(self, instance: Instance, why: str) -> None:
+    def _fail_rollout(self, instance: Instance, why: str) -> None:
         if self.rollout.active and instance.version == self.rollout.version:
             self.rollout.failed(f"{instance.task_id} on {instance.hostname}: {why}")
 
     def _is_new(self, member: Member) -> bool:
         return self._instances[member.task_id].version == self.rollout.version
 
-    def _well(self, member: Member, slots: dict[str, Slot]) -> bool:
+    def _is_healthy(self, member: Member, slots: dict[str, Slot]) -> bool:
         slot = slots.get(self._instances[member.task_id].at)
         return slot is not None and slot.mode is Mode.OPEN and slot.well

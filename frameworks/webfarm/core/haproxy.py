@@ -22,8 +22,8 @@ SOCKET_FILE: Final = "haproxy.sock"
 STATE_FILE: Final = "haproxy.state"
 # The target of a free slot. HAProxy restores an address from its state file only for servers
 # declared by name. `init-addr` prevents the name from being resolved.
-_NOWHERE: Final = "127.0.0.1"
-_NO_NAME: Final = "slot.invalid"
+_FREE_IP: Final = "127.0.0.1"
+_FREE_NAME: Final = "slot.invalid"
 
 # Bit masks for srv_admin_state in `show servers state`.
 _MAINTENANCE: Final = 0x01 | 0x02 | 0x20
@@ -75,6 +75,7 @@ def configuration(front: Front) -> str:
     with a server closing them. Failed connections are retried on another server. Empty responses
     are retried only for GET, since the request may have been processed.
     """
+    # `Haproxy.start` compares this text, so any change prevents adoption after an upgrade.
     return f"""\
 # Written once by mesos-py webfarm; servers come and go through the socket.
 global
@@ -103,14 +104,14 @@ frontend {FRONTEND}
 backend {BACKEND}
     balance leastconn
     option httpchk GET {_escape(front.check_path)}
-    default-server init-addr last,{_NOWHERE} check inter {_ms(front.check_s)} fall 2 rise 1
+    default-server init-addr last,{_FREE_IP} check inter {_ms(front.check_s)} fall 2 rise 1
     default-server fastinter {_ms(front.check_s / 10)} downinter {_ms(front.check_s / 4)}
     default-server observe layer4 error-limit 1
-    server-template s 1-{front.slots} {_NO_NAME}:1 disabled
+    server-template s 1-{front.slots} {_FREE_NAME}:1 disabled
 """
 
 
-def put(slot: str, address: str, port: int) -> list[str]:
+def assign_commands(slot: str, address: str, port: int) -> list[str]:
     """Return the commands that assign a server to a slot, held and unhealthy until checked."""
     if not _is_address(address):
         raise InvalidValue("address", address, "is not a valid IP address")
@@ -123,24 +124,24 @@ def put(slot: str, address: str, port: int) -> list[str]:
     ]
 
 
-def state(slot: str, word: str) -> list[str]:
+def state_commands(slot: str, word: str) -> list[str]:
     """Return the command that sets a slot's state to "ready", "drain" or "maint"."""
     return [f"set server {BACKEND}/{slot} state {word}"]
 
 
-def complaint(answer: str) -> str:
+def parse_error(response: str) -> str:
     """Extract the error from the response to `set server` commands, or return ""."""
-    lines = [line.strip() for line in answer.splitlines() if line.strip()]
+    lines = [line.strip() for line in response.splitlines() if line.strip()]
     ok = ("IP changed", "port changed", "no need to change")
     return "; ".join(line for line in lines if not line.startswith(ok))
 
 
-def reading(stat: str, servers: str, info: str) -> Reading:
+def parse_reading(stat: str, servers: str, info: str) -> Reading:
     """Build a snapshot from the `show stat`, `show servers state` and `show info` responses.
 
     Raises InternalError if a response is malformed.
     """
-    rows = statistics(stat)
+    rows = parse_statistics(stat)
     try:
         front = rows[FRONTEND, "FRONTEND"]
         back = rows[BACKEND, "BACKEND"]
@@ -159,14 +160,14 @@ def reading(stat: str, servers: str, info: str) -> Reading:
                     total=int(rows[BACKEND, each.name]["stot"]),
                     well=each.well,
                 )
-                for each in slots(servers)
+                for each in parse_slots(servers)
             ),
         )
     except (KeyError, ValueError) as error:
         raise InternalError(f"cannot parse haproxy response: {error!r}") from error
 
 
-def statistics(text: str) -> dict[tuple[str, str], dict[str, str]]:
+def parse_statistics(text: str) -> dict[tuple[str, str], dict[str, str]]:
     """Parse `show stat` into rows keyed by (proxy, server). Raises InternalError."""
     if not text.startswith("# pxname,svname,"):
         raise InternalError(f"invalid haproxy statistics header: {text[:40]!r}")
@@ -174,7 +175,7 @@ def statistics(text: str) -> dict[tuple[str, str], dict[str, str]]:
     return {(row["pxname"], row["svname"]): row for row in rows if row["svname"]}
 
 
-def slots(text: str) -> list[Slot]:
+def parse_slots(text: str) -> list[Slot]:
     """Parse `show servers state` into slots without session counts. Raises InternalError."""
     lines = [line for line in text.splitlines() if line.strip()]
     if not lines or lines[0] != _STATE_VERSION or len(lines) < 2 or lines[1][:2] != "# ":
@@ -197,8 +198,8 @@ def _slot(row: dict[str, str]) -> Slot:
         mode = Mode.FREE
     else:
         mode = Mode.HELD if admin & _DRAINED else Mode.OPEN
-    well = mode is not Mode.FREE and int(row["srv_op_state"]) == 2
-    return Slot(row["srv_name"], mode, row["srv_addr"], int(row["srv_port"]), well=well)
+    healthy = mode is not Mode.FREE and int(row["srv_op_state"]) == 2
+    return Slot(row["srv_name"], mode, row["srv_addr"], int(row["srv_port"]), well=healthy)
 
 
 def _epoch(info: str) -> str:

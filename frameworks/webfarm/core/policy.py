@@ -23,7 +23,7 @@ from mesos_py.errors import InvalidValue
 # The number of samples per period, which is also the width of the median filter.
 SAMPLES: Final = 3
 # Tolerance that keeps floating-point error from adding a server at exact multiples.
-_TINY: Final = 1e-9
+_EPSILON: Final = 1e-9
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,28 +132,30 @@ class Policy:
             return Decision(self._servers, "the load was not measured")
         self._recent.append(sessions_per_s)
         load = median_low(self._recent)
-        self._remember(now_s, load)
-        needed = self.limits.clamped(self._fitting(load, self.limits.target))
+        self._add_to_window(now_s, load)
+        needed = self.limits.clamped(self._servers_for(load, self.limits.target))
         if needed > self._servers:
             step = max(self.limits.step_up, self._servers)
             return self._change(now_s, min(needed, self._servers + step), load)
         peak = max(each for _, each in self._window)
-        enough = self.limits.clamped(self._fitting(peak, self.limits.target * self.limits.margin))
+        enough = self.limits.clamped(
+            self._servers_for(peak, self.limits.target * self.limits.margin)
+        )
         if enough < self._servers and self._may_shrink(now_s):
             return self._change(now_s, max(enough, self._servers - self.limits.step_down), peak)
         return Decision(self._servers, f"{load:.1f} sessions/s need {needed}")
 
-    def _remember(self, now_s: float, load: float) -> None:
+    def _add_to_window(self, now_s: float, load: float) -> None:
         if self._calm_since_s is None:
             self._calm_since_s = now_s
         self._window.append((now_s, load))
         while self._window[0][0] < now_s - self.limits.calm_s:
             self._window.popleft()
 
-    def _fitting(self, load: float, each: float) -> int:
+    def _servers_for(self, load: float, each: float) -> int:
         """Return the number of servers needed to keep the load per server at or below `each`."""
         # Cap before rounding, because the quotient can overflow to infinity.
-        return math.ceil(min(load / each, float(self.limits.maximum)) - _TINY)
+        return math.ceil(min(load / each, float(self.limits.maximum)) - _EPSILON)
 
     def _may_shrink(self, now_s: float) -> bool:
         limits = self.limits

@@ -24,9 +24,9 @@ class Report:
     def __init__(self, target: float) -> None:
         self.missing = 0
         self.waits: list[str] = []
-        self.trouble = ""
+        self.last_error = ""
         self.balancer_restarts = 0
-        self.balancer_away_s = 0.0
+        self.balancer_downtime_s = 0.0
         self._target = target
         self._rate: float | None = None
         self._why = ""
@@ -35,7 +35,7 @@ class Report:
         self._rates: dict[str, float | None] = {}
         self._fresh = False
 
-    def measured(self, rate: float | None, decision: Decision) -> None:
+    def record_sample(self, rate: float | None, decision: Decision) -> None:
         """Record a load sample and the resulting scaling decision."""
         self._rate, self._why = rate, decision.why
         self._fresh = True
@@ -52,10 +52,10 @@ class Report:
             "why": self._why,
             "missing": self.missing,
             "waits": self.waits,
-            "trouble": self.trouble,
+            "trouble": self.last_error,
             "rollout": asdict(farm.rollout),
             "balancer_restarts": self.balancer_restarts,
-            "balancer_away_s": self.balancer_away_s,
+            "balancer_away_s": self.balancer_downtime_s,
             "balancer": None
             if reading is None
             else {

@@ -26,6 +26,8 @@ _ARCHIVES: Final = (
 
 
 class Server(Protocol):
+    """A web server that the farm can run as a task."""
+
     def command(self, address: str, port: int, site: str) -> tuple[str, list[CommandInfo.URI]]:
         """Return the shell command that serves `site` on `port`, and the URIs to fetch first.
 
@@ -54,7 +56,7 @@ class Apache:
 
     def command(self, address: str, port: int, site: str) -> tuple[str, list[CommandInfo.URI]]:
         run = run_until_told('"$program" -DFOREGROUND -f "$PWD/.httpd.conf"', "WINCH")
-        lines = [_FIND, site_lines(site), _config(self, listen_at(address, port)), run]
+        lines = [_FIND_APACHE, site_lines(site), _config(self, listen_at(address, port)), run]
         return "\n".join(line for line in lines if line), site_uris(site)
 
     def health(self, port: int) -> HealthCheck:
@@ -128,7 +130,7 @@ set -- "$site"/*
 [ $# != 1 ] || [ ! -d "$1" ] || site=$1"""
 
 
-_FIND: Final = """\
+_FIND_APACHE: Final = """\
 umask 022
 case $PWD in *[\\"\\\\*?[]* | *\\$\\{* | *[[:cntrl:]]*)
   printf 'Apache cannot run in %s: special characters in --work-dir\\n' "$PWD" >&2

@@ -23,9 +23,9 @@ log = logs.get("webfarm.haproxy")
 CONFIG_FILE: Final = "haproxy.cfg"
 LOG_FILE: Final = "haproxy.log"
 PROGRAM: Final = "haproxy"
-ANSWER_S: Final = 5.0
+REQUEST_TIMEOUT_S: Final = 5.0
 START_S: Final = 15.0
-LOOK_EVERY_S: Final = 0.02
+POLL_INTERVAL_S: Final = 0.02
 
 
 class Haproxy:
@@ -37,7 +37,7 @@ class Haproxy:
 
     def __init__(self, directory: Path, front: Front) -> None:
         self._directory = directory
-        self._front = front
+        self._config = front
         self._process: subprocess.Popen[bytes] | None = None
         # A pidfd for the running HAProxy, closed when it exits.
         self._pidfd: int | None = None
@@ -50,7 +50,7 @@ class Haproxy:
         Raises PortInUse if it cannot bind, Conflict if it is running with a different
         configuration, and Unavailable if it fails to start.
         """
-        wanted = text.configuration(self._front)
+        wanted = text.configuration(self._config)
         config = self._directory / CONFIG_FILE
         if (pid := await self._pid()) is not None:
             if config.read_text() != wanted:
@@ -88,7 +88,7 @@ class Haproxy:
         assert self._pidfd is not None
         signal.pidfd_send_signal(self._pidfd, signal.SIGUSR1)
         try:
-            async with asyncio.timeout(self._front.close_s + ANSWER_S):
+            async with asyncio.timeout(self._config.close_s + REQUEST_TIMEOUT_S):
                 await self.died()
         except TimeoutError:
             signal.pidfd_send_signal(self._pidfd, signal.SIGKILL)
@@ -117,7 +117,7 @@ class Haproxy:
                 stderr=log_file,
                 start_new_session=True,
             )
-        log.info("haproxy started", pid=self._process.pid, port=self._front.port)
+        log.info("haproxy started", pid=self._process.pid, port=self._config.port)
 
     async def _until_ready(self) -> None:
         assert self._process is not None
@@ -126,21 +126,21 @@ class Haproxy:
             async with asyncio.timeout(START_S):
                 while await self._pid() != pid:
                     if self._process.poll() is not None:
-                        raise self._why_ended()
-                    await asyncio.sleep(LOOK_EVERY_S)
+                        raise self._startup_error()
+                    await asyncio.sleep(POLL_INTERVAL_S)
         except TimeoutError:
             self._process.kill()
             self._process.wait()
             raise Unavailable(f"haproxy did not respond within {START_S:g} s") from None
         self._watch(pid)
 
-    def _why_ended(self) -> MesosPyError:
-        said = (self._directory / LOG_FILE).read_text(errors="replace")
+    def _startup_error(self) -> MesosPyError:
+        output = (self._directory / LOG_FILE).read_text(errors="replace")
         # Only [ALERT] lines give the cause; the others list versions and paths.
-        alerts = [line.split(" : ", 1)[-1] for line in said.splitlines() if "[ALERT]" in line]
+        alerts = [line.split(" : ", 1)[-1] for line in output.splitlines() if "[ALERT]" in line]
         if any("cannot bind" in alert for alert in alerts):
-            return PortInUse(f"haproxy cannot listen on port {self._front.port}: {alerts[0]}")
-        return Unavailable(f"haproxy exited during start-up: {'; '.join(alerts) or said[-500:]}")
+            return PortInUse(f"haproxy cannot listen on port {self._config.port}: {alerts[0]}")
+        return Unavailable(f"haproxy exited during start-up: {'; '.join(alerts) or output[-500:]}")
 
     def _watch(self, pid: int) -> None:
         if self._pidfd is not None:
@@ -161,7 +161,7 @@ class Haproxy:
     async def _pid(self) -> int | None:
         """Return the pid of the HAProxy behind the admin socket, or None if none responds."""
         try:
-            info = await self._ask("show info")
+            info = await self._request("show info")
         except Unavailable:
             return None
         for line in info.splitlines():
@@ -172,35 +172,35 @@ class Haproxy:
     # ---- Servers -----------------------------------------------------------------
 
     async def read(self) -> Reading:
-        stat = await self._ask("show stat")
-        servers = await self._ask(f"show servers state {text.BACKEND}")
-        info = await self._ask("show info")
-        return text.reading(stat, servers, info)
+        stat = await self._request("show stat")
+        servers = await self._request(f"show servers state {text.BACKEND}")
+        info = await self._request("show info")
+        return text.parse_reading(stat, servers, info)
 
     async def put(self, slot: str, address: str, port: int) -> None:
-        await self._do(text.put(slot, address, port))
+        await self._execute(text.assign_commands(slot, address, port))
 
     async def open(self, slot: str) -> None:
-        await self._do(text.state(slot, "ready"))
+        await self._execute(text.state_commands(slot, "ready"))
 
     async def hold(self, slot: str) -> None:
-        await self._do(text.state(slot, "drain"))
+        await self._execute(text.state_commands(slot, "drain"))
 
     async def free(self, slot: str) -> None:
-        await self._do(text.state(slot, "maint"))
+        await self._execute(text.state_commands(slot, "maint"))
 
-    async def _do(self, commands: list[str]) -> None:
-        if trouble := text.complaint(await self._ask("; ".join(commands))):
-            raise InternalError(f"haproxy rejected {commands[0]!r}: {trouble}")
+    async def _execute(self, commands: list[str]) -> None:
+        if error := text.parse_error(await self._request("; ".join(commands))):
+            raise InternalError(f"haproxy rejected {commands[0]!r}: {error}")
         # Save the slots so that a restarted HAProxy restores them.
-        servers = await self._ask("show servers state")
-        if text.slots(servers):
+        servers = await self._request("show servers state")
+        if text.parse_slots(servers):
             write_atomically(self._directory / text.STATE_FILE, servers)
 
-    async def _ask(self, command: str) -> str:
+    async def _request(self, command: str) -> str:
         """Send a command to the admin socket and return the response. Raises Unavailable."""
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 reader, writer = await self._connect()
                 try:
                     writer.write(f"{command}\n".encode())

@@ -113,12 +113,12 @@ def test_without_prefixes_bytes_are_the_programs_own(cluster, mpi):
 # --- ranks that end ---------------------------------------------------------------------------
 
 ENDS = {
-    "1:pre:0": (1, "rank 1 on b has ended (exit code 0) without MPI_Finalize"),
-    "1:pre:1": (1, "rank 1 on b has ended with exit code 1"),
-    "1:pre:k": (128 + signal.SIGKILL, "rank 1 on b was ended by SIGKILL"),
-    "1:mid:3": (3, "rank 1 on b has ended with exit code 3"),
-    "1:mid:a": (128 + signal.SIGABRT, "rank 1 on b was ended by SIGABRT"),
-    "1:post:5": (5, "rank 1 on b has ended with exit code 5"),
+    "1:pre:0": (1, "rank 1 on b exited with code 0 without MPI_Finalize"),
+    "1:pre:1": (1, "rank 1 on b exited with code 1"),
+    "1:pre:k": (128 + signal.SIGKILL, "rank 1 on b was terminated by SIGKILL"),
+    "1:mid:3": (3, "rank 1 on b exited with code 3"),
+    "1:mid:a": (128 + signal.SIGABRT, "rank 1 on b was terminated by SIGABRT"),
+    "1:post:5": (5, "rank 1 on b exited with code 5"),
 }
 
 
@@ -148,7 +148,7 @@ def test_a_rank_that_ends_ends_the_job_and_is_named(cluster, mpi, program, tmp_p
 def test_a_program_that_is_not_there_is_told(cluster, mpi):
     ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", "/no/such/program"))[0])
     assert ended.code == 127
-    assert "could not be started: no such program there" in ended.err
+    assert "could not be started: no such program (exit code 127)" in ended.err
 
 
 # --- each part, killed in turn ----------------------------------------------------------------
@@ -158,17 +158,17 @@ def test_a_program_that_is_not_there_is_told(cluster, mpi):
 def test_the_death_of_a_rank_ends_all(parts):
     parts.ranks[1].kill()
     code, err = parts.end()
-    assert (code, "rank 1 on b was ended by SIGKILL" in err) == (137, True), err
+    assert (code, "rank 1 on b was terminated by SIGKILL" in err) == (137, True), err
 
 
 @pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
 def test_the_death_of_a_ranks_keeper_ends_all(parts, mpi):
     parts.keepers[1].kill()
     code, err = parts.end()
-    told = {4: "b: what a rank runs under was killed"}
+    told = {4: "b: a rank's wrapper shell was killed"}
     if mpi is OPENMPI:
         # Its launcher tells too, of the keeper as if it were the rank.
-        told[137] = "rank 1 on b was ended by SIGKILL"
+        told[137] = "rank 1 on b was terminated by SIGKILL"
     assert told.get(code, "no such code") in err, err
 
 
@@ -183,7 +183,7 @@ def test_the_death_of_a_proxy_ends_all(parts):
 def test_the_death_of_the_launcher_ends_all(parts):
     parts.launcher.kill()
     code, err = parts.end()
-    assert (code, "the launcher was ended by SIGKILL" in err) == (137, True), err
+    assert (code, "the launcher was terminated by SIGKILL" in err) == (137, True), err
 
 
 @pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)

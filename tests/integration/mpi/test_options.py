@@ -64,7 +64,7 @@ def test_a_job_that_does_not_get_done_is_ended(cluster, program):
         run(cluster, MPICH, "-n", "2", "--timeout", "5s", program, "*:mid:s"),
         run(cluster, MPICH, "-n", "4", "--start-timeout", "10s", program, "3:pre:0"),
     )
-    assert (late.code, "not done within 5 s" in late.err) == (124, True), late.err
+    assert (late.code, "timed out after 5 s" in late.err) == (124, True), late.err
     assert early.code == 1, early.err
     assert re.search(r"rank 3 on [ab] has ended \(exit code 0\) without", early.err), early.err
 

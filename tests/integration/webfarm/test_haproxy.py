@@ -95,7 +95,7 @@ async def test_another_one_takes_it_over_as_it_is(tmp_path):
         assert await other.start() is True
         assert (await other.read()).epoch == epoch
         other.leave()
-        with pytest.raises(Conflict, match="another configuration"):
+        with pytest.raises(Conflict, match="different configuration"):
             await Haproxy(tmp_path, Front(bind=LOOPBACK, port=front.port, slots=5)).start()
 
 
@@ -140,7 +140,7 @@ def test_a_port_that_somebody_has_ends_the_command_with_that_word(tmp_path):
             timeout=LIMIT_S,
         )
     assert ended.returncode == Exit.NEGATIVE
-    assert f"haproxy cannot have port {port}" in ended.stderr
+    assert f"haproxy cannot listen on port {port}" in ended.stderr
     assert "Traceback" not in ended.stderr
     # And it is no farm.
     assert StateDirectory(tmp_path).record() is None

@@ -34,8 +34,8 @@ def show(state: StateDirectory, servers: int, **more: object) -> None:
     """As a wrapper does that runs, and is this process."""
     world = World(wanted=servers).steps(3)
     report = Report(target=40.0)
-    report.measured(30.0 * servers, Decision(servers, ""))
-    state.show({**report.of(world.farm, world.reading(), world.now_s), **more})
+    report.record_sample(30.0 * servers, Decision(servers, ""))
+    state.write_status({**report.of(world.farm, world.reading(), world.now_s), **more})
 
 
 class Screen:
@@ -93,7 +93,7 @@ def test_a_terminal_shows_the_farm_as_it_changes_until_ctrl_c(state):
         # The wrapper is killed.
         show(state, 2, pid=ended_pid())
         screen.until("2 of 2 servers")
-        screen.until("nobody looks after it")
+        screen.until("unmanaged: last updated")
         process.send_signal(signal.SIGINT)
         assert process.wait(LIMIT_S) == Exit.INTERRUPTED
 
@@ -103,7 +103,7 @@ def test_a_farm_that_ends_ends_the_view_of_it(state):
     with on_terminal(state) as (screen, process):
         screen.until("1 of 1 servers")
         state.clear()
-        screen.until("there is none")
+        screen.until("does not exist")
         assert process.wait(LIMIT_S) == Exit.NEGATIVE
 
 
@@ -113,4 +113,4 @@ def test_without_a_terminal_it_is_said_once(state):
     ended = subprocess.run(argv, capture_output=True, text=True, env=environment(), timeout=LIMIT_S)
     assert ended.returncode == Exit.NEGATIVE
     assert "2 of 2 servers" in ended.stdout
-    assert "nobody looks after it" in ended.stdout
+    assert "unmanaged: last updated" in ended.stdout

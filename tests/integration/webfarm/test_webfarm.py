@@ -105,7 +105,7 @@ def test_no_request_is_lost_from_six_servers_to_one_to_six_and_when_all_are_repl
         before = ids(farm)
         deployed = farm.cli("deploy", farm.site("two", "second"))
         assert deployed.code == 0, deployed
-        assert "6 servers have " in deployed.out.decode()
+        assert " to 6 servers" in deployed.out.decode()
         assert not before & ids(farm)
     assert load.requests > 200
     assert load.errors == []
@@ -182,10 +182,10 @@ def kill_each_part(ground: Ground, farm: Farm, users: Users) -> None:
     farm.kill_wrapper()
     ended = farm.cli("status")
     assert ended.code == 1
-    assert "nobody looks after it" in ended.out.decode()
+    assert "unmanaged: last updated" in ended.out.decode()
     refused = farm.cli("deploy", "/srv/other/")
     assert refused.code == 1
-    assert "does not run" in refused.err
+    assert "is not running" in refused.err
     farm.up(*options)
     farm.until(lambda: farm.status["pid"] == farm.wrapper.pid)
     farm.until_serving(3)
@@ -228,7 +228,7 @@ def test_a_balancer_that_is_killed_is_back_with_its_servers(farm):
         until(lambda: users.answered > answered + 20)
     assert all(asked_s <= back_s for asked_s in users.failed_s)
     shown = farm.cli("status").out.decode()
-    assert re.search(r"started again 1 times; nobody was served for \d", shown)
+    assert re.search(r"restarts: 1; total downtime \d", shown)
     # Counters that began anew are no load of zero; and nobody had to be put into it again.
     farm.until_serving(2)
     assert ids(farm) == before
@@ -288,10 +288,10 @@ async def test_another_server_behind_another_balancer(ground, tmp_path):
         before = {slot.at for slot in balancer.opened()}
         for slot in balancer.opened():
             assert await page(slot.address, slot.port) == "here"
-        state.make_wish(site=f"{site}/")
+        state.submit_request(site=f"{site}/")
         await balancer.until(2, lambda slots: before.isdisjoint(slot.at for slot in slots))
     finally:
-        state.make_wish(down=True)
+        state.submit_request(down=True)
         async with asyncio.timeout(LIMIT_S):
             await running
     assert balancer.closed

@@ -11,7 +11,7 @@ from frameworks.torque.backend import BatchError, Daemon
 from frameworks.torque.core.records import Job, Node, Size
 from frameworks.torque.engine import Engine
 from frameworks.torque.options import TorqueOptions
-from frameworks.torque.state_file import Book, read
+from frameworks.torque.state_file import WrapperState, read
 from mesos_py import TASK_KILLED, TASK_RUNNING, Need, Offer, Resources, TaskInfo, TaskStatus
 
 
@@ -161,7 +161,7 @@ class Scene:
     def restart(self) -> None:
         """Another wrapper, with what the last one has left."""
         self.cluster = FakeCluster(self.share)
-        self.book: Book = read(self.path)
+        self.book: WrapperState = read(self.path)
         self.engine = Engine(self.options, self.batch, self.book, self.cluster, self.now_s)
         self.engine.subscribed("framework-1", self.now_s)
 

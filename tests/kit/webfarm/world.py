@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from frameworks.common.pool import Phase
 from frameworks.webfarm.core.balancer import Mode, Reading, Slot
-from frameworks.webfarm.core.farm import Farm, FarmRules, Instance, Order
+from frameworks.webfarm.core.farm import Action, Farm, FarmRules, Instance
 from frameworks.webfarm.core.rollout import Rollout
 from mesos_py import Resources
 
@@ -35,7 +35,7 @@ class World:
         self.deaf = False
         # What new instances are like, by the version of their site.
         self.ill: set[int] = set()
-        self.orders: list[Order] = []
+        self.orders: list[Action] = []
         self._count = 0
 
     # ---- The cluster -------------------------------------------------------------
@@ -48,7 +48,7 @@ class World:
             if self.farm.refusal_s(agent, self.now_s) is not None:
                 continue
             address = f"10.0.0.{self.agents.index(agent) + 1}"
-            port = self.farm.port_of(address, range(31000, 31010))
+            port = self.farm.pick_port(address, range(31000, 31010))
             if port is not None:
                 self._launch(agent, address, port)
 
@@ -104,7 +104,7 @@ class World:
 
     def carry_out(self, orders):
         for order in orders:
-            match order.what:
+            match order.kind:
                 case "put":
                     at = order.instance
                     self.set(order.slot, mode=Mode.HELD, address=at.address, port=at.port)

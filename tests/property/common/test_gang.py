@@ -16,7 +16,7 @@ from frameworks.common.gang import (
     never_fits,
     scale_resources,
 )
-from frameworks.mpi.core.contention import Contest
+from frameworks.mpi.core.contention import ContentionBackoff
 from mesos_py import Resources
 
 HOLD_S = 0.7
@@ -92,7 +92,7 @@ class Job:
 
     def __init__(self, ask: GangRequest) -> None:
         self.gang = Gang(ask)
-        self.contest = Contest(ask, beyond=True)
+        self.contest = ContentionBackoff(ask, beyond_guarantee=True)
         self.slots: Counter[str] = Counter()
         self.runs_until_s: float | None = None
         self.done = False
@@ -135,8 +135,8 @@ class World:
         if job.gang.due(now_s):
             assert job.gang.release()
             self._release(job)
-            job.contest.collided(now_s, HOLD_S, self.dice.random())
-        job.contest.look(Resources(), now_s, self.dice.random())
+            job.contest.back_off(now_s, HOLD_S, self.dice.random())
+        job.contest.poll(Resources(), now_s, self.dice.random())
 
     def _release(self, job: Job) -> None:
         self.free.update(job.slots)

@@ -7,7 +7,7 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.torque.cluster import size_in
+from frameworks.torque.cluster import to_size
 from frameworks.torque.core.records import Size
 from mesos_py import TASK_FAILED, TASK_KILLED, TASK_LOST, TASK_RUNNING, TASK_UNREACHABLE, Resources
 from tests.kit.torque.fakes import Scene
@@ -148,7 +148,7 @@ class Play:
         entries = self.scene.book.nodes.values()
         overhead = Size(0, self.batch.overhead_mb)
         taken = sum((entry.size + overhead for entry in entries), start=Size(0, 0))
-        assert size_in(SHARE).holds(taken)
+        assert to_size(SHARE).contains(taken)
         assert len(entries) <= MOST
 
     def what_runs_is_known(self):

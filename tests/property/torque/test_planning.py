@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from frameworks.torque.core.feasibility import Bounds, never
-from frameworks.torque.core.planning import Limits, Plan, Room, plan
+from frameworks.torque.core.feasibility import Bounds, infeasibility_reason
+from frameworks.torque.core.planning import Capacity, Limits, Plan, plan
 from frameworks.torque.core.records import Job, Size, size_of
 
 SIZES = st.builds(Size, st.integers(1, 8), st.integers(0, 800))
@@ -22,7 +22,9 @@ JOBS = st.lists(
 )
 NODES = st.lists(SIZES, max_size=4).map(lambda sizes: {f"n{i}": s for i, s in enumerate(sizes)})
 ROOMS = st.lists(st.tuples(SIZES, st.sampled_from([None, None, 60.0])), max_size=4).map(
-    lambda found: [Room(f"o{i}", f"a{i}", f"h{i}", size, s) for i, (size, s) in enumerate(found)]
+    lambda found: [
+        Capacity(f"o{i}", f"a{i}", f"h{i}", size, s) for i, (size, s) in enumerate(found)
+    ]
 )
 LIMITS = st.builds(
     lambda nodes, size, mem_mb, one: Limits(
@@ -40,7 +42,7 @@ def total(sizes) -> Size:
 
 
 def outcome(made: Plan) -> tuple:
-    return [(start.room.offer_id, start.size) for start in made.starts], made.used
+    return [(start.capacity.offer_id, start.size) for start in made.starts], made.used
 
 
 @given(JOBS, NODES, ROOMS, LIMITS)
@@ -48,11 +50,11 @@ def test_never_more_than_there_is(jobs, nodes, rooms, limits):
     """Neither of what is guaranteed, nor of what an agent has offered."""
     made = plan(jobs, nodes, rooms, limits)
     taken = [start.size + limits.overhead for start in made.starts]
-    assert limits.size.holds(total(taken))
+    assert limits.size.contains(total(taken))
     assert len(made.starts) <= limits.nodes
     for room in rooms:
-        there = [start.size for start in made.starts if start.room is room]
-        assert room.size.holds(total(size + limits.overhead for size in there))
+        there = [start.size for start in made.starts if start.capacity is room]
+        assert room.size.contains(total(size + limits.overhead for size in there))
         assert not limits.one_per_agent or len(there) <= 1
     assert made.used <= nodes.keys()
 
@@ -81,10 +83,10 @@ def test_jobs_that_come_later_change_nothing_for_those_before(jobs, nodes, rooms
 def test_a_job_alone_is_placed_exactly_if_it_can_be(jobs, nodes, rooms, limits):
     job = Job("1", "n", "u", "waiting", jobs[0].nodes, jobs[0].cpus, jobs[0].mem_mb)
     whole = size_of(job) + limits.overhead
-    lasting = [times(room.size, whole, limits) for room in rooms if room.most_s is None]
+    lasting = [times(room.size, whole, limits) for room in rooms if room.max_lifetime_s is None]
     share = times(limits.size, whole, None)
     startable = min(sum(lasting), share, limits.nodes)
-    there = sum(free.holds(size_of(job)) for free in nodes.values())
+    there = sum(free.contains(size_of(job)) for free in nodes.values())
     made = plan([job], nodes, rooms, limits)
     assert (made.unplaced == []) == (there + startable >= job.nodes)
     # And no more is started than it takes.
@@ -102,14 +104,17 @@ def times(size: Size, each: Size, limits: Limits | None) -> int:
 def test_where_time_is_short_only_jobs_that_end_in_it_have_nodes_started(jobs, rooms, limits):
     for job in jobs:
         for start in plan([job], {}, rooms, limits).starts:
-            assert start.room.most_s is None or (job.walltime_s or 1e9) <= start.room.most_s
+            assert (
+                start.capacity.max_lifetime_s is None
+                or (job.walltime_s or 1e9) <= start.capacity.max_lifetime_s
+            )
 
 
 @given(JOBS.filter(bool), ROOMS, LIMITS)
 def test_what_can_never_run_is_not_placed_on_an_empty_cluster(jobs, rooms, limits):
     """And what can be placed there is never told that it cannot run."""
     bounds = Bounds(
-        most_nodes=limits.nodes,
+        max_nodes=limits.nodes,
         share=limits.size,
         limit=None,
         agents=[room.size - limits.overhead for room in rooms],
@@ -118,4 +123,4 @@ def test_what_can_never_run_is_not_placed_on_an_empty_cluster(jobs, rooms, limit
     for job in jobs:
         one = Job("1", "n", "u", "waiting", job.nodes, job.cpus, job.mem_mb, job.walltime_s)
         if not plan([one], {}, rooms, limits).unplaced:
-            assert never(one, bounds) == ""
+            assert infeasibility_reason(one, bounds) == ""

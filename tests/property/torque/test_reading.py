@@ -90,7 +90,7 @@ def test_nodes_of_slurm_are_read_or_refused(record):
 
 @given(st.text() | VALUES.map(json.dumps) | st.builds(answer, st.just("jobs"), VALUES))
 def test_what_is_no_answer_of_slurm(text):
-    for read in (slurm.read_jobs, slurm.read_nodes, slurm.has_room_node):
+    for read in (slurm.read_jobs, slurm.read_nodes, slurm.has_placeholder_node):
         with contextlib.suppress(BatchError):
             read(text)
 
@@ -153,7 +153,7 @@ def test_what_is_no_answer_of_torque(text):
 @pytest.mark.parametrize("jobs", ["0-99999999999/1.server", "5-1/1.server"])
 def test_processors_that_cannot_be(jobs):
     text = PBS_NODE.format(name="n", state="free", np=4, jobs=jobs, status="")
-    with pytest.raises(BatchError, match="jobs are"):
+    with pytest.raises(BatchError, match="invalid job list"):
         pbs.read_nodes(f"<Data>{text}</Data>")
 
 

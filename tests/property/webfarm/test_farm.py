@@ -39,7 +39,7 @@ def do(world, what, value):
         case "end" | "crash" if chosen is not None:
             world.end(chosen.task_id, fault=what == "crash")
         case "leave" if chosen is not None:
-            world.farm.leave([chosen.task_id], world.now_s, within_s=value)
+            world.farm.evict([chosen.task_id], world.now_s, within_s=value)
         case "sessions":
             world.set(f"s{value % 8 + 1}", sessions=value)
         case "deaf":

@@ -27,5 +27,5 @@ def test_ranks_run_in_containers_of_an_image(dockerd, tmp_path):
 
     with dockerd.network() as network:
         ended = namespaces.inside(network, play)
-    assert (ended.code, "rank 1 on b has ended with exit code 5" in ended.err) == (5, True)
+    assert (ended.code, "rank 1 on b exited with code 5" in ended.err) == (5, True)
     assert sorted(ended.out.splitlines()) == [b"[0] rank 0 of 2: 1", b"[1] rank 1 of 2: 1"]

@@ -6,7 +6,7 @@ from typing import Any
 import click
 import pytest
 
-from frameworks.mpi.cli import command, settings_of
+from frameworks.mpi.cli import build_settings, command
 from mesos_py.errors import InvalidValue
 
 
@@ -14,13 +14,13 @@ def settings(*words: str) -> Any:
     run = command.get_command(click.Context(command), "run")
     assert run is not None
     options = run.make_context("run", ["-n", "2", *words]).params
-    return settings_of(options.pop("master") or "m:1", options)
+    return build_settings(options.pop("master") or "m:1", options)
 
 
 def test_what_follows_the_program_is_its_own():
     made = settings("--ppn", "1", "/bin/ring", "-n", "9", "--file", "no")
     assert made.program == ("/bin/ring", "-n", "9", "--file", "no")
-    assert (made.ask.slots, made.ask.per_agent, made.name) == (2, 1, "ring")
+    assert (made.request.slots, made.request.per_agent, made.name) == (2, 1, "ring")
 
 
 def test_variables_are_given_or_taken_from_here(monkeypatch):
@@ -39,15 +39,15 @@ def test_files_are_named_as_they_are_called_not_as_what_they_lead_to(tmp_path):
 @pytest.mark.parametrize(
     ("words", "told"),
     [
-        (("./ring",), "PROGRAM: './ring': is not where ranks run"),
-        (("bin/ring",), "send it along (--file)"),
+        (("./ring",), "PROGRAM: './ring': will not exist in the sandbox"),
+        (("bin/ring",), "copy it with --file"),
         (("",), "PROGRAM"),
-        (("--file", "/no/such", "ring"), "--file: '/no/such': is no file here"),
-        (("--file", "/etc", "ring"), "--file: '/etc': is no file here"),
+        (("--file", "/no/such", "ring"), "--file: '/no/such': does not exist or is not a file"),
+        (("--file", "/etc", "ring"), "--file: '/etc': does not exist or is not a file"),
         (("-e", "1A=b", "true"), "--env"),
-        (("-e", "NOT_IN_HERE", "true"), "is not in this environment"),
+        (("-e", "NOT_IN_HERE", "true"), "is not set in the environment"),
         (("--address", "host", "true"), "must be an IPv4 address"),
-        (("--cpus", "0", "--mem", "0", "true"), "a rank needs something"),
+        (("--cpus", "0", "--mem", "0", "true"), "at least one of --cpus and --mem"),
         (("--cpus", "-1", "true"), "--cpus"),
         (("--uri", "", "true"), "--uri"),
     ],
@@ -63,7 +63,7 @@ def test_two_files_of_the_same_name_are_one_too_many(tmp_path):
     files = [tmp_path / "ring", tmp_path / "sub" / "ring"]
     for file in files:
         file.write_text("")
-    with pytest.raises(InvalidValue, match="is the second one called ring"):
+    with pytest.raises(InvalidValue, match="duplicates the file name ring"):
         settings("--file", str(files[0]), "--file", str(files[1]), "./ring")
 
 

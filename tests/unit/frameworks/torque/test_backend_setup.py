@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from frameworks.torque.backend_setup import backend_of, environment_text
+from frameworks.torque.backend_setup import create_backend, environment_text
 from frameworks.torque.options import TorqueOptions
 from mesos_py import InvalidValue
 
@@ -15,12 +15,12 @@ from mesos_py import InvalidValue
 def test_text_that_slurm_would_read_as_syntax_is_refused(tmp_path, name, text):
     value = {"user": text, "ip": f"127.0.0.1{text}"}.get(name, tmp_path / text)
     with pytest.raises(InvalidValue) as caught:
-        backend_of(TorqueOptions(master="h:1", **{"state_dir": tmp_path, name: value}))
+        create_backend(TorqueOptions(master="h:1", **{"state_dir": tmp_path, name: value}))
     assert caught.value.field == "--" + name.replace("_", "-")
 
 
 def test_the_environment_file_quotes_its_path(tmp_path):
     directory = tmp_path / "$HOME;`true`&"
     options = TorqueOptions(master="h:1", state_dir=directory, munge_socket=Path("/m"))
-    script = environment_text(backend_of(options)) + 'printf %s "$SLURM_CONF"'
+    script = environment_text(create_backend(options)) + 'printf %s "$SLURM_CONF"'
     assert subprocess.check_output(["sh", "-c", script], text=True) == f"{directory}/slurm.conf"

@@ -1,8 +1,8 @@
 import pytest
 
-from frameworks.torque.cluster import limit_of, node_name
+from frameworks.torque.cluster import node_name, role_limit
 from frameworks.torque.core.records import Size
-from frameworks.torque.engine import Census
+from frameworks.torque.engine import ClusterInfo
 from mesos_py import (
     TASK_DROPPED,
     TASK_FAILED,
@@ -176,23 +176,25 @@ def test_who_waits_is_told_what_for(scene):
     """What the master has found, as long as there is one."""
     scene.batch.submit("1")
     scene.round()
-    assert scene.engine.wants_census
+    assert scene.engine.needs_cluster_info
     assert scene.engine.view.waits_for == "offers that are large enough"
-    scene.engine.census = Census([Size(4, 4000)], None, ["role *: its limit of cpus:2 is reached"])
+    scene.engine.cluster_info = ClusterInfo(
+        [Size(4, 4000)], None, ["role *: its limit of cpus:2 is reached"]
+    )
     scene.round()
     assert scene.engine.view.waits_for == "role *: its limit of cpus:2 is reached"
-    scene.engine.unlinked()
+    scene.engine.disconnected()
     scene.round()
     assert scene.engine.view.waits_for == "a master: there is no link to one"
-    assert not scene.engine.wants_census
+    assert not scene.engine.needs_cluster_info
 
 
 def test_the_master_is_asked_again_for_jobs_that_cannot_run(scene):
-    scene.engine.census = Census([Size(1, 4000)])
+    scene.engine.cluster_info = ClusterInfo([Size(1, 4000)])
     scene.batch.submit("1", cpus=2)
     scene.round()
     assert list(scene.engine.view.never) == ["1"]
-    assert scene.engine.wants_census
+    assert scene.engine.needs_cluster_info
 
 
 def role(name: str, **limits: float) -> Role:
@@ -211,7 +213,7 @@ def role(name: str, **limits: float) -> Role:
     ],
 )
 def test_a_role_is_limited_by_those_above_it(roles, limit):
-    assert limit_of("a/b", roles) == limit
+    assert role_limit("a/b", roles) == limit
 
 
 def test_beyond_the_guarantee_when_told_so(tmp_path):
@@ -225,7 +227,7 @@ def test_beyond_the_guarantee_when_told_so(tmp_path):
 
 
 def test_a_job_that_can_never_run_is_told_and_starts_nothing(scene):
-    scene.engine.census = Census([Size(4, 4000)])
+    scene.engine.cluster_info = ClusterInfo([Size(4, 4000)])
     scene.batch.submit("1", cpus=5)
     scene.round()
     assert not scene.cluster.wants
@@ -233,7 +235,7 @@ def test_a_job_that_can_never_run_is_told_and_starts_nothing(scene):
     assert scene.batch.notes == {"1": f"mesos-py: {why}"}
     assert scene.engine.view.never == {"1": why}
     # A larger agent comes.
-    scene.engine.census = Census()
+    scene.engine.cluster_info = ClusterInfo()
     scene.round()
     assert scene.batch.notes == {"1": ""}
     assert scene.cluster.wants

@@ -75,9 +75,9 @@ def test_no_jobs_is_no_text():
     ("fields", "why"),
     [
         ({"state": "?"}, "job_state is '?'"),
-        ({"nodes": "0"}, "nodes are '0'"),
+        ({"nodes": "0"}, "invalid node request '0'"),
         ({"nodes": "1:ppn=x"}, "invalid literal"),
-        ({"more": "<mem>much</mem>"}, "memory is 'much'"),
+        ({"more": "<mem>much</mem>"}, "invalid memory size 'much'"),
     ],
 )
 def test_one_job_that_makes_no_sense_is_left_out(fields, why, caplog):
@@ -137,5 +137,5 @@ def test_states_of_nodes(state, expected):
 
 
 def test_jobs_of_a_node_that_make_no_sense():
-    with pytest.raises(BatchError, match="jobs are"):
+    with pytest.raises(BatchError, match="invalid job list"):
         node(there="12.server")

@@ -100,6 +100,6 @@ def test_another_failure_is_one(torque):
     torque.fails("qmgr", "qmgr: cannot connect to server")
     with pytest.raises(BatchError, match="cannot connect"):
         torque.server.nodes()
-    with pytest.raises(BatchError, match="must run before this"):
+    with pytest.raises(BatchError, match="must already be running"):
         torque.server.start()
     assert not torque.server.alive()

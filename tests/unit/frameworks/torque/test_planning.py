@@ -1,4 +1,4 @@
-from frameworks.torque.core.planning import Limits, Plan, Room, plan
+from frameworks.torque.core.planning import Capacity, Limits, Plan, plan
 from frameworks.torque.core.records import Job, Size
 
 PLENTY = Size(1000, 1_000_000)
@@ -8,8 +8,8 @@ def job(job_id: str = "1", cpus: int = 1, mem_mb: int = 100, **fields) -> Job:
     return Job(job_id, "n", "u", "waiting", cpus=cpus, mem_mb=mem_mb, **fields)
 
 
-def room(name: str, cpus: int, mem_mb: int = 1000, most_s: float | None = None) -> Room:
-    return Room(f"offer-{name}", name, name, Size(cpus, mem_mb), most_s)
+def room(name: str, cpus: int, mem_mb: int = 1000, most_s: float | None = None) -> Capacity:
+    return Capacity(f"offer-{name}", name, name, Size(cpus, mem_mb), most_s)
 
 
 def planned(jobs, there=None, rooms=(), **limits) -> Plan:
@@ -18,7 +18,7 @@ def planned(jobs, there=None, rooms=(), **limits) -> Plan:
 
 
 def starts(made: Plan) -> list[tuple[str, int, int]]:
-    return [(s.room.hostname, s.size.cpus, s.size.mem_mb) for s in made.starts]
+    return [(s.capacity.hostname, s.size.cpus, s.size.mem_mb) for s in made.starts]
 
 
 def test_nothing_waits_nothing_starts():

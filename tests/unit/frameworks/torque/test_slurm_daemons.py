@@ -6,13 +6,13 @@ import sys
 import psutil
 
 from frameworks.runtime.liveness import is_alive
-from frameworks.torque.slurm.server import _Standing
+from frameworks.torque.slurm.server import _DetachedDaemon
 from tests.kit.waiting import until
 
 
 def daemon(tmp_path):
     argv = [sys.executable.rpartition("/")[2], "-c", "import signal; signal.pause()", str(tmp_path)]
-    return _Standing(argv, {"PATH": sys.executable.rpartition(os.sep)[0]}, tmp_path / "out")
+    return _DetachedDaemon(argv, {"PATH": sys.executable.rpartition(os.sep)[0]}, tmp_path / "out")
 
 
 def test_a_child_is_found_before_its_command_line_is_readable(tmp_path, monkeypatch):
@@ -20,7 +20,7 @@ def test_a_child_is_found_before_its_command_line_is_readable(tmp_path, monkeypa
     own = daemon(tmp_path)
     own.start()
     assert own.find() is not None
-    own.end()
+    own.stop()
     assert own.find() is None
 
 
@@ -30,8 +30,8 @@ def test_an_adopted_daemon_has_ended_even_if_nobody_reaps_it(tmp_path):
     try:
         process = parent.find()
         until(adopter.find)
-        adopter.end()
+        adopter.stop()
         assert process.status() == psutil.STATUS_ZOMBIE
         assert not is_alive(process.pid)
     finally:
-        parent.end()
+        parent.stop()

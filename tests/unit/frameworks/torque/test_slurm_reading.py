@@ -7,7 +7,7 @@ import pytest
 
 from frameworks.torque.backend import BatchError
 from frameworks.torque.core.records import Job, Node
-from frameworks.torque.slurm.parser import array_size, has_room_node, read_jobs, read_nodes
+from frameworks.torque.slurm.parser import array_size, has_placeholder_node, read_jobs, read_nodes
 
 PENDING = {
     "job_id": 8,
@@ -179,5 +179,5 @@ def test_states_of_nodes(state, flags, expected):
 def test_the_node_that_stands_for_others_is_none():
     text = answer("nodes", {**IDLE, "name": "room", "state": "down"}, IDLE)
     assert [read.name for read in read_nodes(text)] == ["one-n2"]
-    assert has_room_node(text)
-    assert not has_room_node(answer("nodes", IDLE))
+    assert has_placeholder_node(text)
+    assert not has_placeholder_node(answer("nodes", IDLE))

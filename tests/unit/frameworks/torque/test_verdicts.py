@@ -1,15 +1,15 @@
 import pytest
 
-from frameworks.torque.core.feasibility import Bounds, never
+from frameworks.torque.core.feasibility import Bounds, infeasibility_reason
 from frameworks.torque.core.records import Job, Size
 
 AGENTS = [Size(4, 1000), Size(2, 4000)]
 
 
 def verdict(job, **bounds) -> str:
-    given = {"most_nodes": 10, "share": Size(100, 100_000), "limit": None, "agents": AGENTS}
+    given = {"max_nodes": 10, "share": Size(100, 100_000), "limit": None, "agents": AGENTS}
     made = Bounds(**{"one_per_agent": False, **given, **bounds})
-    return never(Job("1", "n", "u", "waiting", **job), made)
+    return infeasibility_reason(Job("1", "n", "u", "waiting", **job), made)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ def test_a_view_knows_whether_its_wrapper_runs(tmp_path):
     View(running=2, never={"7": "too large"}).write(path)
     view = read(path)
     assert (view.running, view.never, view.pid) == (2, {"7": "too large"}, os.getpid())
-    assert view.is_served
+    assert view.wrapper_running
 
 
 def test_another_process_with_its_number_is_not_the_wrapper(tmp_path):
@@ -20,14 +20,14 @@ def test_another_process_with_its_number_is_not_the_wrapper(tmp_path):
     View().write(path)
     view = read(path)
     view.since_s -= 100
-    assert not view.is_served
+    assert not view.wrapper_running
 
 
 def test_a_wrapper_that_has_ended_serves_nobody():
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
-    assert not View(pid=ended.pid, since_s=1.0).is_served
-    assert not View().is_served
+    assert not View(pid=ended.pid, since_s=1.0).wrapper_running
+    assert not View().wrapper_running
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"nodes": [{}]}', '{"nodes": [], "other": 1}'])
@@ -39,5 +39,5 @@ def test_what_is_no_view_is_an_error(tmp_path, text):
 
 
 def test_without_a_view_nothing_was_brought_up(tmp_path):
-    with pytest.raises(MesosPyError, match="nothing was brought up"):
+    with pytest.raises(MesosPyError, match="no batch server found"):
         read(tmp_path / "status.json")

@@ -6,7 +6,7 @@ import pytest
 
 from frameworks.webfarm.core.farm import Instance
 from frameworks.webfarm.core.rollout import Rollout
-from frameworks.webfarm.state import Record, StateDirectory, Wish
+from frameworks.webfarm.state import Record, Request, StateDirectory
 from mesos_py.errors import InvalidValue
 
 
@@ -24,23 +24,23 @@ def test_a_record_comes_back_as_it_was_written(tmp_path):
         rollout=rollout,
         instances=[Instance("t1", "agent-1", "host", "10.0.0.1", 31000, 2)],
     )
-    state.keep(record)
+    state.save(record)
     assert state.record() == record
 
 
 def test_wishes_have_rising_numbers_also_after_one_was_lost(tmp_path):
     state = StateDirectory(tmp_path)
-    assert state.wish() is None
-    assert state.make_wish(site="/srv/one/") == state.wish() == Wish(1, "/srv/one/")
-    assert state.make_wish(down=True) == Wish(2, "", True)
-    state.keep(Record(handled=7))
-    assert state.make_wish(site="x").number == 8
+    assert state.request() is None
+    assert state.submit_request(site="/srv/one/") == state.request() == Request(1, "/srv/one/")
+    assert state.submit_request(down=True) == Request(2, "", True)
+    state.save(Record(handled=7))
+    assert state.submit_request(site="x").number == 8
 
 
 def test_a_status_says_whether_who_wrote_it_still_runs(tmp_path):
     state = StateDirectory(tmp_path)
     assert state.status() is None
-    state.show({"wanted": 2})
+    state.write_status({"wanted": 2})
 
     def running():
         return (state.status() or {})["running"]
@@ -56,9 +56,9 @@ def test_a_status_says_whether_who_wrote_it_still_runs(tmp_path):
 
 def test_a_farm_that_has_ended_leaves_nothing(tmp_path):
     state = StateDirectory(tmp_path)
-    state.keep(Record())
-    state.show({})
-    state.make_wish(down=True)
+    state.save(Record())
+    state.write_status({})
+    state.submit_request(down=True)
     state.clear()
     state.clear()
     assert list(tmp_path.iterdir()) == []
@@ -87,4 +87,4 @@ def test_a_file_that_is_none_of_ours_is_named(tmp_path, text):
 def test_a_wish_that_is_none_is_named(tmp_path):
     (tmp_path / "wish.json").write_text('{"wishes": 3}')
     with pytest.raises(InvalidValue, match="wish"):
-        StateDirectory(tmp_path).wish()
+        StateDirectory(tmp_path).request()

@@ -3,7 +3,7 @@
 import asyncio
 
 from frameworks.webfarm.core.report import Report
-from frameworks.webfarm.supervisor import guard
+from frameworks.webfarm.supervisor import supervise_balancer
 from mesos_py.errors import PortInUse
 from tests.kit.webfarm.alternatives import ListBalancer
 
@@ -38,7 +38,7 @@ class Mortal(ListBalancer):
 
 async def guarded(balancer):
     report = Report(1.0)
-    task = asyncio.create_task(guard(balancer, report))
+    task = asyncio.create_task(supervise_balancer(balancer, report))
     async with asyncio.timeout(30):
         await balancer.done.wait()
     task.cancel()
@@ -49,7 +49,7 @@ async def guarded(balancer):
 async def test_each_end_is_counted():
     report = await guarded(Mortal(deaths=2))
     assert report.balancer_restarts == 2
-    assert report.trouble == ""
+    assert report.last_error == ""
 
 
 async def test_the_time_in_which_it_does_not_start_counts_and_why_is_said():
@@ -57,5 +57,5 @@ async def test_the_time_in_which_it_does_not_start_counts_and_why_is_said():
     report = await guarded(balancer)
     assert balancer.starts == 2
     assert report.balancer_restarts == 1
-    assert report.balancer_away_s > 0.1  # the pause before the second try
-    assert "somebody has port 80" in report.trouble
+    assert report.balancer_downtime_s > 0.1  # the pause before the second try
+    assert "somebody has port 80" in report.last_error

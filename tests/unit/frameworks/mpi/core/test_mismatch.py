@@ -1,17 +1,17 @@
 """Recognising the other MPI library's error."""
 
 from frameworks.mpi.core.mismatch import MismatchGuard
-from frameworks.mpi.core.streams import Text
+from frameworks.mpi.core.streams import Chunk
 
 
 def test_the_marker_is_found_across_pieces_but_not_in_an_environment_dump():
     guard = MismatchGuard("openmpi", 2)
     marker = guard.env["PMI_PORT"]
-    guard.feed(Text(0, f"PMI_PORT={marker}\n".encode()))
+    guard.feed(Chunk(0, f"PMI_PORT={marker}\n".encode()))
     assert not guard.hint
     for byte in f"unable to decode hostport from {marker}".encode():
-        guard.feed(Text(0, bytes([byte])))
-        guard.feed(Text(1, b"."))
+        guard.feed(Chunk(0, bytes([byte])))
+        guard.feed(Chunk(1, b"."))
     assert guard.hint.endswith("--backend mpich")
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from frameworks.mpi.core.streams import Marks, Report, Reports, Text, parse_report
+from frameworks.mpi.core.streams import Chunk, Marks, Report, ReportParser, parse_report
 
 STREAM = b"own\n\x01K:0\x02hello\n\x01K:1\x02par\x01K:0\x02x\n\x01K:1\x02tial\nown2\n"
 
@@ -19,9 +19,9 @@ def test_pieces_are_told_apart_however_they_are_cut(size):
 
 
 def test_reports_are_taken_out_of_what_the_rank_says():
-    reports = Reports(b"W")
-    assert reports.feed(Text(1, b"abcW1 end 3\nxyzW1 le")) == (b"abcxyz", [Report(1, 3)])
-    assert reports.feed(Text(1, b"ft no\n")) == (b"", [Report(1, finished=False)])
+    reports = ReportParser(b"W")
+    assert reports.feed(Chunk(1, b"abcW1 end 3\nxyzW1 le")) == (b"abcxyz", [Report(1, 3)])
+    assert reports.feed(Chunk(1, b"ft no\n")) == (b"", [Report(1, finished=False)])
 
 
 @pytest.mark.parametrize("line", [b"", b"1", b"x start", b"1 end x", b"1 left maybe", b"1 end"])

@@ -10,7 +10,7 @@ from tests.kit.webfarm.world import World
 
 
 def words(orders):
-    return [each.what for each in orders]
+    return [each.kind for each in orders]
 
 
 def test_an_instance_gets_sessions_once_the_balancer_finds_it_well():
@@ -120,10 +120,10 @@ def test_a_port_that_a_slot_still_points_to_is_nobody_s():
     at = world.farm.instances[0]
     world.end("t1", fault=False)
     ports = [at.port]
-    assert world.farm.port_of(at.address, ports) is None
+    assert world.farm.pick_port(at.address, ports) is None
     world.step()
     world.step()
-    assert world.farm.port_of(at.address, [31009]) == 31009
+    assert world.farm.pick_port(at.address, [31009]) == 31009
 
 
 def test_an_instance_that_died_leaves_its_slot_at_once():
@@ -140,7 +140,7 @@ def test_slots_of_servers_that_nobody_knows_are_freed():
     # And a second one of a server.
     at = world.farm.instances[0]
     world.set("s8", mode=Mode.OPEN, address=at.address, port=at.port)
-    freed = [order.slot for order in world.step() if order.what == "free"]
+    freed = [order.slot for order in world.step() if order.kind == "free"]
     assert freed == ["s7", "s8"]
 
 
@@ -154,8 +154,8 @@ def test_one_that_never_serves_is_given_up():
 
 def test_room_that_is_wanted_back_is_drained_and_replaced():
     world = World(wanted=2).steps(3)
-    assert world.farm.leave(["t1", "unknown"], world.now_s, 60)
-    assert not world.farm.leave(["t1", "unknown"], world.now_s, 60)
+    assert world.farm.evict(["t1", "unknown"], world.now_s, 60)
+    assert not world.farm.evict(["t1", "unknown"], world.now_s, 60)
     while "t1" in world.farm:
         world.step()
         # It serves on until another one does.
@@ -167,13 +167,13 @@ def test_room_that_is_wanted_back_is_drained_and_replaced():
     world.ill = {1}
     world.step()
     (starting,) = world.ids(Phase.STARTING)
-    assert world.farm.leave([starting], world.now_s)
-    assert [order.instance.task_id for order in world.step() if order.what == "kill"] == [starting]
+    assert world.farm.evict([starting], world.now_s)
+    assert [order.instance.task_id for order in world.step() if order.kind == "kill"] == [starting]
 
 
 def test_one_that_has_to_go_does_in_time_though_nobody_can_take_its_place():
     world = World(agents=2, wanted=2).steps(3)
-    world.farm.leave(["t1"], world.now_s, 10)
+    world.farm.evict(["t1"], world.now_s, 10)
     assert world.farm.to_start(world.now_s) == 1
     world.steps(10)
     assert world.ids() == {"t1", "t2"}
@@ -181,7 +181,7 @@ def test_one_that_has_to_go_does_in_time_though_nobody_can_take_its_place():
     world.step(10)
     assert world.ids() == {"t2"}
     # The last one stays.
-    world.farm.leave(["t2"], world.now_s, 10)
+    world.farm.evict(["t2"], world.now_s, 10)
     world.step(60)
     assert world.ids() == {"t2"}
     world.agents.append("agent-9")
@@ -191,7 +191,7 @@ def test_one_that_has_to_go_does_in_time_though_nobody_can_take_its_place():
 
 def test_the_last_one_stays_also_while_the_balancer_takes_it_for_ill():
     world = World(agents=1).steps(3)
-    world.farm.leave(["t1"], world.now_s, 10)
+    world.farm.evict(["t1"], world.now_s, 10)
     world.running["t1"].well = False
     world.steps(60)
     assert world.ids() == {"t1"}
@@ -203,7 +203,7 @@ def test_the_last_one_stays_also_while_the_balancer_takes_it_for_ill():
 
 def test_fewer_are_wanted_while_one_has_to_go():
     world = World(wanted=3).steps(3)
-    world.farm.leave(["t2"], world.now_s, 60)
+    world.farm.evict(["t2"], world.now_s, 60)
     world.farm.wanted = 2
     world.steps(4)
     assert world.ids() == {"t1", "t3"}
@@ -211,12 +211,12 @@ def test_fewer_are_wanted_while_one_has_to_go():
 
 def test_a_deployment_replaces_those_that_have_to_go_first():
     world = World(agents=6, wanted=3).steps(3)
-    world.farm.leave(["t3"], world.now_s, 600)
+    world.farm.evict(["t3"], world.now_s, 600)
     world.agents.remove(world.running["t3"].instance.agent_id)
     world.farm.rollout.begin("two")
     gone = []
     while world.farm.rollout.active:
-        gone += [order.instance.task_id for order in world.step() if order.what == "hold"]
+        gone += [order.instance.task_id for order in world.step() if order.kind == "hold"]
         assert len(world.open_and_well()) >= 3
     assert gone[0] == "t3"
     assert len(world.ids()) == 3
@@ -229,7 +229,7 @@ def test_one_with_nothing_open_ends_at_once_and_one_that_is_cut_has_its_grace():
         world.set(world.slot_of(task_id).name, sessions=sessions)
     world.farm.rollout.begin("two")
     for _ in range(60):
-        kills += [each for each in world.step() if each.what == "kill"]
+        kills += [each for each in world.step() if each.kind == "kill"]
     assert {each.instance.task_id: each.idle for each in kills} == {"t1": True, "t2": False}
 
 
@@ -267,7 +267,7 @@ def test_a_deployment_replaces_all_and_never_has_too_few(agents, batch):
     assert world.farm.rollout.outcome == "done"
     assert {each.version for each in world.farm.instances} == {2}
     assert len(world.ids()) == 3
-    holds = [order for order in world.orders if order.what == "hold"]
+    holds = [order for order in world.orders if order.kind == "hold"]
     assert len(holds) == 3
 
 
@@ -373,7 +373,7 @@ def check_health(world, well, steps):
     for _ in range(steps):
         for task_id, each in world.running.items():
             each.well = well(task_id)
-            world.farm.checked(task_id, world.now_s, healthy=each.well, why="404")
+            world.farm.record_health(task_id, world.now_s, healthy=each.well, why="404")
         world.step()
         world.check()
 

@@ -5,13 +5,13 @@ import pytest
 from frameworks.webfarm.core.balancer import Mode, Slot
 from frameworks.webfarm.core.haproxy import (
     Front,
-    complaint,
+    assign_commands,
     configuration,
-    put,
-    reading,
-    slots,
-    state,
-    statistics,
+    parse_error,
+    parse_reading,
+    parse_slots,
+    parse_statistics,
+    state_commands,
 )
 from mesos_py.errors import InternalError
 
@@ -42,7 +42,7 @@ INFO = (
 
 
 def test_a_reading_is_made_of_three_answers():
-    found = reading(STAT, STATE, INFO)
+    found = parse_reading(STAT, STATE, INFO)
     assert found.epoch == "26633@1795888828"
     # All that came, also what no server could take.
     assert found.sessions == 75
@@ -69,13 +69,13 @@ def test_a_reading_is_made_of_three_answers():
 )
 def test_the_mode_is_in_the_bits_of_the_administrative_state(admin, mode):
     text = STATE.replace("127.0.0.2 2 4 ", f"127.0.0.2 2 {admin} ")
-    assert slots(text)[0].mode is mode
+    assert parse_slots(text)[0].mode is mode
 
 
 @pytest.mark.parametrize("text", ["", "Unknown command.\n", "<html>", "pxname,svname\n"])
 def test_statistics_that_are_none_are_refused(text):
     with pytest.raises(InternalError):
-        statistics(text)
+        parse_statistics(text)
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_statistics_that_are_none_are_refused(text):
 )
 def test_a_state_of_servers_that_is_none_is_refused(text):
     with pytest.raises(InternalError):
-        slots(text)
+        parse_slots(text)
 
 
 @pytest.mark.parametrize(
@@ -105,25 +105,25 @@ def test_a_state_of_servers_that_is_none_is_refused(text):
     ],
 )
 def test_a_reading_that_lacks_something_is_refused(stat, info):
-    with pytest.raises(InternalError, match="do not understand"):
-        reading(stat, STATE, info)
+    with pytest.raises(InternalError, match="cannot parse haproxy response"):
+        parse_reading(stat, STATE, info)
 
 
 def test_a_server_is_put_in_held_and_not_well_before_a_look_at_it():
-    assert put("s2", "10.0.0.7", 31000) == [
+    assert assign_commands("s2", "10.0.0.7", 31000) == [
         "set server farm/s2 addr 10.0.0.7 port 31000",
         "set server farm/s2 state drain",
         "set server farm/s2 health down",
     ]
-    assert state("s2", "ready") == ["set server farm/s2 state ready"]
+    assert state_commands("s2", "ready") == ["set server farm/s2 state ready"]
 
 
 def test_what_haproxy_has_against_a_command():
     done = "IP changed from '127.0.0.1' to '10.0.0.7', port changed from '1' to '2' by 'stats'\n"
-    assert complaint(done) == ""
-    assert complaint("no need to change the addr, port changed from '1' to '19001'\n\n") == ""
-    assert complaint("\n\n") == ""
-    assert complaint("\nNo such server.\n\n") == "No such server."
+    assert parse_error(done) == ""
+    assert parse_error("no need to change the addr, port changed from '1' to '19001'\n\n") == ""
+    assert parse_error("\n\n") == ""
+    assert parse_error("\nNo such server.\n\n") == "No such server."
 
 
 def test_the_configuration_has_slots_that_nobody_is_in():
