@@ -1,5 +1,6 @@
-"""Measurements of a real cluster on this machine, each next to its floor.
+"""Benchmarks that run a cluster on this machine and compare it with baselines.
 
-`python -m bench` runs all of them, `python -m bench NAME` one; docs/benchmarks/index.md
-says what each measures and what was reached.
+`python -m bench` runs all of them and `python -m bench NAME` runs one. See docs/benchmarks/index.md
+for methods and results. The field names of results and workload parameters are keys of the saved
+JSON files; there, `floor` marks a baseline and `aim` a target.
 """

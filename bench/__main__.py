@@ -1,3 +1,5 @@
+"""Entry point for `python -m bench`."""
+
 from bench.cli import main
 
 main()

@@ -1,8 +1,8 @@
-"""How long an allocation cycle takes, for each allocator, without a daemon around it.
+"""Benchmark of the allocation cycle time of each allocator, without a daemon.
 
-The cluster is full (two tasks on each agent, 200 frameworks in 20 roles); then one agent
-changes, or a hundred do, or everything is free.  The same is measured on clusters of a
-half and a quarter of the size: what does not depend on the size stays as it was.
+The cluster is full, with two tasks per agent and 200 frameworks in 20 roles. Cycles are timed with
+one agent changed, with 100 changed and with all agents free. Runs at half and a quarter of the size
+show whether the cost depends on the cluster size.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ REPEATS: Final = 50
 MEASURED_AGENTS: Final = 5_000
 PENDING: Final = 50_000
 NEEDS_EACH: Final = 1_000
-# Growth of what is to be in step with what changed, from a quarter of the cluster on.
+# Maximum growth of the incremental cycle time when the cluster is four times as large.
 AIM_GROWTH: Final = 2.0
 AIM_PASS_MS: Final = 200.0
 
 
 class Cluster:
-    """An allocator with its account; what is granted is used at once, as two tasks."""
+    """An allocator and its ledger, where every grant is immediately filled with tasks."""
 
     def __init__(self, name: str) -> None:
         factory = plugins.resolve("mesos_py.allocators", ALLOCATORS, name, "allocator")
@@ -73,7 +73,7 @@ class Cluster:
         self.allocator.tell(FrameworkChanged(FrameworkRow(name, name, (role,), needs=needs)))
 
     def cycle(self) -> tuple[float, list[Grant]]:
-        """The seconds of CPU that it took, and what was granted."""
+        """Run one allocation cycle and return its CPU seconds and grants."""
         self.now_s += 0.01
         view: ClusterView = self.view
         began_s = time.thread_time()
@@ -96,7 +96,7 @@ class Cluster:
             self.holders[grant.agent_id] += [holder for holder, _ in claims]
 
     def fill(self) -> tuple[list[float], int]:
-        """Cycles until nothing is left; how long each took, and how much was granted."""
+        """Allocate until the cluster is full; return the cycle times and number of grants."""
         seconds: list[float] = []
         count = 0
         while True:
@@ -134,11 +134,14 @@ def run(quick: bool) -> Result:
     worst = max(growths)
     return Result(
         name="allocation",
-        title=f"allocation: one cycle for {FRAMEWORKS} frameworks in {ROLES} roles",
+        title=f"allocation: cycle time with {FRAMEWORKS} frameworks in {ROLES} roles",
         rows=rows,
-        aim=f"what one change costs grows at most {AIM_GROWTH:g} times when the cluster does 4 "
-        f"times; a pass over {PENDING} waiting tasks within {AIM_PASS_MS:g} ms",
-        reached=f"{worst:.2f} times at worst; {longest_ms:.0f} ms at worst",
+        aim=(
+            f"an incremental cycle takes at most {AIM_GROWTH:g} times as long on a cluster 4 "
+            f"times the size; a pass over {PENDING} waiting tasks takes at most "
+            f"{AIM_PASS_MS:g} ms"
+        ),
+        reached=f"largest growth {worst:.2f} times; longest pass {longest_ms:.0f} ms",
         met=worst <= AIM_GROWTH and longest_ms <= AIM_PASS_MS,
         parameters={"sizes": sizes, "frameworks": FRAMEWORKS, "roles": ROLES},
         details=details,
@@ -155,7 +158,7 @@ def measure(name: str, agents: int, repeats: int) -> dict[str, Any]:
             cluster.end_task(f"agent-{(place * 7919) % agents}")
         took_s, found = cluster.cycle()
         cluster.use(found)
-        # Not all may have been for this cycle.
+        # The allocator may have deferred some agents to later cycles.
         cluster.fill()
         return took_s
 
@@ -176,7 +179,7 @@ def _competing(name: str) -> Cluster:
 
 
 def measure_memory(name: str, agents: int) -> float:
-    """Bytes of allocator and account for each agent with its two tasks."""
+    """Return the allocator and ledger memory in bytes per agent with two tasks."""
     cluster = _competing(name)
 
     def grow() -> None:
@@ -198,7 +201,7 @@ def _grown(step: Callable[[], object]) -> int:
 
 
 def measure_pending(name: str, tasks: int, repeats: int) -> dict[str, Any]:
-    """Frameworks that need room for so many tasks in all, on one agent of two cpus."""
+    """Measure cycle time and memory with `tasks` waiting tasks and one two-CPU agent."""
     cluster = Cluster(name)
     cluster.agents(1)
     each = min(NEEDS_EACH, tasks)
@@ -233,23 +236,23 @@ def _rows(name: str, found: dict[int, dict[str, Any]]) -> list[Row]:
     rows = []
     for size, each in found.items():
         for key, what in (
-            ("one", f"{name}, {size} agents: one has changed"),
-            ("hundred", f"  {CHANGED} have changed"),
-            ("none", "  nothing has changed"),
+            ("one", f"{name}, {size} agents: 1 agent changed"),
+            ("hundred", f"  {CHANGED} agents changed"),
+            ("none", "  no changes"),
         ):
             ms = [1e3 * value for value in each[key]]
             rows.append(Row(what, Spread.of(ms), "ms", key == "none", digits=3))
         ms = [1e3 * value for value in each["filling"]]
         note = (
-            f"{len(ms)} cycles, {sum(ms):.0f} ms in all, {1e6 * each['per_grant']:.1f} µs a grant"
+            f"{len(ms)} cycles, {sum(ms):.0f} ms total, {1e6 * each['per_grant']:.1f} µs per grant"
         )
-        rows.append(Row("  all is free", Spread.of(ms), "ms", note=note, digits=1))
+        rows.append(Row("  all agents free", Spread.of(ms), "ms", note=note, digits=1))
     return rows
 
 
 def _rows_of_pending(name: str, found: dict[str, Any]) -> list[Row]:
     ms = [1e3 * value for value in found["passes"]]
     return [
-        Row(f"{name}: a pass beside {PENDING} waiting tasks", Spread.of(ms), "ms", digits=1),
+        Row(f"{name}: pass with {PENDING} waiting tasks", Spread.of(ms), "ms", digits=1),
         Row("  memory per waiting task", Spread.of([found["memory"]]), "bytes", digits=0),
     ]

@@ -1,4 +1,4 @@
-"""`python -m bench`: run the benches, show and save what they find."""
+"""The `python -m bench` command, which runs benchmarks and prints and saves their results."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from bench import plot
 from bench.processes import ROOT, BenchFailed
 from bench.report import Result, machine, save, show
 
-# By name: the module whose `run(quick)` measures, and whose `draw(result, directory)`, if it
-# has one, makes pictures of its own.
+# Benchmark name -> module. Each module defines `run(quick)`, and may define `draw(result,
+# directory)` for additional plots.
 BENCHES: Final = {
     "launch": "bench.launch",
     "throughput": "bench.throughput",
@@ -41,47 +41,46 @@ BENCHES: Final = {
 
 @click.command()
 @click.argument("names", nargs=-1, type=click.Choice(list(BENCHES)))
-@click.option("--quick", is_flag=True, help="A few seconds: shows that it works, measures little.")
+@click.option("--quick", is_flag=True, help="Run a short smoke test; timings are not meaningful.")
 @click.option(
     "--results",
     type=click.Path(path_type=Path, file_okay=False),
     default=ROOT / "bench" / "results",
-    help="Where NAME.json and NAME.png go.",
+    help="Output directory for NAME.json and NAME.png.",
 )
 @click.option(
     "--peer",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    help="A program that runs an Apache Mesos to measure beside us (failover, scale).",
+    help="Script that starts Apache Mesos for comparison (failover, scale).",
 )
 @click.option(
     "--peer-load",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    help="A program that puts that Apache Mesos under load (scale; see bench/scale/beside.py).",
+    help="Load generator script for Apache Mesos (scale; see bench/scale/apache_mesos.py).",
 )
-@click.option("--sizes", help="Of the cluster: numbers of agents, as 1000,5000 (scale).")
+@click.option("--sizes", help="Comma-separated agent counts, such as 1000,5000 (scale).")
 @click.option(
     "--front",
     type=click.Choice(["lean", "grpc"]),
     default="lean",
-    help="The master's --front (scale).",
+    help="Value of the master's --front flag (scale).",
 )
-@click.option("--size-mb", type=click.IntRange(1), help="Of the text (mapreduce, rdd).")
-@click.option("--shuffle-mb", type=click.IntRange(1), help="Of what is shuffled (rdd).")
-@click.option("--runs", type=click.IntRange(1), help="Of each contender (mapreduce, rdd).")
+@click.option("--size-mb", type=click.IntRange(1), help="Input size in MB (mapreduce, rdd).")
+@click.option("--shuffle-mb", type=click.IntRange(1), help="Shuffle size in MB (rdd).")
+@click.option("--runs", type=click.IntRange(1), help="Number of runs per variant (mapreduce, rdd).")
 @click.option(
     "--only",
     type=click.Choice(["throughput", "overhead", "locality", "logistic", "tasks", "shuffle"]),
-    help="A part alone (the first three: mapreduce, the others: rdd).",
+    help="Run only this part. The first three belong to mapreduce, the others to rdd.",
 )
 @click.option(
     "--pyspark",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    help="A Python that has PySpark, to measure beside us (rdd).",
+    help="Python interpreter with PySpark installed, for comparison (rdd).",
 )
 @click.option(
     "--mesos",
-    help="host:port of an Apache Mesos master that runs here, fresh and without agents, to"
-    " measure beside us (http).",
+    help="HOST:PORT of a new local Apache Mesos master without agents, for comparison (http).",
 )
 def main(
     *,
@@ -99,8 +98,8 @@ def main(
     pyspark: Path | None,
     mesos: str | None,
 ) -> None:
-    """Measure NAMES (all by default), each next to its floor."""
-    # Whoever ends this ends what it has started, too.
+    """Run the benchmarks NAMES (default: all) and compare them with their baselines."""
+    # Unwind on SIGTERM so that child processes are stopped too.
     signal.signal(signal.SIGTERM, _end)
     console = Console()
     for name in names or BENCHES:
@@ -130,7 +129,7 @@ def main(
             given = (quick, http.Choices(mesos))
         where = machine()
         if max(where["load_average_before"][0], 0) > 0.5 * (os.cpu_count() or 1):
-            console.print("This machine is busy: the figures are those of a busy machine.")
+            console.print("Warning: this machine is busy, which affects the results.")
         with console.status(f"measuring {name} ..."):
             try:
                 result = run(*given)
@@ -145,7 +144,10 @@ def main(
 
 
 def _end(*_: object) -> None:
-    """Once: `timeout` says it to a process and to its group, and the second must not end what
-    the first has begun."""
+    """Exit on the first SIGTERM and ignore later ones.
+
+    `timeout` signals both the process and its group, and the second signal must not interrupt the
+    cleanup.
+    """
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     sys.exit(128 + signal.SIGTERM)

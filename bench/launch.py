@@ -1,4 +1,4 @@
-"""From the accept of an offer to RUNNING at the scheduler, one task at a time."""
+"""Benchmark of the latency from accepting an offer to receiving TASK_RUNNING."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import ContainerInfo, FrameworkInfo, Offer, TaskStatus
 
 ARGV: Final = ["/bin/true"]
-# A task takes all of the agent, so that no other offer comes while it runs.
+# Each task fills the agent, so no offer arrives while it runs.
 AGENT: Final = "cpus:1;mem:32"
 NEED: Final = Resources.parse(AGENT)
 WITHIN_S: Final = 120.0
@@ -29,8 +29,11 @@ WITHIN_S: Final = 120.0
 
 @dataclass
 class Launch:
-    """One task, in milliseconds since its offer was accepted: when the agent made an
-    update, and when the scheduler had RUNNING."""
+    """The timing of one launch, in milliseconds since the offer was accepted.
+
+    The `_at_agent` fields are status timestamps; `running` is when the scheduler received
+    TASK_RUNNING.
+    """
 
     starting_at_agent: float = 0.0
     running_at_agent: float = 0.0
@@ -40,7 +43,7 @@ class Launch:
 @dataclass
 class Run:
     launches: list[Launch] = field(default_factory=list)
-    # Starting the same process directly, in milliseconds.
+    # Baseline: milliseconds to spawn the same process directly.
     floors: list[float] = field(default_factory=list)
 
 
@@ -68,13 +71,13 @@ async def measure(
             for task in range(10 if number < 0 else launches):
                 one.floors.append(start_directly())
                 one.launches.append(await launcher.launch(f"task-{number}-{task}"))
-            if number >= 0:  # the first one warms up
+            if number >= 0:  # discard the warm-up run
                 found.append(one)
     return found
 
 
 def start_directly() -> float:
-    """Milliseconds until the process exists."""
+    """Spawn the command directly and return the milliseconds that `posix_spawn` took."""
     began = time.perf_counter()
     pid = os.posix_spawn(ARGV[0], ARGV, os.environ)
     took = time.perf_counter() - began
@@ -83,18 +86,21 @@ def start_directly() -> float:
 
 
 class Launcher:
-    """A scheduler with one task at a time."""
+    """A scheduler that runs one task at a time."""
 
     def __init__(self, client: SchedulerClient, container: ContainerInfo | None = None) -> None:
         self._client = client
         self._container = container
         self._events = aiter(client)
-        # An offer of what the task had may come before the update of its end.
+        # A task's resources may be offered again before its terminal update arrives.
         self._offers: dict[str, Offer] = {}
 
     async def launch(self, task_id: str) -> Launch:
-        """Accept an offer with one task, and follow that to its end.  An offer that was taken
-        back while the machine stood still is no measurement: another one is used."""
+        """Run one task to completion and return its timing.
+
+        If the offer was rescinded, for example during a stall, the launch is repeated on another
+        offer.
+        """
         for number in itertools.count():
             launched = await self._launch(f"{task_id}-{number}" if number else task_id)
             if launched is not None:
@@ -109,7 +115,7 @@ class Launcher:
         if self._container is not None:
             task.container.CopyFrom(self._container)
         one = Launch()
-        # The agent stamps its updates with the wall clock, which is ours too.
+        # Status timestamps use the wall clock, which the agent shares with this process.
         began, began_wall = time.perf_counter(), time.time()
         self._client.launch_tasks(offer, task)
         while True:
@@ -129,7 +135,7 @@ class Launcher:
                 raise BenchFailed(f"the task ended with {status}")
 
     async def _event(self) -> TaskStatus | None:
-        """Wait for one; the status if it is an update."""
+        """Handle the next event and return its task status if it is an update."""
         event = await anext(self._events)
         if event.type == Event.OFFERS:
             self._offers.update((offer.id.value, offer) for offer in event.offers.offers)
@@ -146,7 +152,7 @@ def result(found: list[Run], launches: int) -> Result:
         value = Spread.of([percentile([x.running for x in run.launches], percent) for run in found])
         rows.append(Row(f"accept to RUNNING, p{percent}", value, "ms", digits=2))
         floor = Spread.of([percentile(run.floors, percent) for run in found])
-        rows.append(Row(f"posix_spawn of the same, p{percent}", floor, "ms", True, digits=2))
+        rows.append(Row(f"direct posix_spawn, p{percent}", floor, "ms", True, digits=2))
     rows += hops(found)
     over = percentile(totals, 50) - percentile(floors, 50)
     slow = percentile(totals, 99) - percentile(floors, 50)
@@ -154,8 +160,8 @@ def result(found: list[Run], launches: int) -> Result:
         name="launch",
         title="launch: from accept to RUNNING at the scheduler, one task at a time",
         rows=rows,
-        aim="within 10 ms of the floor",
-        reached=f"{over:.2f} ms over the floor in the median, {slow:.2f} ms in the 99th percentile",
+        aim="within 10 ms of the baseline",
+        reached=f"{over:.2f} ms above the baseline at p50, {slow:.2f} ms at p99",
         met=over <= 10,
         parameters={"runs": len(found), "launches_per_run": launches, "command": ARGV},
         details={
@@ -166,11 +172,11 @@ def result(found: list[Run], launches: int) -> Result:
 
 
 def hops(found: list[Run]) -> list[Row]:
-    """Where the time goes, in medians."""
+    """Build the rows for the median duration of each launch stage."""
     parts: dict[str, Callable[[Launch], float]] = {
-        "  accept, master, agent: STARTING made": lambda x: x.starting_at_agent,
-        "  agent, warden: process exists": lambda x: x.running_at_agent - x.starting_at_agent,
-        "  RUNNING made to RUNNING at the scheduler": lambda x: x.running - x.running_at_agent,
+        "  accept to STARTING on the agent": lambda x: x.starting_at_agent,
+        "  STARTING to RUNNING on the agent": lambda x: x.running_at_agent - x.starting_at_agent,
+        "  delivery of RUNNING to the scheduler": lambda x: x.running - x.running_at_agent,
     }
     return [
         Row(

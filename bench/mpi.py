@@ -1,7 +1,7 @@
-"""HPL, of the HPC Challenge as Debian has it, with the cluster and without.
+"""Benchmark of `mesos-py mpi run` overhead, using HPL from Debian's HPC Challenge package.
 
-Real agents, real Open MPI (which `hpcc` is linked with), the same number of ranks on the same
-machine: once started by mpirun, once by `mesos-py mpi run`, in turn.  The floor is mpirun alone.
+Runs alternate between plain mpirun (the baseline) and `mesos-py mpi run`, with the same number of
+ranks on one machine. Both use Open MPI, which `hpcc` is linked against.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from bench.stats import Spread
 
 AIM_PERCENT: Final = 2.0
 LIMIT_S: Final = 900.0
-# Debian's orted now and then crashes by itself; such a run is no run.
+# Debian's orted occasionally segfaults; such a run is repeated.
 _CRASHED: Final = "exited with status 139"
 _TRIES: Final = 4
 _TIME: Final = re.compile(r"^HPL_time=(\S+)$", re.MULTILINE)
-# As HPL's authors give them, one problem on a grid of one row.
+# HPL's default parameters, with one problem on a single-row process grid.
 _INPUT: Final = """\
 HPLinpack benchmark input file
 of bench/mpi.py
@@ -67,7 +67,7 @@ HPL.out output file name
 
 
 class Runs:
-    """Runs of one contender: seconds in all, and of the solution itself as HPL tells them."""
+    """The total time and HPL-reported solve time of each run of one launcher."""
 
     def __init__(self, name: str, argv: Sequence[str]) -> None:
         self.name = name
@@ -91,7 +91,7 @@ class Runs:
         text = said.read_text()
         found = _TIME.search(text)
         if found is None or "Success=1" not in text:
-            raise BenchFailed(f"hpcc did not succeed ({self.name})")
+            raise BenchFailed(f"hpcc failed ({self.name})")
         self.whole_s.append(took_s)
         self.solving_s.append(float(found[1]))
 
@@ -100,12 +100,12 @@ def run(quick: bool) -> Result:
     hpcc, mpirun = (shutil.which(name) for name in ("hpcc", "mpirun.openmpi"))
     if hpcc is None or mpirun is None:
         raise BenchFailed("needs hpcc and mpirun.openmpi (Debian's hpcc and openmpi-bin)")
-    # One rank waits for nobody, also on a machine that is busy with other things.
+    # Quick mode uses one rank, which never spin-waits for another on a busy machine.
     size, ranks, rounds = (200, 1, 1) if quick else (3500, 2, 3)
     with processes() as running:
         directory = running.directory / "hpl"
         directory.mkdir()
-        # Ranks of tasks write there too, whoever they run as.
+        # Ranks write here and may run as another user.
         directory.chmod(0o777)
         (directory / "hpccinf.txt").write_text(_INPUT.format(size=size, ranks=ranks))
         _, master = running.daemon("master")
@@ -116,7 +116,7 @@ def run(quick: bool) -> Result:
         plain = Runs("mpirun", [mpirun, "--wdir", str(directory), "-np", str(ranks), hpcc])
         with_cluster = Runs("mesos-py", [*ours, "--wdir", str(directory), hpcc])
         for number in range(rounds):
-            # Whoever comes second finds the machine warmer.
+            # Alternate the order, because the second run benefits from warm caches.
             pair = (plain, with_cluster) if number % 2 else (with_cluster, plain)
             for each in pair:
                 each.once(running, directory)
@@ -124,7 +124,7 @@ def run(quick: bool) -> Result:
 
 
 def result(plain: Runs, ours: Runs, size: int, ranks: int) -> Result:
-    """From the seconds of each run."""
+    """Build the result from the run times of both launchers."""
     whole, floor = Spread.of(ours.whole_s), Spread.of(plain.whole_s)
     percent = 100 * (whole.median / floor.median - 1)
     solving = Spread.of(ours.solving_s).median / Spread.of(plain.solving_s).median
@@ -132,18 +132,18 @@ def result(plain: Runs, ours: Runs, size: int, ranks: int) -> Result:
         name="mpi",
         title=f"mpi: the HPC Challenge with HPL of {size} unknowns, {ranks} ranks",
         rows=[
-            Row("by mesos-py mpi run, from start to end", whole, "s", digits=2),
-            Row("by mpirun", floor, "s", True, digits=2),
-            Row("of that HPL, by mesos-py mpi run", Spread.of(ours.solving_s), "s", digits=2),
-            Row("of that HPL, by mpirun", Spread.of(plain.solving_s), "s", True, digits=2),
+            Row("total time, mesos-py mpi run", whole, "s", digits=2),
+            Row("total time, mpirun", floor, "s", True, digits=2),
+            Row("HPL time, mesos-py mpi run", Spread.of(ours.solving_s), "s", digits=2),
+            Row("HPL time, mpirun", Spread.of(plain.solving_s), "s", True, digits=2),
         ],
-        aim=f"less than {AIM_PERCENT:g} % more (published, of another system: 50.9 s and 51.8 s)",
-        reached=f"{percent:+.1f} % in all, {100 * (solving - 1):+.1f} % of HPL itself",
+        aim=f"under {AIM_PERCENT:g} % overhead (published for another system: 50.9 s and 51.8 s)",
+        reached=f"{percent:+.1f} % total time, {100 * (solving - 1):+.1f} % HPL time",
         met=percent < AIM_PERCENT,
         parameters={"size": size, "ranks": ranks, "rounds": len(plain.whole_s)},
         details={
             each.name: {"whole_s": each.whole_s, "solving_s": each.solving_s}
             for each in (plain, ours)
         },
-        notes=[f"{os.cpu_count()} cores; Open MPI's ranks wait by spinning"],
+        notes=[f"{os.cpu_count()} cores; Open MPI ranks busy-wait"],
     )

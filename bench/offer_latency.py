@@ -1,7 +1,6 @@
-"""On an idle cluster: from the moment that something is free to its offer.
+"""Benchmark of the delay between freeing resources and offering them on an idle cluster.
 
-The master is real; the agent is a stream of this process, so that both ends of what is
-measured are seen by one clock.
+The master is a real daemon. The agent is emulated in this process, so one clock times both ends.
 """
 
 from __future__ import annotations
@@ -31,21 +30,21 @@ from mesos_py.v1.types_pb2 import FrameworkInfo
 
 AMOUNT: Final = Resources.parse("cpus:1;mem:128")
 WITHIN_S: Final = 120.0
-# Between two measurements nothing happens: the cluster is idle again.
+# Pause between measurements, which lets the cluster become idle.
 PAUSE_S: Final = 0.03
 CASES: Final = ("new agent", "task ended", "declined by another")
 
 
 @dataclass
 class Run:
-    """Milliseconds, by case; and those of one call to the master and back."""
+    """Offer latencies by case, and baseline RPC round-trip times, in milliseconds."""
 
     cases: dict[str, list[float]] = field(default_factory=lambda: {case: [] for case in CASES})
     floors: list[float] = field(default_factory=list)
 
 
 class Agent:
-    """One agent with room for one task, which ends when it is told to."""
+    """An emulated one-slot agent that the benchmark drives step by step."""
 
     def __init__(self, channel: grpc.aio.Channel, number: int) -> None:
         self._call: Any = agent_pb2_grpc.AgentServiceStub(channel).Connect()
@@ -63,7 +62,7 @@ class Agent:
         await self._write(agent_pb2.Call(type=agent_pb2.Call.REGISTER, register=register))
 
     async def task(self) -> agent_pb2.Event.RunTasks:
-        """Wait until it is told to run one."""
+        """Wait for the next launch request from the master."""
         return await self._ordered.get()
 
     async def end(self, run: agent_pb2.Event.RunTasks) -> None:
@@ -79,7 +78,7 @@ class Agent:
         await self._write(agent_pb2.Call(type=agent_pb2.Call.UPDATE, update=update))
 
     async def unregister(self) -> None:
-        gone = agent_pb2.Call.Unregister(message="the bench is done with it")
+        gone = agent_pb2.Call.Unregister(message="benchmark finished")
         await self._write(agent_pb2.Call(type=agent_pb2.Call.UNREGISTER, unregister=gone))
         await self._reader
 
@@ -98,7 +97,7 @@ class Agent:
 
 
 class Schedulers:
-    """Two of them; an offer goes to either."""
+    """Several scheduler clients whose offers are merged into one queue."""
 
     def __init__(self, clients: list[SchedulerClient]) -> None:
         self._offers: asyncio.Queue[tuple[SchedulerClient, pb.Offer]] = asyncio.Queue()
@@ -113,7 +112,7 @@ class Schedulers:
     async def offer_after(
         self, step: Callable[[], Awaitable[None]]
     ) -> tuple[float, SchedulerClient, pb.Offer]:
-        """Milliseconds from the step to an offer, and who got it."""
+        """Run `step` and return the milliseconds to the next offer, its client and the offer."""
         await asyncio.sleep(PAUSE_S)
         began = time.perf_counter()
         await step()
@@ -129,7 +128,7 @@ class Schedulers:
 def run(quick: bool) -> Result:
     runs, rounds = (2, 3) if quick else (5, 100)
     with processes() as running:
-        # What expires on a busy machine would be waited for in vain.
+        # On a busy machine, an expired offer would leave the round waiting forever.
         _, master = running.daemon("master", "--offer-timeout", "0")
         found = asyncio.run(measure(master, runs, rounds))
     return result(found, rounds)
@@ -153,7 +152,7 @@ async def measure(master: str, runs: int, rounds: int) -> list[Run]:
             one = Run()
             for _ in range(3 if run_number < 0 else rounds):
                 await measure_round(one, channel, schedulers, next(numbers))
-            if run_number >= 0:  # the first one warms up
+            if run_number >= 0:  # discard the warm-up run
                 found.append(one)
     return found
 
@@ -161,7 +160,7 @@ async def measure(master: str, runs: int, rounds: int) -> list[Run]:
 async def measure_round(
     one: Run, channel: grpc.aio.Channel, schedulers: Schedulers, number: int
 ) -> None:
-    """An agent comes, runs a task for one scheduler, is refused by it, and goes."""
+    """Time the offers that follow an agent's registration, a task's end and a decline."""
     operator = operator_pb2_grpc.OperatorServiceStub(channel)
     agent = Agent(channel, number)
     took, client, offer = await schedulers.offer_after(agent.register)
@@ -191,15 +190,14 @@ def result(found: list[Run], rounds: int) -> Result:
             value = Spread.of([percentile(one.cases[case], percent) for one in found])
             rows.append(Row(f"{case}, p{percent}", value, "ms", digits=1))
     floor = Spread.of([percentile(one.floors, 50) for one in found])
-    rows.append(Row("one call to the master and back, p50", floor, "ms", floor=True, digits=1))
+    rows.append(Row("RPC round trip to the master, p50", floor, "ms", floor=True, digits=1))
     worst = max(percentile([x for one in found for x in one.cases[case]], 99) for case in CASES)
     return Result(
         name="offer_latency",
-        title="offer_latency: from free to offered, on an idle cluster",
+        title="offer_latency: time to offer freed resources on an idle cluster",
         rows=rows,
         aim="under 50 ms",
-        reached=f"{worst:.1f} ms in the 99th percentile of the slowest case; "
-        "10 ms of it are the window in which changes are gathered",
+        reached=f"{worst:.1f} ms at p99 in the slowest case, including the 10 ms allocation window",
         met=worst < 50,
         parameters={"runs": len(found), "rounds_per_run": rounds},
         details={"runs": [vars(one) for one in found]},

@@ -1,8 +1,8 @@
-"""What a framework that never answers its offers takes from one that does.
+"""Benchmark of how much an unresponsive framework slows down a responsive one.
 
-The master is real, with its time-outs made shorter by `FACTOR`; agents with room for one
-short task each are streams of this process.  A framework that launches on each offer at
-once is measured alone, beside a silent one, and beside another one like itself.
+The master is a real daemon with its offer timeouts divided by `FACTOR`; the one-slot agents are
+emulated. The launch rate is measured alone, with an unresponsive framework and with a second
+responsive one.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ TASK_S: Final = 0.05
 
 
 class Worker:
-    """Launches one task on each offer as soon as it comes."""
+    """A scheduler that immediately launches one task on every offer."""
 
     def __init__(self, client: SchedulerClient) -> None:
         self.launched = self.rescinded = 0
@@ -57,7 +57,7 @@ class Worker:
 
 
 async def ignore(client: SchedulerClient) -> None:
-    """A scheduler that looks alive and does nothing."""
+    """Keep a scheduler connected without responding to any event."""
     async for _ in client:
         pass
 
@@ -71,7 +71,7 @@ async def work_off(agent: Agent) -> None:
 
 @dataclass
 class Run:
-    """Launches per second; and how many offers of prompt frameworks were rescinded."""
+    """Launches per second in each case, and offers rescinded from responsive frameworks."""
 
     alone: float
     beside_silent: float
@@ -98,7 +98,7 @@ async def measure(master: str, runs: int, seconds: float) -> list[Run]:
         found = []
         for number in range(-1, runs):
             one = await measure_run(master, seconds if number >= 0 else 1.0)
-            if number >= 0:  # the first one warms up
+            if number >= 0:  # discard the warm-up run
                 found.append(one)
         for each in working:
             each.cancel()
@@ -142,15 +142,23 @@ def result(found: list[Run], seconds: float) -> Result:
     rescinded = sum(one.rescinded for one in found)
     return Result(
         name="offer_timeouts",
-        title=f"offer_timeouts: beside a silent framework (time-outs shorter by {FACTOR})",
+        title=f"offer_timeouts: effect of an unresponsive framework (timeouts divided by {FACTOR})",
         rows=[
             Row("alone", Spread.of([one.alone for one in found]), "tasks/s", floor=True),
-            Row("beside a silent one", Spread.of([one.beside_silent for one in found]), "tasks/s"),
-            Row("two prompt ones", Spread.of([one.beside_prompt for one in found]), "tasks/s"),
-            Row("kept beside a silent one", kept, "%"),
+            Row(
+                "with an unresponsive framework",
+                Spread.of([one.beside_silent for one in found]),
+                "tasks/s",
+            ),
+            Row(
+                "two responsive frameworks",
+                Spread.of([one.beside_prompt for one in found]),
+                "tasks/s",
+            ),
+            Row("rate retained with an unresponsive framework", kept, "%"),
         ],
-        aim="95 % of its rate beside a silent one; nothing rescinded with prompt ones",
-        reached=f"{kept.median:.1f} % kept; {rescinded} offers of prompt ones rescinded",
+        aim="95 % of the rate retained; no offers rescinded between responsive frameworks",
+        reached=f"{kept.median:.1f} % retained; {rescinded} offers rescinded",
         met=kept.median >= 95 and rescinded == 0,
         parameters={"runs": len(found), "seconds": seconds, "agents": AGENTS, "factor": FACTOR},
         details={"runs": [vars(one) for one in found]},

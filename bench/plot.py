@@ -1,4 +1,4 @@
-"""The pictures: each figure beside its floor."""
+"""Bar charts of benchmark results and their baselines."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from bench.report import Result
 
 
 def draw(result: Result, path: Path) -> None:
-    """Bars with the spread of the runs; one panel per unit in which there is a floor."""
+    """Save a bar chart with min-max error bars, one panel per unit that has a baseline."""
     import matplotlib as mpl
 
     mpl.use("Agg")
@@ -35,7 +35,7 @@ def draw(result: Result, path: Path) -> None:
         panel.barh(range(len(rows)), middle, xerr=spread, capsize=3, color=colours)
         panel.set_yticks(range(len(rows)), [row.what.strip() for row in rows])
         panel.invert_yaxis()
-        panel.set_xlabel(f"{unit}; grey: floors")
+        panel.set_xlabel(f"{unit}; baselines in grey")
     figure.suptitle(f"{result.title}\n{result.reached}", fontsize=9)
     figure.savefig(path, dpi=120)
     plt.close(figure)

@@ -1,4 +1,4 @@
-"""Processes that a bench starts: ready when they say so, and gone when it ends."""
+"""Start-up, readiness checks and cleanup of a benchmark's child processes."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ M = TypeVar("M")
 
 
 class BenchFailed(Exception):
-    """A measurement that cannot be taken, and why."""
+    """A benchmark could not run or produced incorrect output."""
 
 
 def cpu_seconds(pids: Sequence[int]) -> float:
-    """User and system time that these processes have used so far (not their children)."""
+    """Return the user and system CPU seconds of these processes, excluding their children."""
     used = 0.0
     for pid in pids:
         times = psutil.Process(pid).cpu_times()
@@ -42,27 +42,27 @@ def cpu_seconds(pids: Sequence[int]) -> float:
 
 
 def end_with_parent() -> None:
-    """For `preexec_fn`, in a process without threads."""
+    """Request SIGTERM when the parent dies; use as `preexec_fn` in a single-threaded parent."""
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
 
 
 class Processes:
-    """What runs for one bench, in a directory of its own.  The last started ends first."""
+    """A benchmark's child processes and work directory; they stop in reverse start order."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._running: list[tuple[str, subprocess.Popen[bytes]]] = []
-        # What must outlive the processes.
+        # Resources that must outlive the processes.
         self._beneath = contextlib.ExitStack()
 
     def enter(self, manager: contextlib.AbstractContextManager[M]) -> M:
-        """Enter it now, and leave it when all processes have ended."""
+        """Enter a context manager now and exit it after all processes have stopped."""
         return self._beneath.enter_context(manager)
 
     def start(
         self, name: str, argv: Sequence[str], env: Mapping[str, str] | None = None
     ) -> subprocess.Popen[bytes]:
-        """Start a process in the background, its output in `<name>.log`."""
+        """Start a background process that writes its output to `<name>.log`."""
         with (self.directory / f"{name}.log").open("ab") as log:
             process = subprocess.Popen(
                 argv,
@@ -79,7 +79,10 @@ class Processes:
     def daemon(
         self, name: str, *flags: str, prefix: Sequence[str] = ()
     ) -> tuple[subprocess.Popen[bytes], str]:
-        """Start `mesos-py <kind>` (`name` is the kind, or kind-number); its address."""
+        """Start a daemon and return its process and address once it is ready.
+
+        `name` is "master" or "agent", optionally followed by a hyphen and a suffix.
+        """
         port_file = self.directory / f"{name}.port"
         kind = name.partition("-")[0]
         argv = [*prefix, sys.executable, "-m", "mesos_py.cli", kind]
@@ -95,16 +98,16 @@ class Processes:
         name: str,
         within_s: float = READY_WITHIN_S,
     ) -> str:
-        """What the process writes into `path` once it is ready."""
+        """Wait for the process to create `path` and return the file's content."""
         until = time.monotonic() + within_s
         while not path.exists():
             if process.poll() is not None or time.monotonic() > until:
-                raise BenchFailed(f"{name} did not get ready:\n{self.log_end(name)}")
+                raise BenchFailed(f"{name} did not become ready:\n{self.log_end(name)}")
             time.sleep(LOOK_EVERY_S)
         return path.read_text().strip()
 
     def run(self, name: str, argv: Sequence[str], within_s: float) -> Any:
-        """Run a process to its end; what it wrote as JSON into the file `--out`."""
+        """Run a process to completion and return the JSON that it wrote to `--out`."""
         out = self.directory / f"{name}.json"
         out.unlink(missing_ok=True)
         self.finish(name, [*argv, "--out", str(out)], within_s)
@@ -117,14 +120,16 @@ class Processes:
         within_s: float,
         env: Mapping[str, str] | None = None,
     ) -> None:
-        """Run a process to its end, which must be a good one."""
+        """Run a process to completion; raise BenchFailed if it fails or times out."""
         process = self.start(name, argv, env)
         try:
             process.wait(within_s)
         except subprocess.TimeoutExpired:
-            raise BenchFailed(f"{name} took over {within_s:g} s:\n{self.log_end(name)}") from None
+            raise BenchFailed(
+                f"{name} timed out after {within_s:g} s:\n{self.log_end(name)}"
+            ) from None
         if process.returncode:
-            raise BenchFailed(f"{name} ended with {process.returncode}:\n{self.log_end(name)}")
+            raise BenchFailed(f"{name} exited with {process.returncode}:\n{self.log_end(name)}")
         self._running.remove((name, process))
 
     def log_end(self, name: str) -> str:
@@ -132,7 +137,7 @@ class Processes:
         return "\n".join(lines[-15:])
 
     def stop(self, process: subprocess.Popen[bytes]) -> None:
-        """End one of them: SIGTERM, and SIGKILL if that does not help."""
+        """Stop a process with SIGTERM, escalating to SIGKILL after a timeout."""
         process.terminate()
         try:
             process.wait(END_WITHIN_S)
@@ -142,7 +147,7 @@ class Processes:
         self._running = [(n, p) for n, p in self._running if p is not process]
 
     def kill(self, process: subprocess.Popen[bytes]) -> None:
-        """End one of them without a warning, as a failing machine does."""
+        """Kill a process with SIGKILL to simulate a machine failure."""
         process.kill()
         process.wait()
         self._running = [(n, p) for n, p in self._running if p is not process]
@@ -155,7 +160,7 @@ class Processes:
 
 @contextlib.contextmanager
 def processes() -> Iterator[Processes]:
-    """An empty set of processes; whatever is started in it is ended, however this ends."""
+    """Yield a `Processes` in a temporary directory, and clean up both on exit."""
     directory = Path(tempfile.mkdtemp(prefix="mesos-py-bench-"))
     directory.chmod(0o755)  # tasks may run as other users
     running = Processes(directory)

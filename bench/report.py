@@ -1,4 +1,4 @@
-"""What a bench found: printed as a table, kept as JSON and as a picture."""
+"""Benchmark results and their table and JSON output."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from bench.stats import Spread
 
 @dataclass(frozen=True)
 class Row:
-    """One measured figure; `floor`: it is what the row above cannot beat."""
+    """One labelled measurement; `floor` marks a baseline for the preceding row."""
 
     what: str
     value: Spread
@@ -31,10 +31,10 @@ class Row:
 
 @dataclass
 class Result:
-    """Everything about one bench's runs.
+    """The outcome of one benchmark.
 
-    `reached` compares the figure with its floor, in the unit that `aim` speaks of;
-    `met` says whether the aim was.
+    `aim` describes the target, `reached` summarizes the measurement in the same terms, and `met`
+    says whether the target was met.
     """
 
     name: str
@@ -49,7 +49,7 @@ class Result:
 
 
 def machine() -> dict[str, Any]:
-    """Where and when: figures mean nothing without."""
+    """Return the date, hardware, load and software versions to store with a result."""
     return {
         "date": time.strftime("%Y-%m-%d %H:%M:%S %z"),
         "cpu": _cpu_model(),
@@ -79,19 +79,23 @@ def show(result: Result, console: Console) -> None:
     for row in result.rows:
         style = "dim" if row.floor else ""
         note = (
-            f"floor; {row.note}" if row.floor and row.note else "floor" if row.floor else row.note
+            f"baseline; {row.note}"
+            if row.floor and row.note
+            else "baseline"
+            if row.floor
+            else row.note
         )
         table.add_row(row.what, row.value.text(row.digits), row.unit, note, style=style)
     console.print(table)
     word = "[green]met[/]" if result.met else "[yellow]not met[/]"
-    console.print(f"{result.reached}; aim: {result.aim}: {word}")
+    console.print(f"{result.reached}; target: {result.aim}: {word}")
     for note in result.notes:
         console.print(note, style="dim", highlight=False)
     console.print()
 
 
 def save(result: Result, where: dict[str, Any], directory: Path) -> Path:
-    """Write `<name>.json`; what is there is replaced."""
+    """Write or overwrite `<name>.json` in `directory` and return its path."""
     directory.mkdir(parents=True, exist_ok=True)
     path = directory / f"{result.name}.json"
     content = {"machine": where, **asdict(result)}

@@ -1,4 +1,4 @@
-"""Medians and their spread.  Pure."""
+"""Medians, percentiles and confidence intervals."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final
 
 @dataclass(frozen=True)
 class Spread:
-    """Several runs of one measurement: the middle one, the lowest and the highest."""
+    """The median, minimum and maximum of repeated measurements."""
 
     median: float
     low: float
@@ -27,7 +27,7 @@ class Spread:
 
 
 def percentile(values: Sequence[float], percent: float) -> float:
-    """The smallest value that at least `percent` of all values do not exceed."""
+    """Return the nearest-rank percentile of `values`."""
     ordered = sorted(values)
     return ordered[max(0, math.ceil(len(ordered) * percent / 100) - 1)]
 
@@ -37,7 +37,7 @@ _T_95: Final = (12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26)
 
 
 def margin(values: Sequence[float]) -> float:
-    """Half the width of the 95 % interval of the mean; infinite for one value."""
+    """Return the half-width of the mean's 95% confidence interval; infinite for one value."""
     runs = len(values)
     if runs < 2:
         return math.inf

@@ -1,5 +1,4 @@
-"""Tasks of `true` per second through one agent, with many in flight: by the SDK and by
-`mesos-py run`."""
+"""Benchmark of `true` tasks per second on one agent, using the SDK and `mesos-py run`."""
 
 from __future__ import annotations
 
@@ -26,7 +25,7 @@ from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 
 ARGV: Final = ["/bin/true"]
-# So many tasks can be in flight.
+# Maximum number of concurrent tasks.
 SLOTS: Final = 200
 CPUS: Final = 0.01
 NEED: Final = Resources.of(cpus=CPUS, mem=1)
@@ -40,7 +39,7 @@ class Run:
     seconds: float
     # CPU seconds by process.
     cpu_s: dict[str, float]
-    # Processes per second of the plain loops.
+    # Baselines: rate and CPU per process of a posix_spawn loop, and rate of a subprocess loop.
     floor: float
     floor_cpu_s: float
     with_subprocess: float
@@ -92,7 +91,7 @@ async def measure(
         asyncio.timeout(WITHIN_S),
     ):
         crowd = Crowd(client)
-        await crowd.run_all(tasks // 5)  # to warm up
+        await crowd.run_all(tasks // 5)  # warm-up
         for _ in range(runs):
             floor, floor_cpu_s = loop_of_posix_spawn(directly)
             compared = loop_of_subprocess(directly // 5)
@@ -104,7 +103,7 @@ async def measure(
 
 
 def loop_of_posix_spawn(count: int) -> tuple[float, float]:
-    """Processes per second, and the CPU seconds of the loop and its processes for each."""
+    """Spawn processes in a loop; return the rate and the total CPU seconds per process."""
     before = os.times()
     began = time.perf_counter()
     for _ in range(count):
@@ -131,7 +130,7 @@ class Crowd:
         self._offers: list[Offer] = []
 
     async def run_all(self, tasks: int) -> float:
-        """Run so many tasks to their end; the seconds from the first accept to it."""
+        """Run `tasks` tasks and return the seconds from the first accept to the last finish."""
         waiting = [f"task-{next(self._numbers)}" for _ in range(tasks)]
         left = tasks
         began = 0.0
@@ -148,7 +147,7 @@ class Crowd:
             elif event.type == Event.UPDATE and is_terminal(event.update.status.state):
                 status = event.update.status
                 if status.reason == TaskStatus.REASON_INVALID_OFFERS:
-                    # Its offer was taken back while the machine stood still.
+                    # The offer was rescinded, for example during a stall.
                     waiting.append(f"task-{next(self._numbers)}")
                     continue
                 if status.state != TASK_FINISHED:
@@ -158,7 +157,7 @@ class Crowd:
                     return time.perf_counter() - began
 
     def _place(self, waiting: list[str]) -> None:
-        """Fill the offers; what has found a place is no longer waiting."""
+        """Fill the held offers with tasks, removing them from `waiting`."""
         for offer in self._offers:
             amount = sum(item.scalar.value for item in offer.resources if item.name == "cpus")
             names = [waiting.pop() for _ in range(min(len(waiting), round(amount / CPUS)))]
@@ -179,11 +178,11 @@ def result(found: list[Run]) -> Result:
             Row("tasks", rate, "1/s", digits=0),
             Row("plain loop of posix_spawn and wait", floor, "1/s", floor=True, digits=0),
             Row("for comparison: loop of subprocess.run", compared, "1/s", digits=0),
-            Row("part of the floor", ratio, "", digits=2),
+            Row("fraction of the baseline", ratio, "", digits=2),
             *cpu_rows(found),
         ],
-        aim="a third of the floor",
-        reached=f"{ratio.median:.2f} of the floor",
+        aim="at least a third of the baseline",
+        reached=f"{ratio.median:.2f} of the baseline",
         met=ratio.median >= 1 / 3,
         parameters={"tasks_per_run": found[0].tasks, "in_flight": SLOTS, "command": ARGV},
         details={"runs": [vars(one) for one in found]},
@@ -193,8 +192,8 @@ def result(found: list[Run]) -> Result:
 def cpu_rows(found: list[Run]) -> Iterator[Row]:
     for name in found[0].cpu_s:
         per_task = Spread.of([one.cpu_s[name] / one.tasks * 1e6 for one in found])
-        note = "without what its children used" if name == "warden" else ""
+        note = "excluding child processes" if name == "warden" else ""
         yield Row(f"CPU per task, {name}", per_task, "µs", digits=0, note=note)
     direct = Spread.of([one.floor_cpu_s * 1e6 for one in found])
-    note = "with what its children used"
+    note = "including child processes"
     yield Row("CPU per process, plain loop", direct, "µs", floor=True, digits=0, note=note)

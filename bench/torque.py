@@ -1,7 +1,7 @@
-"""A batch system with no nodes: from qsub to the start of the job, and back to no nodes.
+"""Benchmark of how fast the batch system scales up from zero nodes and back down.
 
-Real agents, a real Slurm, one job at a time.  The floor of the start is the same job on a node
-that is there already.
+It runs one job at a time on real agents and Slurm. The baseline is the start time on a node that is
+already running.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ JOB: Final = "#!/bin/sh\ndate +%s.%N > {mark}.new && mv {mark}.new {mark}\n"
 
 
 class Batch:
-    """`mesos-py torque up` and what users do."""
+    """A running `mesos-py torque up` instance that jobs can be submitted to."""
 
     def __init__(self, running: Processes, master: str) -> None:
         self.home = running.directory / "pbs"
@@ -41,21 +41,21 @@ class Batch:
         self._env = {**os.environ, "SLURM_CONF": str(self.home / "slurm.conf")}
 
     def starts(self, number: int) -> float:
-        """Submit a job; seconds until it has begun, by the machine's clock."""
+        """Submit a job and return the wall-clock seconds until it starts."""
         mark = self._running.directory / f"mark-{number}"
         script = self._running.directory / f"job-{number}.sh"
         script.write_text(JOB.format(mark=mark))
         began = time.time()
         argv = ["qsub", "-o", "/dev/null", "-e", "/dev/null", str(script)]
         subprocess.run(argv, env=self._env, check=True, capture_output=True, timeout=LIMIT_S)
-        _until(mark.exists, "the job has not begun")
+        _until(mark.exists, "the job did not start")
         return float(mark.read_text()) - began
 
     def goes(self) -> float:
-        """Seconds until there is no node any more."""
+        """Wait until all nodes are released and return the elapsed seconds."""
         began = time.monotonic()
         book = self.home / "wrapper.json"
-        _until(lambda: '"nodes": []' in book.read_text(), "nodes have not gone")
+        _until(lambda: '"nodes": []' in book.read_text(), "nodes were not released")
         return time.monotonic() - began
 
 
@@ -63,7 +63,7 @@ def run(quick: bool) -> Result:
     rounds = 1 if quick else 10
     cold, warm, back = [], [], []
     with processes() as running, _batch(running) as batch:
-        # The first one warms up.
+        # Round 0 is a warm-up.
         for number in range(1 if quick else 0, rounds + 1):
             first = batch.starts(2 * number)
             second = batch.starts(2 * number + 1)
@@ -85,23 +85,23 @@ def _batch(running: Processes) -> Iterator[Batch]:
     try:
         yield batch
     finally:
-        # The server outlives the wrapper; its files go with the bench.
+        # The batch server outlives the wrapper, so stop it before its files are deleted.
         argv = [*_mesos_py("down"), "--force", "--state-dir", str(batch.home)]
         subprocess.run(argv, check=False, capture_output=True, timeout=LIMIT_S)
 
 
 def result(cold: list[float], warm: list[float], back: list[float]) -> Result:
-    """From the seconds of each round."""
+    """Build the result from each round's cold start, warm start and scale-down times."""
     rows = [
         Row("qsub to start, no nodes", Spread.of(cold), "s", digits=2),
-        Row("qsub to start, on a node that is there", Spread.of(warm), "s", True, digits=2),
-        Row("last job to no nodes", Spread.of(back), "s", digits=2),
-        Row("of that, the idle time that was asked for", Spread.of([IDLE_S]), "s", True, digits=2),
+        Row("qsub to start, node already running", Spread.of(warm), "s", True, digits=2),
+        Row("last job to release of all nodes", Spread.of(back), "s", digits=2),
+        Row("  configured idle timeout", Spread.of([IDLE_S]), "s", True, digits=2),
     ]
     worst = max(cold)
     return Result(
         name="torque",
-        title="torque: a batch system whose nodes come and go",
+        title="torque: scaling batch nodes up and down",
         rows=rows,
         aim="jobs start within 30 s with no nodes",
         reached=f"{worst:.1f} s in the slowest of {len(cold)} rounds",
@@ -119,5 +119,5 @@ def _until(done: Callable[[], bool], what: str) -> None:
     until_s = time.monotonic() + LIMIT_S
     while not done():
         if time.monotonic() > until_s:
-            raise BenchFailed(f"{what} in {LIMIT_S:.0f} s")
+            raise BenchFailed(f"{what} within {LIMIT_S:.0f} s")
         time.sleep(_LOOK_S)

@@ -1,10 +1,10 @@
-# One image for both daemons and for the command line:
+# One image for the master, the agent and the CLI:
 #
 #   docker build -f deploy/Dockerfile -t mesos-py .
 #   docker run ... mesos-py master --zk zk://zk1,zk2,zk3/mesos
 #
-# Any base with a Linux of glibc and a Python from 3.11 on as `python3` will do (`--build-arg BASE=...`).  What
-# lies in deploy/wheels is all that is installed from, if there is any: so it builds where there is no network.
+# The base image (`--build-arg BASE=...`) needs glibc and Python 3.11 or later as `python3`. If
+# deploy/wheels exists, packages are installed only from there, which allows offline builds:
 #
 #   pip wheel --constraint constraints.txt --wheel-dir deploy/wheels '.[docker,network]'
 ARG BASE=python:3.11-slim
@@ -22,7 +22,7 @@ RUN python3 -m venv /opt/mesos-py \
     fi
 
 FROM ${BASE}
-# A new named volume takes its owner from the directory here: so a master may write to its own.
+# A new named volume inherits this directory's owner, which lets the master write to it.
 RUN echo 'mesos-py:x:10001:10001:mesos-py:/var/lib/mesos-py:/usr/sbin/nologin' >>/etc/passwd \
     && echo 'mesos-py:x:10001:' >>/etc/group \
     && mkdir -p /var/lib/mesos-py/master /var/lib/mesos-py/agent \
@@ -39,12 +39,12 @@ ENV PATH=/opt/mesos-py/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sb
     MESOS_PY_AGENT_WORK_DIR=/var/lib/mesos-py/agent \
     MESOS_PY_AGENT_HTTP_PORT=5052
 
-# master: HTTP and gRPC; agent: gRPC; metrics of either (an agent's HTTP API and sandboxes, too)
+# Master HTTP, master gRPC, agent gRPC, and metrics (on an agent, also the HTTP API and sandboxes).
 EXPOSE 5050 5060 5061 5052
-# Whoever runs tasks must be root (docker run --user root): they run as users of their own.
+# Run agents with `docker run --user root` so that they can start tasks as other users.
 USER 10001:10001
 STOPSIGNAL SIGTERM
-# The event loop that answers is the one that does the work: a daemon that hangs is found out.
+# The daemon's main event loop serves /metrics, so this check detects a hung daemon.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 \
     CMD ["python3", "-c", "from urllib.request import urlopen; urlopen('http://127.0.0.1:5052/metrics', timeout=4)"]
 ENTRYPOINT ["mesos-py-entrypoint"]

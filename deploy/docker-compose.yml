@@ -1,17 +1,17 @@
-# A cluster that survives the loss of a master and of a ZooKeeper server, on one machine:
+# A single-machine cluster that tolerates the loss of one master and one ZooKeeper server:
 #
 #   docker-compose up -d --build --scale agent=3
 #   docker-compose run --rm client agents
 #   docker-compose run --rm client run -n 3 hostname
-#   docker-compose down                         # --volumes: and forget everything
+#   docker-compose down                         # add --volumes to delete all state
 #
-# For Compose v2 (`docker compose`) and for docker-compose from 1.29 on.  What can be set in the environment
-# or in a file `.env`: MESOS_PY_IMAGE, BASE, ZOOKEEPER_IMAGE, AGENT_RESOURCES.  More in docs/operations/install.md.
+# Requires Compose v2 (`docker compose`) or docker-compose 1.29 or later. Set MESOS_PY_IMAGE, BASE,
+# ZOOKEEPER_IMAGE and AGENT_RESOURCES in the environment or `.env`. See docs/operations/install.md.
 
 x-zookeeper: &zookeeper
   image: ${ZOOKEEPER_IMAGE:-zookeeper:3.9}
   restart: unless-stopped
-  # "Mode" is in the answer of a server that is part of a quorum.
+  # A server reports "Mode" only while it is part of a quorum.
   healthcheck:
     test: ["CMD-SHELL", "echo srvr | nc -w 2 127.0.0.1 2181 | grep -q '^Mode: '"]
     interval: 5s
@@ -39,7 +39,7 @@ x-master: &master
   stop_grace_period: 20s
   environment:
     MESOS_PY_MASTER_ZK: zk://zk1,zk2,zk3/mesos
-  # A master waits for ZooKeeper by itself, too: `--no-deps` starts one while a server is away.
+  # Masters also wait for ZooKeeper themselves; use `--no-deps` to start one while a server is down.
   depends_on:
     zk1: {condition: service_healthy}
     zk2: {condition: service_healthy}
@@ -75,25 +75,26 @@ services:
   agent:
     <<: *mesos-py
     command: ["agent"]
-    # Tasks run as users of their own; only root can arrange that.
+    # Starting tasks as other users requires root.
     user: root
     restart: unless-stopped
     # Longer than --executor-shutdown-grace-period.
     stop_grace_period: 30s
     environment:
       MESOS_PY_AGENT_MASTER: zk://zk1:2181,zk2:2181,zk3:2181/mesos
-      # Each agent would take the whole machine for its own.
+      # By default, every agent would offer the whole machine.
       MESOS_PY_AGENT_RESOURCES: ${AGENT_RESOURCES:-cpus:2;mem:2048;disk:10240}
-      # Tasks are processes in the container of their agent: they end with it, so they are told to.
+      # Tasks cannot outlive the agent's container, so stop them gracefully on exit.
       MESOS_PY_AGENT_TASKS_ON_EXIT: end
-    # One of its own for each agent: two may not share a work directory.
+    # An anonymous volume per agent, because agents cannot share a work directory.
     volumes: ["/var/lib/mesos-py/agent"]
     depends_on:
       master1: {condition: service_healthy}
       master2: {condition: service_healthy}
       master3: {condition: service_healthy}
 
-  # Not started with the rest: `docker-compose run --rm client ...` is `mesos-py ...` in the cluster.
+  # Started only on demand: `docker-compose run --rm client ARGS` runs `mesos-py ARGS` in the
+  # cluster.
   client:
     <<: *mesos-py
     profiles: ["client"]

@@ -1,6 +1,6 @@
 #!/bin/sh
-# In a container a daemon listens everywhere, and must tell others where it can be reached: at the
-# container's first address, unless it was told another one.
+# Daemons in a container listen on all interfaces, so they need an address to advertise. Default to
+# the container's first IP address.
 set -eu
 
 if [ "${1:-}" = master ] || [ "${1:-}" = agent ]; then

@@ -1,1 +1,1 @@
-"""Frameworks to learn from; each runs against a cluster, such as `mesos-py local`."""
+"""Example frameworks that run against any cluster, such as `mesos-py local`."""

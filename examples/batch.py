@@ -1,11 +1,10 @@
-"""A batch runner: a file of shell commands, one a line, run on the cluster.
+"""A batch runner that executes each line of a file as a shell command on the cluster.
 
     mesos-py local --agents 3 -- python -m examples.batch commands.txt --cpus 0.5 --retries 2
 
-Each command gets the cpus and memory given, a time limit, and a new attempt when it
-fails or its agent is lost.  In the end the commands are listed with how they ended; the
-exit code is 0 if all have succeeded.  Empty lines and lines that begin with # are
-passed over.
+Each command gets the requested CPUs, memory and time limit, and is retried if it fails or its agent
+is lost. The runner prints a summary and exits with 0 if all commands succeeded. Blank lines and
+lines that start with # are ignored.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from mesos_py import (
     TaskStatus,
 )
 
-# How the cluster, not the command, can end an attempt: these do not use up a retry.
+# States caused by the cluster rather than the command; they do not use up a retry.
 NOT_ITS_FAULT = frozenset(
     {
         mesos_py.TASK_LOST,
@@ -46,7 +45,7 @@ NOT_ITS_FAULT = frozenset(
 
 @dataclass
 class Job:
-    """One command and how it has fared."""
+    """One command and the state of its latest attempt."""
 
     number: int
     command: str
@@ -62,7 +61,7 @@ class Job:
 
 
 class Batch(mesos_py.Scheduler):
-    """Runs jobs on whatever is offered, several at a time, until all have ended."""
+    """A scheduler that runs jobs in parallel until each succeeds or runs out of retries."""
 
     def __init__(
         self, jobs: Sequence[Job], need: Resources, retries: int, limit_s: float | None
@@ -74,7 +73,7 @@ class Batch(mesos_py.Scheduler):
         self.waiting = deque(jobs)
         self.running: dict[str, Job] = {}
 
-    # ---- From the cluster ----------------------------------------------------
+    # --- Scheduler callbacks ---------------------------------------------------------------------
 
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
@@ -82,7 +81,7 @@ class Batch(mesos_py.Scheduler):
         self._state_needs(driver)
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        # What happened while the link was down comes as status updates.
+        # Reconciliation reports state changes missed while disconnected.
         driver.reconcile_tasks((job.task_id, job.agent_id) for job in self.running.values())
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
@@ -95,7 +94,7 @@ class Batch(mesos_py.Scheduler):
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         job = self.running.get(status.task_id.value)
         if job is None:
-            return  # an earlier attempt, or one that was reported already
+            return  # an earlier attempt or a duplicate update
         if status.state == mesos_py.TASK_RUNNING and job.started_s is None:
             job.started_s = time.monotonic()
             self._watch_limit(driver, job)
@@ -106,7 +105,7 @@ class Batch(mesos_py.Scheduler):
 
     def _task(self, job: Job, offer: Offer) -> mesos_py.TaskInfo:
         job.attempts += 1
-        # A new id for each attempt: what is late of an old one cannot be mistaken.
+        # Use a new ID per attempt so that late updates of older attempts are ignored.
         job.task_id = f"job-{job.number}-{job.attempts}"
         job.agent_id = offer.agent_id.value
         job.started_s = None
@@ -126,7 +125,7 @@ class Batch(mesos_py.Scheduler):
             return
 
         def too_late(task_id: str) -> None:
-            # On a thread of its own: calls are for any thread, the job's fields are not.
+            # This runs on the timer thread. Driver calls are thread-safe; job fields are not.
             driver.kill_task(task_id, grace_s=1)
 
         timer = threading.Timer(self.limit_s, too_late, [job.task_id])
@@ -146,7 +145,7 @@ class Batch(mesos_py.Scheduler):
         job.message = status.message
         if status.state != mesos_py.TASK_FINISHED and self._may_try_again(job, status):
             self.waiting.append(job)
-            # Offers were declined, or not wanted at all, while nothing was waiting.
+            # Offers were declined or suppressed while the queue was empty.
             driver.set_needs_offers(True)
         self._state_needs(driver)
         if not self.waiting and not self.running:
@@ -156,13 +155,12 @@ class Batch(mesos_py.Scheduler):
         if status.state in NOT_ITS_FAULT or mesos_py.is_preempted(status):
             return True
         if status.state == mesos_py.TASK_ERROR:
-            return False  # the cluster will not have it, however often it is asked
+            return False  # the task is invalid, so a retry would fail too
         job.failures += 1
         return job.failures <= self.retries
 
     def _state_needs(self, driver: SchedulerDriver) -> None:
-        """What waits, so that `mesos-py explain` can say why nothing fits; and whether
-        offers are wanted at all."""
+        """Report waiting jobs for `mesos-py explain`, and suppress offers if there are none."""
         driver.state_waiting([("batch job", self.need, len(self.waiting))] if self.waiting else [])
         if not self.waiting:
             driver.set_needs_offers(False)
@@ -192,14 +190,14 @@ def summary(jobs: Sequence[Job]) -> Table:
 @click.command()
 @click.argument("commands", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @click.option("--master", envvar="MESOS_PY_MASTER", required=True, metavar="HOST:PORT")
-@click.option("--cpus", type=float, default=0.1, show_default=True, help="For each command.")
-@click.option("--mem", type=float, default=32, show_default=True, help="MB for each command.")
+@click.option("--cpus", type=float, default=0.1, show_default=True, help="CPUs per command.")
+@click.option("--mem", type=float, default=32, show_default=True, help="Memory per command in MB.")
 @click.option("--retries", type=click.IntRange(0), default=1, show_default=True)
-@click.option("--limit", type=click.FloatRange(0), help="Seconds for each attempt.")
+@click.option("--limit", type=click.FloatRange(0), help="Time limit per attempt in seconds.")
 def main(
     commands: Path, master: str, cpus: float, mem: float, retries: int, limit: float | None
 ) -> None:
-    """Run the shell commands in the file COMMANDS, one a line, on a cluster."""
+    """Run each line of the file COMMANDS as a shell command on a cluster."""
     jobs = read_jobs(commands)
     if not jobs:
         raise click.ClickException(f"{commands} has no commands")

@@ -1,8 +1,8 @@
-"""What each task of the census runs: counts Python files, prints JSON.
+"""The task program of stdlib_census.py, which prints statistics of Python files.
 
     python census_count.py FILE ...
 
-Prints `{"FILE": [lines, bytes, definitions], ...}`.  Needs only the standard library.
+The output is `{"FILE": [lines, bytes, definitions], ...}`. Only the standard library is needed.
 """
 
 import json
@@ -11,19 +11,19 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-# Lines that begin a function or a class, wherever they stand.
+# Matches a function or class definition at any indentation.
 _DEFINITION = re.compile(rb"^[ \t]*(?:async[ \t]+def|def|class)[ \t]+[^\W\d]", re.MULTILINE)
 
 
 def count(file: str) -> tuple[int, int, int]:
-    """Lines, bytes and definitions of a file."""
+    """Return the number of lines, bytes and definitions in a file."""
     data = Path(file).read_bytes()
     lines = data.count(b"\n") + (not data.endswith(b"\n") and bool(data))
     return lines, len(data), len(_DEFINITION.findall(data))
 
 
 def count_all(files: Iterable[str]) -> dict[str, tuple[int, int, int]]:
-    """The counts of each file."""
+    """Return the counts for each file, keyed by path."""
     return {file: count(file) for file in files}
 
 

@@ -1,19 +1,17 @@
-"""A service with a state, of which there is one: it counts, and goes on where it was.
+"""A stateful singleton service: a counter that stores its value in a persistent volume.
 
     mesos-py local --agents 2 -- python -m examples.counter --state counter.json
 
-The counter is a task that keeps its number in a persistent volume.  The first time the
-scheduler reserves what the task needs, makes the volume of it and launches the task, in
-one call.  From then on the place is its own: kill the task, its agent or this scheduler,
-and the next task runs on the same agent and finds the number.
+On first start, the scheduler reserves resources, creates the volume and launches the task in one
+call. If the task, its agent or the scheduler is killed, the next task runs on the same agent and
+continues from the stored value.
 
     mesos-py volume list
     mesos-py logs counter
     python -m examples.counter --state counter.json --remove
 
-What the scheduler has to know when it is started again is in a small file: its framework's
-id, the agent on which its place is, and how many tasks there were.  It is written before
-anything is done that it tells of.  All else is asked of the cluster.
+The state file holds the framework ID, the volume's agent and the attempt number. The scheduler
+writes it before acting, and recovers everything else through reconciliation.
 """
 
 from __future__ import annotations
@@ -46,7 +44,7 @@ NEED = Resources.of(cpus=0.1, mem=32)
 DISK = Resources.of(disk=16)
 VOLUME = "counter"
 LABELS = {"for": "counter"}
-# Everything is renamed into its place: whoever is killed leaves a whole number.
+# The value is replaced by an atomic rename, so a killed task never leaves a partial write.
 COMMAND = """
 cd data
 n=$(cat number 2>/dev/null || echo 0)
@@ -57,7 +55,7 @@ while :; do
     sleep 0.2
 done
 """
-# The operation did nothing, and will not.
+# States of an operation that had no effect and never will.
 UNDONE = frozenset(
     {
         types_pb2.OPERATION_ERROR,
@@ -71,13 +69,13 @@ MAX_FAILURES = 10
 
 @dataclass
 class Notes:
-    """What must be known again; in a file."""
+    """The scheduler state that survives restarts, stored as a JSON file."""
 
     file: Path
     framework_id: str
     agent_id: str = ""
     attempt: int = 0
-    # Whether the volume is known to have been there.
+    # Whether the creation of the volume has been confirmed.
     made: bool = False
 
     @classmethod
@@ -99,22 +97,22 @@ class Notes:
 
 
 class Counter(mesos_py.Scheduler):
-    """Keeps one task going, where its volume is; with `remove`, takes both away."""
+    """A scheduler that keeps one task running on its volume, or deletes both if `remove`."""
 
     def __init__(self, notes: Notes, role: str, remove: bool) -> None:
         self.notes = notes
         self.role = role
         self.remove = remove
-        # None: it may run, and has not been heard of.
+        # None until reconciliation reports whether the task is running.
         self.running: bool | None = None
-        # Of operations, since we were started.
+        # Number of failed operations since this process started.
         self.failures = 0
 
     @property
     def task_id(self) -> str:
         return f"counter-{self.notes.attempt}"
 
-    # ---- From the cluster ----------------------------------------------------
+    # --- Scheduler callbacks ---------------------------------------------------------------------
 
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
@@ -127,7 +125,7 @@ class Counter(mesos_py.Scheduler):
         self._ask(driver)
 
     def _ask(self, driver: SchedulerDriver) -> None:
-        """What became of what was said before: an answer may have been lost with a link."""
+        """Reconcile the task and volume creation, whose updates may have been lost."""
         if not self.notes.agent_id:
             return
         driver.reconcile_tasks([(self.task_id, self.notes.agent_id)])
@@ -136,7 +134,7 @@ class Counter(mesos_py.Scheduler):
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         if self.running is None:
-            # A master that has just begun to lead cannot answer before the agent is back.
+            # Repeat the request: a new leader cannot respond until the agent re-registers.
             self._ask(driver)
         for offer in offers:
             operations = [] if self.running is not False else self._use(offer)
@@ -147,7 +145,7 @@ class Counter(mesos_py.Scheduler):
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         if status.task_id.value != self.task_id:
-            return  # of an earlier attempt
+            return  # an earlier attempt
         self._say(f"{self.task_id}: {mesos_py.short_name(status.state)} {status.message}")
         ended = mesos_py.is_terminal(status.state) or status.state == mesos_py.TASK_UNKNOWN
         self.running = not ended
@@ -155,7 +153,7 @@ class Counter(mesos_py.Scheduler):
         if self.running and self.remove:
             driver.kill_task(self.task_id, grace_s=0)
         if status.state == mesos_py.TASK_GONE_BY_OPERATOR:
-            # With all that was there.
+            # The agent is permanently gone, and the volume with it.
             self._look_for_a_place(driver)
 
     def operation_update(self, driver: SchedulerDriver, status: OperationStatus) -> None:
@@ -173,11 +171,11 @@ class Counter(mesos_py.Scheduler):
                 self._look_for_a_place(driver)
 
     def _failed(self, driver: SchedulerDriver, status: OperationStatus) -> None:
-        """Mostly an offer that was gone: another one will do."""
+        """Retry a failed operation on a new offer; the usual cause is a rescinded offer."""
         self.failures += 1
-        self._say(f"{status.operation_id.value}: not done: {status.message}")
+        self._say(f"{status.operation_id.value}: failed: {status.message}")
         if self.failures == MAX_FAILURES:
-            raise MesosPyError(f"{status.operation_id.value}: not done: {status.message}")
+            raise MesosPyError(f"{status.operation_id.value}: failed: {status.message}")
         driver.set_needs_offers(True)
 
     def _look_for_a_place(self, driver: SchedulerDriver) -> None:
@@ -187,10 +185,10 @@ class Counter(mesos_py.Scheduler):
         if self.remove:
             self._removed(driver)
 
-    # ---- On an offer ---------------------------------------------------------
+    # --- Offer handling --------------------------------------------------------------------------
 
     def _use(self, offer: Offer) -> list[Offer.Operation]:
-        """What is to be done with it; nothing: it is not the place."""
+        """Return the operations to apply to an offer, or an empty list to decline it."""
         room = Room(offer)
         if not self.notes.agent_id:
             return self._make(offer) if room.take(NEED + DISK) else []
@@ -243,11 +241,13 @@ class Counter(mesos_py.Scheduler):
 
 @click.command()
 @click.option("--master", envvar="MESOS_PY_MASTER", required=True, metavar="HOST:PORT,...|zk://")
-@click.option("--state", type=click.Path(path_type=Path), required=True, help="What it notes.")
+@click.option(
+    "--state", type=click.Path(path_type=Path), required=True, help="Path of the state file."
+)
 @click.option("--role", default="counter", show_default=True)
-@click.option("--remove", is_flag=True, help="Take the counter away, with its number.")
+@click.option("--remove", is_flag=True, help="Stop the counter and delete its volume.")
 def main(master: str, state: Path, role: str, remove: bool) -> None:
-    """Count, and go on counting, whatever is killed."""
+    """Run a counter that survives task, agent and scheduler failures."""
     try:
         notes = Notes.read(state)
         notes.write()
@@ -255,7 +255,7 @@ def main(master: str, state: Path, role: str, remove: bool) -> None:
         raise click.ClickException(f"--state {state}: {error}") from error
     framework = FrameworkInfo(name="counter", roles=[role])
     framework.id.value = notes.framework_id
-    # So that a task on an agent that is cut off is not taken for one that is gone.
+    # Distinguish tasks on an unreachable agent from tasks that are gone.
     framework.capabilities.add(type=FrameworkInfo.Capability.PARTITION_AWARE)
     driver = SchedulerDriver(Counter(notes, role, remove), framework, master)
     for number in (signal.SIGTERM, signal.SIGINT):

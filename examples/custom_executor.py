@@ -2,14 +2,12 @@
 
     mesos-py local --agents 2 -- python -m examples.custom_executor
 
-An executor is a process of the framework's own on an agent; many tasks share it, and
-with it what it has loaded.  Here each task is a number to look for primes below, done by
-a thread of the executor.  The answer comes with the last status; while it works, the
-executor tells of its progress by messages, and in the end the scheduler asks each
-executor how many tasks it has done.
+An executor is a framework-supplied process that runs many tasks on one agent, so they can share
+loaded code and data. Here each task counts the primes below a limit on an executor thread and
+returns the count in its final status update. Framework messages report progress and, at the end,
+the number of tasks that each executor ran.
 
-The same file is started twice: as the scheduler, and with the argument `executor` by the
-agents.
+Agents start this same file with the argument `executor`.
 """
 
 from __future__ import annotations
@@ -39,11 +37,11 @@ TASK_NEEDS = Resources.of(cpus=0.2, mem=32)
 EXECUTOR_NEEDS = Resources.of(cpus=0.1, mem=64)
 
 
-# ---- On the agents -----------------------------------------------------------
+# --- Executor ------------------------------------------------------------------------------------
 
 
 def primes_below(limit: int, stop: threading.Event) -> int | None:
-    """How many there are; None if it was stopped."""
+    """Count the primes below `limit`; return None if `stop` is set first."""
     sieve = bytearray([1]) * limit
     sieve[:2] = b"\0\0"
     for number in range(2, int(limit**0.5) + 1):
@@ -55,7 +53,7 @@ def primes_below(limit: int, stop: threading.Event) -> int | None:
 
 
 class PrimeExecutor(Executor):
-    """Counts primes, each task on a thread, so that kills and messages come through."""
+    """An executor that runs each task on a thread, so it can still handle kills and messages."""
 
     def __init__(self) -> None:
         self.stops: dict[str, threading.Event] = {}
@@ -96,17 +94,17 @@ class PrimeExecutor(Executor):
             thread.join()
 
 
-# ---- The scheduler -----------------------------------------------------------
+# --- Scheduler -----------------------------------------------------------------------------------
 
 
 class PrimeScheduler(Scheduler):
-    """One task per number, one executor per agent."""
+    """A scheduler that runs one task per number and one executor per agent."""
 
     def __init__(self, numbers: Sequence[int]) -> None:
         self.waiting = list(numbers)
         self.running: dict[str, int] = {}
         self.answers: dict[int, int] = {}
-        # Agents whose executor has tasks of ours, and those that have yet to say how many.
+        # Executor IDs by agent, and the agents that have not yet reported their task count.
         self.executors: dict[str, str] = {}
         self.unanswered: set[str] = set()
 
@@ -116,9 +114,9 @@ class PrimeScheduler(Scheduler):
         driver.set_needs_offers(bool(self.waiting))
 
     def tasks_for(self, offer: Offer) -> list[TaskInfo]:
-        """As many as fit, though no more than an equal share, so that all agents work."""
+        """Create tasks for an offer, limited to half of the work so that it is spread out."""
         room = mesos_py.Room(offer)
-        # The executor is charged once, with its first task on the agent.
+        # The executor's resources are charged once, with its first task on the agent.
         if offer.agent_id.value not in self.executors and not room.take(EXECUTOR_NEEDS):
             return []
         tasks: list[TaskInfo] = []
@@ -169,15 +167,15 @@ class PrimeScheduler(Scheduler):
                 driver.stop()
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        # A message may have been lost with the link: ask again.
+        # Framework messages are not delivered reliably, so ask again.
         for agent_id in self.unanswered:
             driver.send_framework_message(self.executors[agent_id], agent_id, b"how many?")
 
     def executor_lost(
         self, driver: SchedulerDriver, agent_id: str, executor_id: str, status: int
     ) -> None:
-        # Its tasks come as status updates; it will not answer any more.
-        print(f"{executor_id}: has ended with wait status {status}")
+        # Status updates report the lost tasks. Stop waiting for this executor's reply.
+        print(f"{executor_id}: exited with wait status {status}")
         self.executors.pop(agent_id, None)
         was_asked = bool(self.unanswered)
         self.unanswered.discard(agent_id)
@@ -186,7 +184,7 @@ class PrimeScheduler(Scheduler):
 
 
 def main() -> None:
-    """Be the scheduler or, for the agents, an executor."""
+    """Run the scheduler, or the executor if the only argument is `executor`."""
     if sys.argv[1:] == ["executor"]:
         ExecutorDriver(PrimeExecutor()).run()
         return

@@ -1,4 +1,4 @@
-"""The smallest useful framework: a few tasks that say hello, and then the end.
+"""A minimal framework that runs a few `echo` tasks and exits.
 
 mesos-py local --agents 2 -- python -m examples.hello
 """
@@ -15,7 +15,7 @@ NEED = Resources.of(cpus=0.1, mem=32)
 
 
 class Hello(mesos_py.Scheduler):
-    """Says hello `count` times, wherever there is room."""
+    """A scheduler that runs `count` hello tasks on any agents with free resources."""
 
     def __init__(self, count: int) -> None:
         self.waiting = [f"hello-{number}" for number in range(count)]
@@ -31,7 +31,7 @@ class Hello(mesos_py.Scheduler):
                 for name in names
             ]
             self.running.update(names)
-            # No tasks for this offer: that declines it.
+            # An empty task list declines the offer.
             driver.launch_tasks(offer, tasks)
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:

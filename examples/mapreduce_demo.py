@@ -1,11 +1,10 @@
-"""The words of Python's standard library, counted by MapReduce on a cluster.
+"""A MapReduce word count of the Python standard library.
 
     mesos-py local --agents 3 -- python -m examples.mapreduce_demo
 
-Two functions say what is to be done: one is given lines and yields words, the other is
-given a word with all its counts and adds them up.  The rest, parting the files among tasks,
-running these where there is room, sorting, bringing what belongs to a word together, is
-MapReduce's.  In the end the output is compared with a count made right here.
+The job consists of a mapper that yields the words of a line and a reducer that sums each word's
+counts. The framework splits the input, schedules the tasks, and sorts and shuffles the data. The
+output is verified against a local count.
 """
 
 from __future__ import annotations
@@ -29,18 +28,18 @@ SHOWN = 8
 
 
 def words(line: str) -> Iterator[tuple[str, int]]:
-    """The mapper."""
+    """Map a line to (word, 1) pairs."""
     for word in re.findall(r"[a-z_]+", line.lower()):
         yield word, 1
 
 
 def total(word: str, counts: Iterable[int]) -> Iterator[tuple[str, int]]:
-    """The reducer, and the combiner, which adds up what one map has."""
+    """Sum a word's counts; used as both combiner and reducer."""
     yield word, sum(counts)
 
 
 def counted_here(files: Iterable[Path]) -> Counter[str]:
-    """The same without a cluster, in one process."""
+    """Count the words in this process, to verify the job's output."""
     found: Counter[str] = Counter()
     for file in files:
         with file.open(encoding="utf-8", errors="surrogateescape", newline="\n") as lines:
@@ -59,10 +58,10 @@ def read(output: Path) -> Counter[str]:
 
 
 def main() -> None:
-    """Count, show the most frequent words, and compare."""
+    """Run the job, print the most frequent words and verify the result."""
     console = Console()
     library = Path(sysconfig.get_path("stdlib"))
-    # As with Hadoop, names that begin with an underscore are passed over by MapReduce.
+    # Like Hadoop, MapReduce skips files whose names start with an underscore.
     files = sorted(file for file in library.glob("*.py") if not file.name.startswith("_"))
     with tempfile.TemporaryDirectory() as directory:
         output = Path(directory, "counts")
@@ -85,9 +84,7 @@ def main() -> None:
         )
         seconds = time.monotonic() - begun_s
         found = read(output)
-    table = Table(
-        title=f"Words of {len(files)} files of the standard library", title_justify="left"
-    )
+    table = Table(title=f"Most frequent words in {len(files)} files", title_justify="left")
     table.add_column("word")
     table.add_column("times", justify="right")
     for word, count in sorted(found.items(), key=lambda item: (-item[1], item[0]))[:SHOWN]:
@@ -96,7 +93,7 @@ def main() -> None:
     same = found == counted_here(files)
     console.print(
         f"{done.maps.total} maps and {done.reduces.total} reduces took {seconds:.1f} s; "
-        f"{len(found):,} words, {'the same as' if same else 'NOT the same as'} counted here"
+        f"{len(found):,} words, {'matching' if same else 'DIFFERENT from'} a local count"
     )
     if not same:
         sys.exit(1)

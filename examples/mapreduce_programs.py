@@ -1,11 +1,11 @@
-"""Four programs as people write them for Hadoop Streaming, and the same as shell pipelines.
+"""Four Hadoop Streaming programs, verified against equivalent shell pipelines.
 
     mesos-py local --agents 2 -- python -m examples.mapreduce_programs [DIRECTORY]
     python -m examples.mapreduce_programs --local 2 [DIRECTORY]
 
-Word count, inverted index, join and sort of the Python files in a directory (default: the
-standard library).  What a job leaves is compared, byte for byte, with what its program leaves
-as `cat input | mapper | sort | reducer`.
+The programs are word count, inverted index, join and sort over the Python files in a directory
+(default: the standard library). Each job's output is compared byte for byte with that of `cat input
+| mapper | sort | reducer`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from typing import Any
 
 from frameworks import mapreduce
 
-# Which module imports which.
+# Emits each imported module with the file that imports it.
 IMPORTS = r"""
 /^(import|from) [a-z_]+/ {
     file = ENVIRON["mapreduce_map_input_file"]
@@ -31,7 +31,7 @@ IMPORTS = r"""
     print $2 "\timported by\t" file
 }
 """
-# How long each is: in the same form, so that one reducer is given both.
+# Emits each module's line count under the same key, so that the reducer can join the two.
 LENGTHS = r"""
 { lines++ }
 END {
@@ -65,7 +65,7 @@ END { if (NR) print line }
 
 @dataclass(frozen=True)
 class Program:
-    """mapper runs for each file by itself, with its name in the environment, as a map does."""
+    """A streaming job; the mapper runs once per file, with the file name in its environment."""
 
     name: str
     mapper: str
@@ -77,7 +77,7 @@ def awk(program: str) -> str:
 
 
 def both(one: str, other: str) -> str:
-    """Two programs that read the same."""
+    """Return a command that runs two programs on the same input."""
     script = f'input=$(mktemp); cat > "$input"; {one} < "$input"; {other} < "$input"; rm "$input"'
     return f"sh -c {shlex.quote(script)}"
 
@@ -91,7 +91,7 @@ PROGRAMS = (
 
 
 def as_pipeline(program: Program, files: list[Path]) -> bytes:
-    """What it writes without us."""
+    """Run the program as a shell pipeline and return its output."""
     mapped = b""
     for file in files:
         env = {**os.environ, "mapreduce_map_input_file": f"file://{file}"}
@@ -106,14 +106,14 @@ def as_pipeline(program: Program, files: list[Path]) -> bytes:
 
 
 def as_job(program: Program, files: list[Path], output: Path, where: dict[str, Any]) -> bytes:
-    """What it writes as a job with one reduce."""
+    """Run the program as a MapReduce job with one reducer and return its output."""
     mapreduce.run(
         name=program.name,
         mapper=program.mapper,
         reducer=program.reducer,
         inputs=[str(file) for file in files],
         output=str(output),
-        # A map for each file: the name of it is in the environment.
+        # Use one map per file, because the mappers read the file name from the environment.
         conf={"mesos.input.combine": "false", "mapreduce.map.cpu.vcores": 0.5},
         **where,
     )
@@ -121,10 +121,12 @@ def as_job(program: Program, files: list[Path], output: Path, where: dict[str, A
 
 
 def main() -> int:
-    """The exit code: 0 if all are the same."""
+    """Run all programs and return 0 if every job matches its pipeline."""
     parser = argparse.ArgumentParser(description="Streaming programs, compared with pipelines.")
-    parser.add_argument("--local", type=int, help="run in so many processes, without a cluster")
-    parser.add_argument("--files", type=int, default=20, help="at most so many files")
+    parser.add_argument(
+        "--local", type=int, help="number of local processes to use instead of a cluster"
+    )
+    parser.add_argument("--files", type=int, default=20, help="maximum number of input files")
     parser.add_argument("directory", nargs="?", default=sysconfig.get_path("stdlib"))
     given = parser.parse_args()
     found = sorted(Path(given.directory).absolute().glob("*.py"))

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A job for `mesos-py torque`, with options that PBS knows:
+# An example job with PBS directives for `mesos-py torque`:
 #
 #   mesos-py local --agents 2 --port 5060 &
 #   mesos-py torque up --state-dir pbs &

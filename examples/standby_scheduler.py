@@ -1,12 +1,11 @@
-"""A scheduler that survives: several instances, one of them active, their state in ZooKeeper.
+"""A highly available scheduler with one active instance, standbys and state in ZooKeeper.
 
     # On each of three machines, all with the same list of shell commands:
     python -m examples.standby_scheduler jobs.txt --state zk1:2181,zk2:2181,zk3:2181/nightly
 
-Each job of the list is run once, whatever becomes of the instances: kill the active one
-in the middle, and the next goes on.  How that works is told in docs/sdk/schedulers.md; in
-short, what is intended is written before it is done, who has been replaced cannot write
-any more, and who takes over asks what has become of every task before it launches one.
+Each job runs once, even if the active instance is killed. A launch is persisted before it is sent,
+a replaced instance can no longer write, and a new active instance reconciles all tasks before it
+launches any. See docs/sdk/schedulers.md.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ from mesos_py import (
     TaskStatus,
 )
 
-# The task does not exist and never will: its job may be launched again, under another id.
+# The task does not exist and never will, so its job can be relaunched under a new ID.
 NOT_THERE = frozenset(
     {
         mesos_py.TASK_DROPPED,
@@ -52,21 +51,21 @@ ANSWER_S = 10.0
 
 
 class Deposed(RuntimeError):
-    """Another instance has taken over: nothing of ours is written any more."""
+    """A write was rejected because another instance has taken over."""
 
 
 @dataclass
 class Job:
-    """One command, as it is kept.  `state`: "waiting", "launched" or "done"."""
+    """The stored record of one command; `state` is "waiting", "launched" or "done"."""
 
     number: int
     command: str
     state: str = "waiting"
-    # A new task id for each attempt: what comes late of an old one fits no job.
+    # Part of the task ID, so that late updates of older attempts match no job.
     attempt: int = 0
     agent_id: str = ""
     result: str = ""
-    # Of its node in ZooKeeper, as we have read or written it.
+    # The version of the job's znode when it was last read or written.
     version: int = field(default=0, compare=False)
 
     @property
@@ -75,12 +74,12 @@ class Job:
 
 
 class Store:
-    """The jobs in ZooKeeper, below `path`: written by who reigns, and by nobody else.
+    """Job storage under a ZooKeeper path, writable only by the active instance.
 
-    /framework   the framework's id, chosen by whichever instance came first
-    /reign       raised by each takeover; a write names the version that it knows, and
-                 ZooKeeper does not carry it out if there is a newer one
-    /jobs/0001   a job
+    - /framework: the framework ID, chosen by the first instance.
+    - /reign: the fencing token. Each takeover increments this znode's version (the term), and every
+      write checks it.
+    - /jobs/0001: one job.
     """
 
     def __init__(self, client: KazooClient, path: str) -> None:
@@ -100,11 +99,11 @@ class Store:
         return str(self._client.get(self._framework)[0].decode())
 
     def begin_reign(self, name: str) -> None:
-        """From now on no other instance can write."""
+        """Start a new term, which fences off writes by all other instances."""
         self.reign = self._client.set(self._reign, name.encode()).version
 
     def add(self, commands: Sequence[str]) -> None:
-        """The jobs of the list that are not there yet."""
+        """Store a job for each command that does not have one yet."""
         known = {job.number for job in self.jobs()}
         for number, command in enumerate(commands, start=1):
             if number not in known:
@@ -137,11 +136,11 @@ class Store:
         return step
 
     def _commit(self, step: TransactionRequest) -> list[Any]:
-        # Whatever goes wrong here ends this instance, and the next one reads what is true:
-        # an answer that was lost is no reason to guess.
+        # After a timeout or connection error the outcome is unknown. Let the error stop this
+        # instance; the next one reads the actual state.
         results: list[Any] = step.commit_async().get(timeout=ANSWER_S)
         if any(isinstance(result, Exception) for result in results):
-            raise Deposed(f"reign {self.reign} is over: {results}")
+            raise Deposed(f"term {self.reign} is over: {results}")
         return results
 
 
@@ -152,7 +151,7 @@ def _packed(job: Job) -> bytes:
 
 
 class Jobs(mesos_py.Scheduler):
-    """Runs the jobs while it is the active instance; else it knows nothing."""
+    """A scheduler that runs the jobs while active and holds no state while on standby."""
 
     def __init__(self, store: Store, commands: Sequence[str], name: str) -> None:
         self.store = store
@@ -160,10 +159,10 @@ class Jobs(mesos_py.Scheduler):
         self.name = name
         self.active = False
         self.jobs: dict[str, Job] = {}
-        # Tasks of which we have not heard since we took over.
+        # Launched tasks with no status update since the takeover.
         self.unheard: set[str] = set()
 
-    # ---- Who is active -------------------------------------------------------
+    # --- Takeover and standby --------------------------------------------------------------------
 
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
@@ -171,7 +170,7 @@ class Jobs(mesos_py.Scheduler):
         self._take_over(driver)
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        # Another instance may have been active meanwhile: what we remember proves nothing.
+        # Another instance may have been active in between, so reload the state.
         self._take_over(driver)
 
     def standby(self, driver: SchedulerDriver, ahead: int) -> None:
@@ -205,25 +204,27 @@ class Jobs(mesos_py.Scheduler):
 
     @contextmanager
     def _unless_deposed(self) -> Iterator[None]:
-        """What was sent to us before another one took over may come to our ears after it.
-        The driver will say so in a moment; until then there is nothing for us to do."""
+        """Become inactive if a write in the block shows that another instance took over.
+
+        Events sent before a takeover can arrive after it, before the driver reports the change.
+        """
         try:
             yield
         except Deposed as error:
             self._forget()
             self._say(str(error))
 
-    # ---- From the cluster ----------------------------------------------------
+    # --- Offers and status updates ---------------------------------------------------------------
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         if not self.active:
-            return  # the offers are dead, too
+            return  # the offers are no longer valid
         with self._unless_deposed():
             self._use(driver, offers)
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        # Acknowledged only when it has been written: else it comes once more, to
-        # whoever is active then.
+        # Acknowledge only after persisting the update, so that it is otherwise resent to the next
+        # active instance.
         if not self.active:
             return
         with self._unless_deposed():
@@ -233,7 +234,7 @@ class Jobs(mesos_py.Scheduler):
 
     def _use(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         if self.unheard:
-            # A job that seems to wait may run: launch nothing before that is known.
+            # Launch nothing until reconciliation shows which jobs are running.
             self._ask(driver)
             for offer in offers:
                 driver.decline_offers(offer, filters=1.0)
@@ -258,10 +259,10 @@ class Jobs(mesos_py.Scheduler):
         if job.task_id in self.unheard:
             self.unheard.remove(job.task_id)
             if not self.unheard:
-                driver.set_needs_offers(True)  # those declined meanwhile as well
+                driver.set_needs_offers(True)  # also clears the decline filters
 
     def _intend(self, job: Job, offer: Offer) -> mesos_py.TaskInfo:
-        """Write that the job is launched, before it is."""
+        """Persist the job as launched, then return the task to launch."""
         del self.jobs[job.task_id]
         job.attempt += 1
         job.state, job.agent_id = "launched", offer.agent_id.value
@@ -274,8 +275,8 @@ class Jobs(mesos_py.Scheduler):
 
     def _ask(self, driver: SchedulerDriver) -> None:
         asked = [(task_id, self.jobs[task_id].agent_id) for task_id in sorted(self.unheard)]
-        if asked:  # an empty list would ask for everything
-            self._say(f"asking for {', '.join(task_id for task_id, _ in asked)}")
+        if asked:  # an empty list would reconcile all tasks
+            self._say(f"reconciling {', '.join(task_id for task_id, _ in asked)}")
             driver.reconcile_tasks(asked)
 
     def _stop_when_done(self, driver: SchedulerDriver) -> None:
@@ -284,13 +285,13 @@ class Jobs(mesos_py.Scheduler):
             driver.stop()
 
     def _say(self, what: str) -> None:
-        print(f"{self.name}: reign {self.store.reign}: {what}", flush=True)
+        print(f"{self.name}: term {self.store.reign}: {what}", flush=True)
 
 
 def run(store: Store, commands: Sequence[str], master: str, name: str) -> None:
     framework = FrameworkInfo(name="survivor", failover_timeout=7 * 86400)
     framework.id.value = store.framework_id()
-    # So that a task on an agent that is cut off is not taken for one that is gone.
+    # Distinguish tasks on an unreachable agent from tasks that are gone.
     framework.capabilities.add(type=FrameworkInfo.Capability.PARTITION_AWARE)
     driver = SchedulerDriver(
         Jobs(store, commands, name),
@@ -308,10 +309,17 @@ def run(store: Store, commands: Sequence[str], master: str, name: str) -> None:
 @click.command()
 @click.argument("jobs", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @click.option("--master", envvar="MESOS_PY_MASTER", required=True, metavar="HOST:PORT,...|zk://")
-@click.option("--state", required=True, metavar="HOST:PORT,.../PATH", help="In ZooKeeper.")
-@click.option("--name", default=f"{socket.gethostname()}-{os.getpid()}", help="Of this instance.")
+@click.option(
+    "--state",
+    required=True,
+    metavar="HOST:PORT,.../PATH",
+    help="ZooKeeper servers and path for the job state.",
+)
+@click.option(
+    "--name", default=f"{socket.gethostname()}-{os.getpid()}", help="Name of this instance."
+)
 def main(jobs: Path, master: str, state: str, name: str) -> None:
-    """Run the shell commands in the file JOBS, one a line, each of them once."""
+    """Run each line of the file JOBS once as a shell command."""
     commands = [line.strip() for line in jobs.read_text().splitlines() if line.strip()]
     hosts, _, path = state.partition("/")
     client = KazooClient(hosts=hosts)
@@ -321,7 +329,7 @@ def main(jobs: Path, master: str, state: str, name: str) -> None:
         try:
             run(store, commands, master, name)
         except MesosPyError as error:
-            # When the list is done, the active instance ends the framework, and so us.
+            # Standbys get an error when the active instance finishes and tears the framework down.
             if not store.finished():
                 raise click.ClickException(str(error)) from error
     finally:

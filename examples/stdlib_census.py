@@ -1,11 +1,10 @@
-"""A census of the Python standard library, taken by many small tasks on a cluster.
+"""Size statistics of the Python standard library, computed by many small tasks.
 
     mesos-py local --agents 3 -- python -m examples.stdlib_census
 
-The files of the library are dealt out to tasks, each of which counts lines, bytes and
-definitions (census_count.py) and prints them.  The framework below launches the tasks
-on whatever it is offered; when one has finished, its output is read through the master.
-In the end all is added up by package and compared with a count made right here.
+Each task runs census_count.py to count the lines, bytes and definitions of some files. The
+framework reads each finished task's output through the master, sums the counts by package and
+verifies them against a local count.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ Counts = tuple[int, int, int]
 
 
 class Census(mesos_py.Scheduler):
-    """Launches one task for each list of files, and reports ends on a queue."""
+    """A scheduler that launches one task per file list and queues their terminal updates."""
 
     def __init__(self, chunks: Sequence[list[str]]) -> None:
         self.waiting = {f"count-{number:03d}": files for number, files in enumerate(chunks)}
@@ -73,7 +72,7 @@ class Census(mesos_py.Scheduler):
             return
         files = self.launched.pop(task_id)
         if status.state in (TASK_LOST, TASK_DROPPED):
-            # Its offer or its agent went away: that is no fault of the task.
+            # The offer or agent was lost, which is not the task's fault, so retry.
             self.waiting[task_id] = files
             driver.set_needs_offers(True)
         else:
@@ -84,7 +83,7 @@ class Census(mesos_py.Scheduler):
 
 
 def library_files() -> dict[str, str]:
-    """The library's source files, each with the package or module it belongs to."""
+    """Map each standard library source file to its top-level package or module."""
     root = Path(sysconfig.get_paths()["stdlib"])
     found = {}
     for path in sorted(root.rglob("*.py")):
@@ -95,7 +94,7 @@ def library_files() -> dict[str, str]:
 
 
 def dealt(files: Iterable[str], tasks: int) -> list[list[str]]:
-    """The files in `tasks` lists of about the same number of bytes."""
+    """Split the files into at most `tasks` lists of roughly equal total size."""
     by_size = sorted(files, key=lambda file: (-Path(file).stat().st_size, file))
     lists: list[list[str]] = [[] for _ in range(tasks)]
     sizes = [0] * tasks
@@ -107,7 +106,7 @@ def dealt(files: Iterable[str], tasks: int) -> list[list[str]]:
 
 
 def take(census: Census, master: str, console: Console, patience_s: float) -> dict[str, Counts]:
-    """Run the framework until every task has finished; the counts of all files."""
+    """Run the framework until all tasks finish and return the counts for each file."""
     counted: dict[str, Counts] = {}
     total = len(census.waiting)
     framework = FrameworkInfo(name="stdlib-census", failover_timeout=0)
@@ -119,7 +118,7 @@ def take(census: Census, master: str, console: Console, patience_s: float) -> di
         TextColumn("counting"), BarColumn(), MofNCompleteColumn(), console=console, transient=True
     )
     with OperatorClient(master) as operator:
-        operator.version()  # fails at once where there is no master; a driver would wait
+        operator.version()  # fail fast if the master is down; the driver would wait
         driver.start()
         try:
             with bar:
@@ -139,7 +138,7 @@ def take(census: Census, master: str, console: Console, patience_s: float) -> di
 def next_end(
     census: Census, operator: OperatorClient, driver: SchedulerDriver, patience_s: float
 ) -> TaskStatus:
-    """The next task that has ended; with the master's reasons if there is none for long."""
+    """Wait for the next terminal update; on timeout, fail with the master's explanation."""
     try:
         end = census.ends.get(timeout=patience_s)
     except queue.Empty:
@@ -147,17 +146,17 @@ def next_end(
             text for each in operator.explain(driver.framework_id) for text in each.findings
         ]
         raise click.ClickException(
-            f"no task has ended for {patience_s:.0f} s; the master says: {'; '.join(findings)}"
+            f"no task finished within {patience_s:.0f} s: {'; '.join(findings)}"
         ) from None
     if isinstance(end, str):
-        raise click.ClickException(f"the framework has ended: {end}")
+        raise click.ClickException(f"framework error: {end}")
     return end
 
 
 def result_of(
     status: TaskStatus, driver: SchedulerDriver, operator: OperatorClient
 ) -> dict[str, Counts]:
-    """What a finished task has printed; an error for one that failed."""
+    """Parse a finished task's stdout; raise ClickException if the task failed."""
     task_id = status.task_id.value
 
     def output(name: str) -> str:
@@ -174,7 +173,7 @@ def result_of(
 
 
 def by_package(counted: dict[str, Counts], package_of: dict[str, str]) -> dict[str, Counts]:
-    """Sums over the files of each package, the one with the most lines first."""
+    """Sum the counts by package, sorted by descending line count."""
     sums: dict[str, Counts] = {}
     for file, counts in counted.items():
         old = sums.get(package_of[file], (0, 0, 0))
@@ -188,7 +187,7 @@ def total_of(sums: Iterable[Counts]) -> Counts:
 
 
 def placement_table(census: Census, files: dict[str, list[str]]) -> Table:
-    """How many tasks and files each agent has had."""
+    """Build a table of the number of tasks and files per agent."""
     table = Table("agent", "tasks", "files", title="Where the tasks ran", title_justify="left")
     tasks = Counter(census.agents.values())
     for agent_id in sorted(tasks):
@@ -198,7 +197,7 @@ def placement_table(census: Census, files: dict[str, list[str]]) -> Table:
 
 
 def result_table(sums: dict[str, Counts]) -> Table:
-    """The packages with the most lines, the others together, and the total."""
+    """Build a table of the largest packages, the remainder and the total."""
     table = Table(title="The standard library", title_justify="left", show_footer=False)
     table.add_column("package")
     for title in ("lines", "bytes", "definitions"):
@@ -217,7 +216,13 @@ def result_table(sums: dict[str, Counts]) -> Table:
 @click.command()
 @click.option("--master", envvar="MESOS_PY_MASTER", required=True, metavar="HOST:PORT")
 @click.option("--tasks", type=click.IntRange(1, 1000), default=80, show_default=True)
-@click.option("--patience", type=float, default=60, show_default=True, help="Seconds without news.")
+@click.option(
+    "--patience",
+    type=float,
+    default=60,
+    show_default=True,
+    help="Seconds to wait for the next task to finish.",
+)
 def main(master: str, tasks: int, patience: float) -> None:
     """Count the lines, bytes and definitions of the standard library on a cluster."""
     console = Console(width=None if sys.stdout.isatty() else 80)
@@ -240,8 +245,8 @@ def main(master: str, tasks: int, patience: float) -> None:
     here = by_package(census_count.count_all(package_of), package_of)
     if sums != here:
         differing = [name for name in here if sums.get(name) != here[name]]
-        raise click.ClickException(f"a count made here differs for: {', '.join(differing)}")
-    console.print(f"The same as a count made here. {len(chunks)} tasks took {seconds:.1f} s.")
+        raise click.ClickException(f"results differ from a local count for: {', '.join(differing)}")
+    console.print(f"Results match a local count. {len(chunks)} tasks took {seconds:.1f} s.")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The leader is killed: how long until all agents and frameworks are back and offers flow."""
+"""Benchmark of the time from killing the leader until all peers are back and offers resume."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ Measured = tuple[Load, Rounds, Rounds]
 
 
 def run(quick: bool, program: Path | None = None) -> Result:
-    """`program` runs an Apache Mesos to be measured as well: see peer.PeerCluster."""
+    """Run the benchmark, and also against Apache Mesos if `program` is given.
+
+    See `apache_mesos.MesosCluster` for the interface of `program`.
+    """
     loads = [QUICK] if quick else [Load(agents=size) for size in SIZES]
     measured = [(load, *_measured(load)) for load in loads]
     rows = [row for each in measured for row in _rows(*each)]
@@ -52,8 +55,8 @@ def _beside(program: Path, load: Load, details: dict[str, Any]) -> list[Row]:
         theirs = peer.measure_peer(program, running, elected.SESSION_S, load.rounds, load.rest_s)
     details["peer"] = theirs
     return [
-        _row(f"{load.agents} idle agents: until the next offer", ours),
-        _row("  the same, Apache Mesos", theirs),
+        _row(f"{load.agents} idle agents: time to the next offer", ours),
+        _row("  Apache Mesos", theirs),
     ]
 
 
@@ -62,20 +65,20 @@ def _result(measured: list[Measured], rows: list[Row], details: dict[str, Any]) 
     values = [found["flowing_s"] for found in rounds]
     middle = sum(values) / len(values)
     how = (
-        f"elected through ZooKeeper, sessions of {elected.SESSION_S:g} s"
+        f"ZooKeeper election, {elected.SESSION_S:g} s session timeout"
         if elected.available()
-        else "told at once, since there is no ZooKeeper here"
+        else "no election, because ZooKeeper is not installed"
     )
     return Result(
         name="failover",
-        title=f"failover: leader killed, {load.frameworks} frameworks; the next is {how}",
+        title=f"failover: leader killed, {load.frameworks} frameworks; {how}",
         rows=rows,
         aim=f"under {AIM_S:g} s with {load.agents} agents (published: 4-8 s)",
         reached=f"{middle:.2f} s (± {margin(values):.2f}) with {load.agents} agents",
         met=middle < AIM_S,
         parameters={"loads": [asdict(load) for load, _, _ in measured]},
         notes=[
-            f"{each.agents} agents: what no sound run has: {found['complaints'][0]}"
+            f"{each.agents} agents: error during the run: {found['complaints'][0]}"
             for each, rounds, _ in measured
             for found in rounds
             if found["complaints"]
@@ -92,11 +95,13 @@ def _row(what: str, values: list[float], unit: str = "s", floor: bool = False) -
 def _rows(load: Load, rounds: Rounds, floors: Rounds) -> list[Row]:
     peers = load.agents + load.frameworks
     return [
-        _row(f"{load.agents} agents: until offers flow", [x["flowing_s"] for x in rounds]),
-        _row("  the next leader is known", [x["named_s"] for x in rounds]),
-        _row("  from there until all are back", [_returning(x) for x in rounds]),
-        _row("  the same, bare grpc.aio server", [_returning(x) for x in floors], floor=True),
-        _row("  from there to the next offer", [x["flowing_s"] - x["back_s"] for x in rounds]),
+        _row(f"{load.agents} agents: time until offers resume", [x["flowing_s"] for x in rounds]),
+        _row("  leader detection", [x["named_s"] for x in rounds]),
+        _row("  re-registration", [_returning(x) for x in rounds]),
+        _row(
+            "  re-registration, bare grpc.aio server", [_returning(x) for x in floors], floor=True
+        ),
+        _row("  wait for the next offer", [x["flowing_s"] - x["back_s"] for x in rounds]),
         _row("CPU per peer, new leader", [_cpu_ms(x, peers) for x in rounds], "ms"),
         _row("CPU per peer, bare server", [_cpu_ms(x, peers) for x in floors], "ms", floor=True),
     ]

@@ -1,8 +1,4 @@
-"""The floor: a bare grpc.aio server that takes the same peers back.
-
-It reads what a peer registers with, sends the answer that a master would send, and
-decides and remembers nothing.
-"""
+"""Failover baseline: a stateless grpc.aio server that accepts every registration."""
 
 from __future__ import annotations
 
@@ -30,7 +26,7 @@ MASTER = pb.MasterInfo(
 
 
 class Bare:
-    """Both services, without a master."""
+    """Agent and scheduler services that only send the registration response."""
 
     async def Connect(self, _: Any, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         calls = await context.read()

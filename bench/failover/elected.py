@@ -1,4 +1,4 @@
-"""Three masters that elect their leader through a ZooKeeper server of the bench's own."""
+"""Three masters that elect a leader through a private ZooKeeper server."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _MASTERS: Final = 3
 
 
 def available() -> bool:
-    """Whether there is a ZooKeeper to be started here."""
+    """Return whether ZooKeeper is installed."""
     return all(shutil.which(name) or Path(name).exists() for name in NEEDS)
 
 
 class Elected(Servers):
-    """Whoever leads is killed; ZooKeeper takes note when its session is over."""
+    """Masters that replace a killed leader when its ZooKeeper session expires."""
 
     def __init__(self, session_s: float = SESSION_S) -> None:
         self._session_s = session_s
@@ -51,7 +51,9 @@ class Elected(Servers):
     def leader_cpu_s(self, leader: str) -> float:
         port = parse_address(leader, "leader").port
         if port not in self._used_s:
-            raise BenchFailed(f"{leader} leads, but was no master when the last one was killed")
+            raise BenchFailed(
+                f"new leader {leader} was not running when the previous leader was killed"
+            )
         return cpu_seconds([self._masters[port].pid]) - self._used_s[port]
 
     def restore(self) -> None:

@@ -1,8 +1,8 @@
-"""The load generator: a process with all agents and frameworks of a cluster in it.
+"""The failover load generator, which emulates all agents and frameworks in one process.
 
-It and who started it take turns by files in a directory: `steady-N` says that all is
-well before round N, `killed-N` that the leader is dead and when it died, `round-N` what
-was seen until offers flowed again.  Moments are of the clock that all processes share.
+It synchronizes with its parent through files: `steady-N` signals readiness for round N, `killed-N`
+holds the time at which the leader was killed, and `round-N` holds the measurements. Timestamps use
+the system-wide monotonic clock.
 """
 
 from __future__ import annotations
@@ -34,12 +34,14 @@ SPARE_FILES = 200
 
 @click.command()
 @click.option("--master", required=True, help="zk://..., or a file with the leader's address.")
-@click.option("--load", required=True, help="A Load, as JSON.")
-@click.option("--bare", is_flag=True, help="The server has no offers and no memory.")
+@click.option("--load", required=True, help="Workload parameters as JSON.")
+@click.option(
+    "--bare", is_flag=True, help="Expect the stateless baseline server, which sends no offers."
+)
 @click.option("--directory", type=click.Path(path_type=Path), required=True)
 def main(master: str, load: str, bare: bool, directory: Path) -> None:
-    """Keep every slot of every agent busy, and watch the leader die and be replaced."""
-    # The generator must not be slower than it has to be.
+    """Keep all task slots busy and measure the recovery from each leader failure."""
+    # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
     asyncio.run(Generator(master, Load(**json.loads(load)), bare, directory).play())
@@ -50,7 +52,7 @@ class Generator:
         needed = FILES_PER_PEER * (load.agents + load.frameworks) + SPARE_FILES
         _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
         if most < needed:
-            raise BenchFailed(f"{needed} open files are needed, {most} are allowed")
+            raise BenchFailed(f"the workload needs {needed} open files, but the limit is {most}")
         resource.setrlimit(resource.RLIMIT_NOFILE, (needed, most))
         self._load = load
         self._bare = bare
@@ -78,7 +80,7 @@ class Generator:
         tasks.append(asyncio.create_task(follow(self._detector, peers, self._found)))
         try:
             for number in range(load.rounds):
-                await self._wait_for("all are well", self._steady, load.steady_within_s)
+                await self._wait_for("steady state", self._steady, load.steady_within_s)
                 await asyncio.sleep(load.rest_s)
                 self._write(f"steady-{number}", await self._before())
                 self._write(f"round-{number}", await self._round(number))
@@ -97,14 +99,14 @@ class Generator:
         return world.complete and world.running >= wanted
 
     async def _round(self, number: int) -> dict[str, Any]:
-        """From the kill until all are back and offers flow."""
+        """Measure one failover, from the kill until all peers are back and offers resume."""
         load, world = self._load, self._world
         world.begin()
         killed = self._directory / f"killed-{number}"
-        await self._wait_for("the kill", killed.exists, load.steady_within_s)
+        await self._wait_for("the leader to be killed", killed.exists, load.steady_within_s)
         cpu_s = time.process_time()
         killed_s = json.loads(killed.read_text())["killed_s"]
-        await self._wait_for("offers flow", self._flowing, load.back_within_s)
+        await self._wait_for("offers to resume", self._flowing, load.back_within_s)
         ends = [c.all_s or 0.0 for c in (world.agents, world.frameworks)]
         back = [moment - killed_s for moment in world.agents.back_s]
         return {
@@ -125,7 +127,7 @@ class Generator:
         }
 
     def _flowing(self) -> bool:
-        # A bare server has no offers.
+        # The baseline server sends no offers.
         return self._world.renewed and (self._bare or self._world.flowing_s is not None)
 
     def _found(self) -> None:
@@ -135,7 +137,9 @@ class Generator:
         until_s = time.monotonic() + within_s
         while not condition():
             if time.monotonic() > until_s:
-                raise BenchFailed(f"{what}: not within {within_s:g} s; {self._summary()}")
+                raise BenchFailed(
+                    f"timed out after {within_s:g} s waiting for {what}; {self._summary()}"
+                )
             await asyncio.sleep(LOOK_S)
 
     def _summary(self) -> str:

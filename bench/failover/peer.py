@@ -1,8 +1,7 @@
-"""A real Apache Mesos beside us: its leader is killed, and its next offer awaited.
+"""Failover time of Apache Mesos, for comparison.
 
-The program that runs it is given; see `PeerCluster`.  Its framework is a raw client of
-the v1 HTTP API that tries all masters over and over, so that what is measured is how
-soon the cluster offers again and not how soon a library notices.
+A user-supplied script runs the cluster (see `PeerCluster`). The framework is a raw v1 HTTP client
+that polls all masters, so the result excludes any client library's detection delay.
 """
 
 from __future__ import annotations
@@ -30,12 +29,12 @@ _WITHIN_S: Final = 60.0
 
 
 class PeerCluster:
-    """Three masters and two agents, run by a program of this kind:
+    """Three Mesos masters and two agents, run by an external script.
 
-    `PROGRAM --zk URL --masters N --zk-session S --agents N --port P --agent-port P` prints
-    one line of JSON when all is well, with `masters`, each with its `endpoint`; it takes
-    `kill master N` and `start master N` on its standard input, answers each with a line,
-    and ends all on SIGTERM.
+    The script is called as `PROGRAM --zk URL --masters N --zk-session S --agents N --port P
+    --agent-port P`. When ready, it prints one JSON line with a `masters` list whose items have an
+    `endpoint`. It reads `kill master N` and `start master N` from stdin, responds to each with one
+    line, and stops the cluster on SIGTERM.
     """
 
     def __init__(self, program: Path, running: Processes, session_s: float) -> None:
@@ -58,11 +57,11 @@ class PeerCluster:
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line:
-            raise BenchFailed("the peer's program has ended")
+            raise BenchFailed("the --peer script exited unexpectedly")
         return line
 
     def offers(self, framework_id: str | None) -> tuple[float, str, int]:
-        """Subscribe with whoever leads; when its first offer came, our id, and who it is."""
+        """Subscribe and wait for an offer; return (offer time, framework ID, leader index)."""
         until_s = time.monotonic() + _WITHIN_S
         while time.monotonic() < until_s:
             for number, master in enumerate(self._masters):
@@ -79,10 +78,10 @@ class PeerCluster:
                 except (OSError, http.client.HTTPException):
                     continue
             time.sleep(_TRY_EVERY_S)
-        raise BenchFailed(f"the peer offered nothing within {_WITHIN_S:g} s")
+        raise BenchFailed(f"Apache Mesos sent no offer within {_WITHIN_S:g} s")
 
     def kill(self, number: int) -> float:
-        """SIGKILL; when that was."""
+        """Kill a master with SIGKILL and return the time of the kill."""
         killed_s = time.monotonic()
         self._order(f"kill master {number}")
         return killed_s
@@ -100,7 +99,7 @@ class PeerCluster:
 def measure_peer(
     program: Path, running: Processes, session_s: float, rounds: int, rest_s: float
 ) -> list[float]:
-    """How long after each kill the first offer of the next leader came."""
+    """Return the seconds from each leader kill to the next leader's first offer."""
     cluster = PeerCluster(program, running, session_s)
     framework_id: str | None = None
     found = []
@@ -127,7 +126,7 @@ def _subscribe(endpoint: str, framework_id: str | None) -> http.client.HTTPRespo
 
 
 def _events(response: http.client.HTTPResponse) -> Iterator[Any]:
-    """Records: the length in digits, a newline, and so much JSON."""
+    """Yield the JSON events of a RecordIO response."""
     buffer = b""
     while data := response.read1(65536):
         buffer += data

@@ -1,4 +1,4 @@
-"""One cluster that loses its leader again and again: who is killed, and who comes instead."""
+"""Failover rounds, each of which kills the leader and starts a replacement."""
 
 from __future__ import annotations
 
@@ -21,32 +21,32 @@ MODULES: Final = "bench.failover"
 
 
 class Servers(ABC):
-    """What the peers register with: one that leads, and others that wait."""
+    """A leader and its standbys."""
 
-    # The server that decides nothing, which is the floor.
+    # True for the stateless baseline server.
     bare = False
 
     @abstractmethod
     def start(self, running: Processes) -> str:
-        """Start them; where the peers learn who leads."""
+        """Start the servers and return the ZooKeeper URL or file that identifies the leader."""
 
     @abstractmethod
     def kill(self, leader: str) -> float:
-        """Kill who leads, at this address, without a warning; when that was."""
+        """Kill the leader at this address with SIGKILL and return the time of the kill."""
 
     @abstractmethod
     def leader_cpu_s(self, leader: str) -> float:
-        """The CPU time that who leads now has used since the last one was killed."""
+        """Return the CPU seconds that the new leader has used since the kill."""
 
     @abstractmethod
     def restore(self) -> None:
-        """Start again what was killed: it waits now."""
+        """Restart the killed server as a standby."""
 
 
 class Pair(Servers):
-    """Two servers without an election: the peers are told at once where to go.
+    """Two servers whose leader is announced through a file, without an election.
 
-    So there is nothing to be detected, and what remains is how they come back.
+    Detection is immediate, so only re-registration is measured.
     """
 
     def __init__(self, prefix: tuple[str, ...] = ()) -> None:
@@ -106,7 +106,7 @@ class BarePair(Pair):
 
 
 def measure(running: Processes, servers: Servers, load: Load) -> list[dict[str, Any]]:
-    """What was seen in each round."""
+    """Run all failover rounds and return the measurements of each."""
     master = servers.start(running)
     argv = [sys.executable, "-m", f"{MODULES}.load", "--master", master]
     argv += ["--load", json.dumps(asdict(load)), "--directory", str(running.directory)]

@@ -1,4 +1,4 @@
-"""A detector that is told who leads: by a file, without an election."""
+"""Leader detection from a file, for runs without ZooKeeper."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ LOOK_S: Final = 0.005
 
 
 class ToldDetector(Detector):
-    """Believes what stands in the file.  A failed attempt changes nothing."""
+    """A detector that polls a file for the leader's address and ignores connection failures."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._leader = self._read()
-        # Set, and replaced, with each change that `watch` meets.
+        # Set and replaced each time `watch` sees a new leader.
         self._changed = asyncio.Event()
 
     async def leader(self) -> Address:

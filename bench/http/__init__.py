@@ -1,5 +1,8 @@
-"""The master's HTTP: what events cost over it, in JSON and in protobuf, beside gRPC and a bare
-server; and what dashboards that poll it do to offers."""
+"""Benchmark of the master's HTTP API.
+
+The first part compares the cost per event of JSON, protobuf, gRPC and a bare server. The second
+measures how polling dashboards affect offer latency.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ from bench.report import Result, Row
 from bench.stats import Spread, percentile
 from mesos_py.base.address import Address, parse_address
 
-# The 99th percentile of an offer's delay may grow by so much beside dashboards.
+# Maximum relative increase in p99 offer latency while dashboards poll.
 AIM: Final = 0.2
 QUICK_RATES: Final = Rates(agents=10, slots=2, rounds=1, warm_s=0.05, window_s=0.2)
 QUICK_POLLED: Final = Polled(
@@ -35,18 +38,21 @@ QUICK_POLLED: Final = Polled(
     settle_s=0.1,
 )
 _ASKED_S: Final = 30.0
-# What each phase counts.
+# Row label of each phase.
 _PHASES: Final = {
     "offers": "offers",
     "updates": "status updates",
-    "answers": "updates that answer RECONCILE",
+    "answers": "reconciliation updates",
 }
 
 
 @dataclass(frozen=True)
 class Choices:
-    """`mesos`: host:port of an Apache Mesos master on this machine, to measure beside.  It must
-    not have had agents: the bench brings its own, and those stay known to it."""
+    """Command-line options of the HTTP benchmark.
+
+    `mesos` is the host:port of a local Apache Mesos master to compare with. It must never have had
+    agents, and cannot be reused because it remembers the benchmark's agents.
+    """
 
     mesos: str | None = None
 
@@ -62,7 +68,7 @@ def run(quick: bool, choices: Choices | None = None) -> Result:
 
 
 def measure_rates(running: Processes, rates: Rates, mesos: str | None) -> list[Any]:
-    """A window for each server, form and phase in each round (load.Measured)."""
+    """Return one `load.Window`, as a dict, per round, server, transport and phase."""
     argv = _master(running, "bench.http.load")
     port_file = running.directory / "floor.port"
     floor = running.start(
@@ -79,15 +85,15 @@ def measure_rates(running: Processes, rates: Rates, mesos: str | None) -> list[A
 
 
 def measure_polled(running: Processes, polled: Polled) -> Any:
-    """Windows without and with dashboards, and what those have seen."""
+    """Return offer latencies with and without dashboards, and the dashboards' statistics."""
     argv = _master(running, "bench.http.dashboard")
     return running.run("dashboard", [*argv, "--polled", json.dumps(asdict(polled))], 600)
 
 
 def _master(running: Processes, module: str) -> list[str]:
-    """A master of its own; how `module` is told of it."""
+    """Start a master and return the command that runs `module` against it."""
     port_file = running.directory / "http.port"
-    # What expires on a busy machine would be missing from a closed loop.
+    # On a busy machine, expiring offers would drop work from the closed loop.
     flags = ("--http-port-file", str(port_file), "--offer-timeout", "0")
     process, grpc = running.daemon("master", *flags)
     http = f"{LOOPBACK}:{port_file.read_text().strip()}"
@@ -96,17 +102,16 @@ def _master(running: Processes, module: str) -> list[str]:
 
 
 def _listening(address: Address) -> int:
-    """The process that listens there."""
+    """Return the PID of the local process that listens on the address's port."""
     for each in psutil.net_connections("tcp"):
         listens = each.status == psutil.CONN_LISTEN and each.pid is not None
         if listens and each.laddr and each.laddr.port == address.port:
             return int(each.pid or 0)
-    raise BenchFailed(f"nobody listens on port {address.port} of this machine")
+    raise BenchFailed(f"no local process listens on port {address.port}")
 
 
 def _require_alone(mesos: str) -> None:
-    """Raises BenchFailed if it has agents, or those of an earlier run: what it says of them would
-    be in the way."""
+    """Raise BenchFailed if the Mesos master knows any agents, which would distort the run."""
     try:
         with urllib.request.urlopen(f"http://{mesos}/metrics/snapshot", timeout=_ASKED_S) as answer:
             numbers = json.load(answer)
@@ -114,12 +119,10 @@ def _require_alone(mesos: str) -> None:
         raise BenchFailed(f"--mesos: {mesos!r}: {error}") from None
     agents = sum(numbers.get(f"master/slaves_{which}", 0) for which in ("active", "inactive"))
     if agents:
-        raise BenchFailed(
-            f"--mesos: {mesos!r}: knows {agents:g} agents; give a fresh master without any"
-        )
+        raise BenchFailed(f"--mesos: {mesos!r}: already has {agents:g} agents; use a fresh master")
 
 
-# ---- What was found ------------------------------------------------------------------------
+# --- Results -------------------------------------------------------------------------------------
 
 
 def result(rates: Rates, found: list[Any], polled: Polled, beside: Any) -> Result:
@@ -127,17 +130,19 @@ def result(rates: Rates, found: list[Any], polled: Polled, beside: Any) -> Resul
     before_ms, after_ms = percentile(without, 99), percentile(with_, 99)
     change = after_ms / before_ms - 1
     notes = [
-        "CPU is that of the server for each event, with the calls that answer it: one DECLINE for"
-        " each OFFERS event, one ACKNOWLEDGE for each update, over HTTP each a request. A master's"
-        " also has what it says to agents and decides; the floor only moves the bytes.",
-        "What an HTTP form costs more than gRPC is the price of HTTP itself.",
+        "CPU is the server's time per event, including the calls made in response: one DECLINE "
+        "per OFFERS event and one ACKNOWLEDGE per update, each a separate request over HTTP. A "
+        "master also handles agent traffic and allocation; the baseline only transfers the bytes.",
+        "The difference between HTTP and gRPC is the overhead of HTTP itself.",
     ]
     return Result(
         name="http",
-        title=f"http: {rates.agents} emulated agents; {polled.clients} dashboards beside "
-        f"{polled.agents * polled.tasks_per_agent} tasks",
+        title=(
+            f"http: {rates.agents} emulated agents; {polled.clients} dashboards with "
+            f"{polled.agents * polled.tasks_per_agent} tasks"
+        ),
         rows=[*rate_rows(found), *polled_rows(beside)],
-        aim=f"dashboards change the 99th percentile of an offer's delay by less than {AIM:.0%}",
+        aim=f"dashboards increase p99 offer latency by less than {AIM:.0%}",
         reached=f"99th percentile {before_ms:.1f} ms without dashboards, {after_ms:.1f} ms with"
         f" ({change:+.0%})",
         met=change < AIM,
@@ -148,7 +153,7 @@ def result(rates: Rates, found: list[Any], polled: Polled, beside: Any) -> Resul
 
 
 def rate_rows(found: Sequence[Any]) -> list[Row]:
-    """Rates and costs by phase and form, each beside what else was measured in the same round."""
+    """Build the rows for event rate and CPU cost, by phase and transport."""
     windows: dict[tuple[str, str, str], list[Any]] = {}
     for each in found:
         if each["events"]:
@@ -164,42 +169,42 @@ def rate_rows(found: Sequence[Any]) -> list[Row]:
             rows += _own_rows(f"{what}, {form}", ours)
             rows += _beside("bare aiohttp, the same bytes", ours, floor, floor=True)
             if FORMS[form] is not None:
-                rows += _ratio("gRPC's", ours, windows.get((phase, "gRPC", "master"), []))
+                rows += _ratio("gRPC", ours, windows.get((phase, "gRPC", "master"), []))
             rows += _mesos_rows(ours, mesos)
     return rows
 
 
 def _own_rows(what: str, windows: Sequence[Any]) -> list[Row]:
-    size = f"{windows[-1]['record_bytes']} bytes in a record"
+    size = f"{windows[-1]['record_bytes']} bytes per record"
     return [
         Row(what, Spread.of(list(map(_rate, windows))), "1/s", digits=0, note=size),
-        Row("  CPU of each", Spread.of(list(map(_cpu_us, windows))), "µs"),
+        Row("  CPU per event", Spread.of(list(map(_cpu_us, windows))), "µs"),
     ]
 
 
 def _mesos_rows(ours: Sequence[Any], mesos: Sequence[Any]) -> list[Row]:
     if not mesos:
         return []
-    note = f"{mesos[-1]['record_events']:.0f} in a record"
+    note = f"{mesos[-1]['record_events']:.0f} events per record"
     rate = Row("  Apache Mesos", Spread.of(list(map(_rate, mesos))), "1/s", digits=0, note=note)
-    return [rate, *_beside("its CPU of each", ours, mesos)]
+    return [rate, *_beside("Mesos CPU per event", ours, mesos)]
 
 
 def _beside(what: str, ours: Sequence[Any], other: Sequence[Any], floor: bool = False) -> list[Row]:
-    """The CPU of each event there, and ours as so many times that."""
+    """Build the rows for another server's CPU per event and the master's ratio to it."""
     if not other:
         return []
     cost = Spread.of(list(map(_cpu_us, other)))
-    return [Row(f"  {what}", cost, "µs", floor=floor), *_ratio("that", ours, other)]
+    return [Row(f"  {what}", cost, "µs", floor=floor), *_ratio("the row above", ours, other)]
 
 
 def _ratio(what: str, ours: Sequence[Any], other: Sequence[Any]) -> list[Row]:
-    """The CPU of each event as so many times that of the same round there."""
+    """Build the row for the ratio of CPU per event, pairing windows of the same round."""
     if not other:
         return []
     pairs = zip(ours, other, strict=False)
     ratios = [_cpu_us(mine) / max(_cpu_us(its), 0.1) for mine, its in pairs]
-    return [Row(f"  our CPU by {what}", Spread.of(ratios), "x", digits=2)]
+    return [Row(f"  CPU relative to {what}", Spread.of(ratios), "x", digits=2)]
 
 
 def _rate(window: Any) -> float:
@@ -211,25 +216,27 @@ def _cpu_us(window: Any) -> float:
 
 
 def polled_rows(beside: Any) -> list[Row]:
-    """Delays of offers without and with dashboards."""
+    """Build the rows for offer latency with and without dashboards."""
     rows = []
     for percent in (50, 99):
         for on in (False, True):
             windows = [each["took_ms"] for each in beside["windows"] if each["on"] == on]
             spread = Spread.of([percentile(each, percent) for each in windows if each])
-            what = f"an offer beside dashboards, p{percent}" if on else f"an offer, p{percent}"
+            what = (
+                f"offer latency with dashboards, p{percent}" if on else f"offer latency, p{percent}"
+            )
             rows.append(Row(what, spread, "ms", floor=not on))
     for on in (False, True):
         shares = [
             100 * each["cpu_s"] / each["seconds"] for each in beside["windows"] if each["on"] == on
         ]
-        what = "master's CPU with dashboards" if on else "master's CPU without"
+        what = "master CPU with dashboards" if on else "master CPU without dashboards"
         rows.append(Row(what, Spread.of(shares), "%", digits=0))
     pages = beside["pages"]
     seconds = sum(each["seconds"] for each in beside["windows"] if each["on"])
-    note = f"{pages['answers'] / seconds:.0f} answers per second, {pages['refused']} refused"
+    note = f"{pages['answers'] / seconds:.0f} responses per second, {pages['refused']} refused"
     spread = Spread(pages["p50_ms"], pages["p50_ms"], pages["p99_ms"], 1)
-    rows.append(Row("a page, median and 99th percentile", spread, "ms", note=note))
+    rows.append(Row("page latency, p50 and p99", spread, "ms", note=note))
     return rows
 
 

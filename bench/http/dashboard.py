@@ -1,9 +1,8 @@
-"""The load generator of the second part: how long offers take, with dashboards and without.
+"""Load generator that measures offer latency with and without polling dashboards.
 
-A cluster full of tasks that do nothing, and beside it a few agents with room for one task of a
-probe: each task ends after a while, and what passes from the agent's update to the next offer of
-that agent at the probe, over HTTP, is the delay.  Windows with and without dashboards
-alternate.
+The cluster is full of idle tasks, except for a few one-slot agents used by a probe framework.
+Latency is the time from an agent's terminal update until the probe receives the next offer for that
+agent over HTTP. Windows with and without dashboards alternate.
 """
 
 from __future__ import annotations
@@ -36,26 +35,26 @@ _POLLERS_END_WITHIN_S: Final = 30.0
 
 @dataclass(frozen=True)
 class Polled:
-    """What the second part plays, and for how long."""
+    """Workload parameters of the dashboard measurement."""
 
     agents: int = 200
     tasks_per_agent: int = 25
     clients: int = 20
     every_s: float = 0.2
-    # Whether they take compressed pages, as browsers and most libraries do.
+    # Whether clients accept gzip, as browsers and most libraries do.
     packed: bool = True
-    # Agents of the probe, and how long one of its tasks lasts.
+    # Number of probe agents, and the range of probe task durations.
     probes: int = 4
     task_s: tuple[float, float] = (0.03, 0.09)
-    # Pairs of windows.
+    # Number of window pairs.
     rounds: int = 6
     window_s: float = 7.0
-    # At the beginning of a window nothing is measured for so long.
+    # Unmeasured time at the start of each window.
     settle_s: float = 0.7
 
 
 class Probe(Scheduler):
-    """Launches a task on all it is offered, and has it ended some time later."""
+    """A scheduler that runs a short task on every offer and times the following offer."""
 
     def __init__(self, hosts: list[Host], task_s: tuple[float, float]) -> None:
         super().__init__(_PROBE, 1)
@@ -85,13 +84,13 @@ class Probe(Scheduler):
 
 
 @click.command()
-@click.option("--grpc", required=True, help="The master's.")
-@click.option("--http", required=True, help="The master's.")
-@click.option("--pid", type=int, required=True, help="The master's.")
-@click.option("--polled", required=True, help="A Polled, as JSON.")
+@click.option("--grpc", required=True, help="gRPC address of the master.")
+@click.option("--http", required=True, help="HTTP address of the master.")
+@click.option("--pid", type=int, required=True, help="PID of the master.")
+@click.option("--polled", required=True, help="Workload parameters as JSON.")
 @click.option("--out", type=click.Path(path_type=Path), required=True)
 def main(grpc: str, http: str, pid: int, polled: str, out: Path) -> None:
-    """Measure how long offers take."""
+    """Measure offer latency with and without dashboards."""
     gc.freeze()
     gc.disable()
     played = _Played(
@@ -140,7 +139,7 @@ class _Played:
         )
 
     async def _fill(self) -> Scheduler:
-        """All agents with all their tasks."""
+        """Register the background agents and fill them with tasks."""
         polled = self._polled
         slots = polled.tasks_per_agent
         world = scale.World(scale.Load(agents=polled.agents, slots=slots))
@@ -173,7 +172,7 @@ class _Played:
         cpu_s, began_s = cpu_seconds([self._pid]), time.monotonic()
         await asyncio.sleep(polled.window_s)
         await until(lambda: bool(probe.took_ms), probe.trouble)
-        # What comes from now on is of the next window's beginning.
+        # Swap the list so that later samples are not added to this window.
         took_ms, probe.took_ms = probe.took_ms, []
         window = {"on": on, "seconds": time.monotonic() - began_s, "took_ms": took_ms}
         self._windows.append({**window, "cpu_s": cpu_seconds([self._pid]) - cpu_s})

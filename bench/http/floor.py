@@ -1,9 +1,8 @@
-"""The floor: a bare aiohttp server that streams ready-made records.
+"""HTTP baseline: a bare aiohttp server that streams prerecorded events.
 
-The body of the first request is a JSON object with the records: `first` and `record` (text
-in base64) and `at_once`, how many records follow the first one.  After that there is one record
-for each call, whatever is in it: what a client takes for the answer to its last one.
-Each record is a chunk of its own, as it is with a master.
+The first request's JSON body holds two base64 records, `first` and `record`, and a count,
+`at_once`. The server sends `first`, then `at_once` copies of `record`, and then one more copy for
+every call that it receives. Like the master, it sends each record as a separate chunk.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from mesos_py.http.recordio import framed
 
 
 class _Stream:
-    """One client's: how many records are due, and who waits for them."""
+    """The number of records owed to one client, and the event that wakes its writer."""
 
     def __init__(self) -> None:
         self.due = 0

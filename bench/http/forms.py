@@ -1,7 +1,7 @@
-"""The ways to talk to a master: HTTP with JSON, HTTP with protobuf, and gRPC.
+"""Scheduler transports: HTTP with JSON, HTTP with protobuf, and gRPC.
 
-Calls and events are dicts here, in the shape of the JSON of the wire, of events only what the
-peers of the bench look at.
+Calls and events are dicts in the v1 JSON format. Events decoded from protobuf contain only the
+fields that the benchmark reads.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 
 Shape: TypeAlias = dict[str, Any]
-# One record of a stream, and what is in it.
+# A callback that receives one raw record and its decoded events.
 Received: TypeAlias = Callable[[bytes, Sequence[Shape]], None]
 
 FORMS: Final[dict[str, Media | None]] = {
@@ -35,7 +35,7 @@ OPENED_WITHIN_S: Final = 60.0
 
 
 def event_of(record: bytes, media: Media) -> Shape:
-    """What is in a record of a stream over HTTP."""
+    """Decode one record of an HTTP event stream."""
     if media is Media.JSON:
         found: Shape = json.loads(record)
         return found
@@ -43,7 +43,7 @@ def event_of(record: bytes, media: Media) -> Shape:
 
 
 def call_of(call: Shape, media: Media | None) -> bytes:
-    """The body of a call."""
+    """Encode a call for HTTP, or for gRPC if `media` is None."""
     if media is Media.JSON:
         return json.dumps(call, separators=(",", ":")).encode()
     message = jsonpb.from_object(sched.Call, call)
@@ -51,7 +51,7 @@ def call_of(call: Shape, media: Media | None) -> bytes:
 
 
 def brief(event: sched.Event) -> Shape:
-    """What the peers look at in an event."""
+    """Convert the event fields that the benchmark reads to a dict."""
     told: Shape = {"type": sched.Event.Type.Name(event.type)}
     if event.type == sched.Event.OFFERS:
         offers = [
@@ -76,21 +76,21 @@ def brief(event: sched.Event) -> Shape:
 
 
 class Line(Protocol):
-    """An open connection of a scheduler."""
+    """A scheduler's open connection to the master."""
 
     def send(self, calls: Sequence[Shape]) -> None:
-        """Send calls, in this order."""
+        """Send calls in order."""
         ...
 
     def trouble(self) -> str:
-        """What no sound run has, or nothing."""
+        """Return a description of the connection's failure, or "" if it is healthy."""
         ...
 
     def close(self) -> None: ...
 
 
 class HttpLine:
-    """A stream of events, and calls in requests of their own."""
+    """An HTTP event stream, with a separate request for each call."""
 
     def __init__(self, media: Media, stream: EventStream, callers: Callers) -> None:
         self._media = media
@@ -99,7 +99,7 @@ class HttpLine:
 
     @classmethod
     async def open(cls, to: Address, media: Media, opening: bytes, received: Received) -> HttpLine:
-        """`opening` is the body of the request for the stream."""
+        """Open the event stream with `opening` as the request body."""
         loop = asyncio.get_running_loop()
         named = (f"Content-Type: {media.value}", f"Accept: {media.value}")
         request = head("POST", to, PATH, *named, f"Content-Length: {len(opening)}")
@@ -132,7 +132,7 @@ class HttpLine:
 
 
 class GrpcLine:
-    """One stream for both ways; calls that are sent together are one message."""
+    """A bidirectional gRPC stream that sends each batch of calls as one message."""
 
     def __init__(self, wire: Connection, received: Received) -> None:
         self._wire = wire
@@ -142,7 +142,7 @@ class GrpcLine:
 
     @classmethod
     async def open(cls, to: Address, opening: bytes, received: Received) -> GrpcLine:
-        """`opening` is the call with which the stream begins."""
+        """Open the stream and send the serialized call `opening`."""
         loop = asyncio.get_running_loop()
         _, wire = await loop.create_connection(lambda: Connection(str(to)), to.host, to.port)
         line = cls(wire, received)
@@ -161,7 +161,7 @@ class GrpcLine:
         self._wire.send(self._stream, made.SerializeToString())
 
     def trouble(self) -> str:
-        return "the stream of events has ended" if self._ended else ""
+        return "the event stream has ended" if self._ended else ""
 
     def close(self) -> None:
         self._wire.close()

@@ -1,8 +1,7 @@
-"""Emulated agents of an Apache Mesos master, which do what those of ours do.
+"""Emulated agents for an Apache Mesos master.
 
-Mesos' daemons send each other messages as libprocess does: each is a POST to
-/PROCESS/mesos.internal.NAME with a protobuf body, which is not answered but by other messages.
-All agents share one connection to the master, and it has one to them.
+Mesos daemons use libprocess messages: one-way POSTs to /PROCESS/mesos.internal.NAME with a protobuf
+body. All agents share one connection to the master, which opens one connection back.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _CAPABILITIES: Final = (1, 2, 3)
 _VARINT, _FIXED64, _BYTES = 0, 1, 2
 
 
-# ---- Messages that only Mesos' daemons send each other -------------------------------------
+# --- Internal Mesos messages ---------------------------------------------------------------------
 
 
 def _varint(number: int) -> bytes:
@@ -46,12 +45,12 @@ def _varint(number: int) -> bytes:
 
 
 def field(number: int, data: bytes) -> bytes:
-    """A field of a message: text, bytes, or a message within."""
+    """Encode a length-delimited protobuf field."""
     return _varint(number << 3 | _BYTES) + _varint(len(data)) + data
 
 
 def fields(data: bytes) -> dict[int, bytes]:
-    """The fields of that kind which a message has, by number; of several the last."""
+    """Decode length-delimited fields by number, keeping the last value of repeated ones."""
     return dict(_fields(data))
 
 
@@ -70,7 +69,7 @@ def _fields(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _number(data: bytes, at: int) -> tuple[int, int]:
-    """A varint, and where it ends."""
+    """Decode the varint at `at` and return its value and end offset."""
     number = shift = 0
     while True:
         byte = data[at]
@@ -82,12 +81,12 @@ def _number(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _id_in(data: bytes, number: int) -> str:
-    """The id in a field of a message."""
+    """Return the value of the ID message in field `number`."""
     return fields(fields(data)[number])[1].decode()
 
 
 class Messages:
-    """Takes what comes in by a connection; gives (process, name, sender's process, body)."""
+    """An incremental libprocess parser that yields (recipient, name, sender, body)."""
 
     def __init__(self) -> None:
         self._rest = b""
@@ -117,7 +116,7 @@ class Messages:
 
 
 class MesosAgents:
-    """All agents of one master, whose tasks do what those of a Teller do."""
+    """All emulated agents of one Mesos master; they behave like `RepeatingAgent`."""
 
     def __init__(self, world: World, master: Address, telling: Callable[[], bool]) -> None:
         self._world = world
@@ -126,11 +125,11 @@ class MesosAgents:
         self._to_master: asyncio.WriteTransport | None = None
         self._port = 0
         self._ids: dict[int, str] = {}
-        # By agent and task: its framework.
+        # (agent number, task ID) -> framework ID
         self._tasks: dict[tuple[int, str], str] = {}
 
     async def register(self) -> None:
-        """Listen, connect, and begin to register all of them."""
+        """Listen for the master, connect to it and send all registrations."""
         loop = asyncio.get_running_loop()
         server = await loop.create_server(lambda: Incoming(self), LOOPBACK, 0)
         host, port = self._master.host, self._master.port
@@ -138,7 +137,7 @@ class MesosAgents:
         self.begin(transport, server.sockets[0].getsockname()[1])
 
     def begin(self, to_master: asyncio.WriteTransport, port: int) -> None:
-        """Begin to register; `port` is where the master's messages are taken."""
+        """Send all registrations, advertising `port` for the master's messages."""
         self._to_master, self._port = to_master, port
         for number in range(1, self._world.load.agents + 1):
             self._send(number, b"master", "RegisterSlaveMessage", self._registration())
@@ -157,7 +156,7 @@ class MesosAgents:
         return made + b"".join(field(4, bytes([1 << 3, each])) for each in _CAPABILITIES)
 
     def received(self, process: bytes, name: bytes, sender: bytes, body: bytes) -> None:
-        """A message to the process of an agent, or to another one of theirs."""
+        """Handle a message from the master, ignoring those not addressed to an agent."""
         named = _NUMBER.match(process)
         if named is None:
             return
@@ -199,7 +198,7 @@ class MesosAgents:
         self._send(number, b"master", "StatusUpdateMessage", told)
 
     def _send(self, number: int, to: bytes, name: str, body: bytes) -> None:
-        """From one agent to a process of the master."""
+        """Send a message from agent `number` to the libprocess actor `to` on the master."""
         assert self._to_master is not None
         own = self._name(number)
         head = b"POST /%b/mesos.internal.%b HTTP/1.1\r\n" % (to, name.encode())
@@ -212,7 +211,7 @@ class MesosAgents:
 
 
 class Incoming(asyncio.Protocol):
-    """The master's connection to all of them."""
+    """The connection on which the master sends messages to all agents."""
 
     def __init__(self, agents: MesosAgents) -> None:
         self._agents = agents

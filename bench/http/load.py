@@ -1,8 +1,7 @@
-"""The load generator of the first part: agents and one scheduler at a time.
+"""Load generator that measures event rates, with one scheduler at a time.
 
-Each scheduler first declines all it is offered, as fast as it can; then it fills the cluster,
-and acknowledges what the agents tell it over and over.  Both are closed loops, so that the
-master, or the floor, gets as much as it takes.
+Each scheduler first declines offers as fast as it can. It then fills the cluster and acknowledges a
+continuous stream of status updates. Both phases are closed loops that saturate the server.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ WITHIN_S: Final = 60.0
 
 @dataclass(frozen=True)
 class Rates:
-    """What the first part plays, and for how long."""
+    """Workload parameters of the event rate measurement."""
 
     agents: int = 200
     slots: int = 4
@@ -44,7 +43,7 @@ class Rates:
 
 @dataclass(frozen=True)
 class Server:
-    """Somebody who is measured."""
+    """The address and PID of a server under test."""
 
     address: Address
     pid: int
@@ -52,7 +51,7 @@ class Server:
 
 @dataclass(frozen=True)
 class Measured:
-    """One window: what was done in it, and the server's CPU time."""
+    """The event count and CPU times of one measurement window."""
 
     server: str
     form: str
@@ -61,20 +60,20 @@ class Measured:
     seconds: float
     cpu_s: float
     own_cpu_s: float
-    # Of the longest record, and how many events it has.
+    # Size of the longest record, and the mean number of events per record.
     record_bytes: int
     record_events: float
 
 
 @click.command()
-@click.option("--grpc", required=True, help="The master's.")
-@click.option("--http", required=True, help="The master's.")
-@click.option("--pid", type=int, required=True, help="The master's.")
+@click.option("--grpc", required=True, help="gRPC address of the master.")
+@click.option("--http", required=True, help="HTTP address of the master.")
+@click.option("--pid", type=int, required=True, help="PID of the master.")
 @click.option("--floor", required=True)
 @click.option("--floor-pid", type=int, required=True)
-@click.option("--mesos", help="Of an Apache Mesos to measure beside.")
+@click.option("--mesos", help="Address of an Apache Mesos master to compare with.")
 @click.option("--mesos-pid", type=int)
-@click.option("--rates", required=True, help="A Rates, as JSON.")
+@click.option("--rates", required=True, help="Workload parameters as JSON.")
 @click.option("--out", type=click.Path(path_type=Path), required=True)
 def main(
     *,
@@ -88,8 +87,8 @@ def main(
     rates: str,
     out: Path,
 ) -> None:
-    """Measure the forms in turn, next to the floor."""
-    # The generator must not be slower than it has to be.
+    """Measure each transport against the master and the baseline server."""
+    # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
     servers = {"grpc": Server(parse_address(grpc, "--grpc"), pid)}
@@ -137,7 +136,7 @@ class _Played:
     async def _master(
         self, whose: str, own_name: str, form: str, media: Media | None
     ) -> dict[str, bytes]:
-        """All phases with one scheduler of a master, ours or Mesos' (`whose`)."""
+        """Run all phases against `whose` ("master" or "mesos") and return sample records."""
         server = self._servers["mesos" if whose == "mesos" else "http" if media else "grpc"]
         tasks = self._rates.agents * self._rates.slots
         scheduler = Scheduler(own_name, self._rates.slots, revives=whose == "mesos")
@@ -151,10 +150,10 @@ class _Played:
         await self._until(lambda: scheduler.finished == tasks, scheduler)
         self._telling = True
         if "mesos" in self._servers:
-            # Nothing is offered meanwhile.
+            # Offers are still suppressed during this phase.
             await self._reconciled(whose, form, scheduler, server)
         scheduler.say("TEARDOWN")
-        # Its answer is the end of the stream.
+        # The master confirms the teardown by closing the stream.
         await until(lambda: bool(scheduler.trouble()), lambda: "")
         scheduler.close()
         return scheduler.records
@@ -221,7 +220,7 @@ async def until(condition: Callable[[], bool], trouble: Callable[[], str]) -> No
     while not condition():
         found = trouble()
         if not found and time.monotonic() > until_s:
-            found = f"nothing came of it within {WITHIN_S:g} s"
+            found = f"timed out after {WITHIN_S:g} s"
         if found:
             raise BenchFailed(found)
         await asyncio.sleep(LOOK_S)

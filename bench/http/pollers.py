@@ -1,7 +1,7 @@
-"""Dashboards that poll a page: a process of its own, so that what it does with the page is not
-taken from those who are measured.
+"""Emulated dashboards, run as a separate process so that they do not delay the probe.
 
-Lines on standard input: `on`, `off`.  At the end of it one line of JSON says what came.
+The lines `on` and `off` on stdin start and stop polling. At EOF, the process prints its statistics
+as one line of JSON.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _LENGTH: Final = re.compile(rb"\r\ncontent-length: *([0-9]+)", re.IGNORECASE)
 
 @dataclass
 class Seen:
-    """What all of them have seen."""
+    """Statistics accumulated by all pollers."""
 
     took_ms: list[float] = field(default_factory=list)
     received_bytes: int = 0
@@ -36,7 +36,7 @@ class Seen:
 
 
 class Poller(asyncio.Protocol):
-    """Asks for the page at a rate; later if the last answer has not come."""
+    """A client that requests a page at a fixed rate, with at most one request in flight."""
 
     def __init__(self, request: bytes, every_s: float, seen: Seen, on: Callable[[], bool]) -> None:
         self._request = request
@@ -48,7 +48,7 @@ class Poller(asyncio.Protocol):
         self._asked_s: float | None = None
         self._due_s = 0.0
         self._head = b""
-        # Of the body that is being read; None: its head is.
+        # Body bytes still to read, or None while reading headers.
         self._left: int | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -90,7 +90,7 @@ class Poller(asyncio.Protocol):
 
 
 async def poll(to: Address, clients: int, every_s: float, packed: bool) -> Seen:
-    """As standard input says, until that ends."""
+    """Start and stop polling as commands arrive on stdin, until EOF."""
     loop = asyncio.get_running_loop()
     seen, on = Seen(), False
     accept = ("Accept-Encoding: gzip",) if packed else ()
@@ -111,10 +111,10 @@ async def poll(to: Address, clients: int, every_s: float, packed: bool) -> Seen:
 
 
 @click.command()
-@click.option("--http", required=True, help="The master's.")
+@click.option("--http", required=True, help="HTTP address of the master.")
 @click.option("--clients", type=int, required=True)
 @click.option("--every-s", type=float, required=True)
-@click.option("--packed/--plain", default=True, help="Whether they take compressed pages.")
+@click.option("--packed/--plain", default=True, help="Whether to accept gzip responses.")
 def main(http: str, clients: int, every_s: float, packed: bool) -> None:
     seen = asyncio.run(poll(parse_address(http, "--http"), clients, every_s, packed))
     took = seen.took_ms or [0.0]

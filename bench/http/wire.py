@@ -1,8 +1,7 @@
-"""A scheduler's side of HTTP, as little work as it can be: one stream of events, and
-connections for its calls.
+"""A minimal HTTP/1.1 scheduler client: one event stream and a connection pool for calls.
 
-What the peers spend is taken from the two cores that the master runs on, so there is no HTTP
-library here.  Each connection has one call on its way at a time, as clients' pools do.
+It avoids HTTP libraries because the load generator shares its CPUs with the master. As in a typical
+pool, each connection has at most one request in flight.
 """
 
 from __future__ import annotations
@@ -19,9 +18,9 @@ from mesos_py.http.recordio import Reader
 
 PATH: Final = "/api/v1/scheduler"
 STREAM_ID: Final = "Mesos-Stream-Id"
-# Connections for calls that a client keeps.
+# Number of pooled connections per scheduler.
 CALLERS: Final = 8
-_OVER: Final = "the stream of events has ended"
+_OVER: Final = "the event stream has ended"
 _END: Final = b"\r\n\r\n"
 _STATUS: Final = re.compile(rb"HTTP/1\.[01] ([0-9]{3})")
 _LENGTH: Final = re.compile(rb"\r\ncontent-length: *([0-9]+)", re.IGNORECASE)
@@ -29,16 +28,16 @@ _STREAM_ID: Final = re.compile(rb"\r\nmesos-stream-id: *([^\r]+)", re.IGNORECASE
 
 
 def head(method: str, host: Address, path: str, *headers: str) -> bytes:
-    """The head of a request, without the line that ends it."""
+    """Encode the request line and headers, without the terminating blank line."""
     return "\r\n".join((f"{method} {path} HTTP/1.1", f"Host: {host}", *headers, "")).encode()
 
 
 class Chunks:
-    """Takes the body of an answer that comes in chunks; gives those that are whole."""
+    """An incremental decoder for chunked transfer encoding."""
 
     def __init__(self) -> None:
         self._rest = b""
-        # Whether the last one has come.
+        # True once the final chunk has arrived.
         self.ended = False
 
     def feed(self, data: bytes) -> list[bytes]:
@@ -59,7 +58,7 @@ class Chunks:
 
 
 class EventStream(asyncio.Protocol):
-    """Sends one request; hands on each record of its answer."""
+    """A connection that sends one request and passes each response record to a callback."""
 
     def __init__(self, request: bytes, received: Callable[[bytes], None]) -> None:
         self._request = request
@@ -68,10 +67,10 @@ class EventStream(asyncio.Protocol):
         self._chunks = Chunks()
         self._records = Reader()
         self._transport: asyncio.Transport | None = None
-        # Set when the answer has begun, or has failed to.
+        # Set when the response headers arrive or the connection fails.
         self.begun = asyncio.Event()
         self.stream_id = ""
-        # Why there is no stream any more.
+        # The reason the stream ended; empty while it is open.
         self.failed = ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -108,7 +107,7 @@ class EventStream(asyncio.Protocol):
 
 
 class Caller(asyncio.Protocol):
-    """One connection for calls."""
+    """One pooled connection for scheduler calls."""
 
     def __init__(self, callers: Callers) -> None:
         self._callers = callers
@@ -133,7 +132,7 @@ class Caller(asyncio.Protocol):
 
 
 class Callers:
-    """Sends calls, in order as far as connections are free; counts the answers."""
+    """A pool that sends calls in order as its connections become free."""
 
     def __init__(self, host: Address, media: str, stream_id: str) -> None:
         self._host = host
@@ -143,7 +142,7 @@ class Callers:
         self._all: list[Caller] = []
         self._waiting: deque[bytes] = deque()
         self.sent = 0
-        # Answers that are not 200 or 202.
+        # Responses with a status other than 200 or 202.
         self.refused: list[str] = []
 
     async def connect(self) -> None:
@@ -177,7 +176,7 @@ class Callers:
 
     def _send(self, caller: Caller, request: bytes) -> None:
         if caller.transport is None or caller.transport.is_closing():
-            raise BenchFailed("a connection for calls has been closed")
+            raise BenchFailed("a pooled HTTP connection was closed")
         self.sent += 1
         caller.transport.write(request)
 

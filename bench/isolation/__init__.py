@@ -1,8 +1,8 @@
-"""What isolation is worth, and what it costs.
+"""Benchmark of the benefit and cost of isolation.
 
-`latency`: a web server beside a hog of 256 spinning processes, alone, with control groups,
-and without.  `startup`: what each kind of container costs to start, beside the floors.
-`memory`: what the agent and its warden need for each task that runs.
+`latency` measures a web server next to a CPU hog of 256 processes, with and without cgroups.
+`startup` measures the start time of each container type. `memory` measures agent and warden memory
+per running task.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ def run(quick: bool) -> Result:
     own_core = spreads[latency.OWN_CORE].median
     return Result(
         name="isolation",
-        title=f"isolation: beside {spinning} spinning processes; the cost of a container",
+        title=f"isolation: latency next to {spinning} busy processes; container overhead",
         rows=[
             Row("request, hog under cgroups", Spread.of(found.by["cgroups"]), "ms", digits=2),
             Row(
-                "request, the same, server on its own core",
+                "request, hog under cgroups, dedicated core",
                 Spread.of(found.by[latency.OWN_CORE]),
                 "ms",
                 digits=2,
@@ -43,9 +43,11 @@ def run(quick: bool) -> Result:
             *startup.rows(starts),
             *memory.rows(kept),
         ],
-        aim="with the hog under cgroups at most 30 % slower than alone (without: 550 %)",
-        reached=f"{with_groups:+.0f} % with shares, {own_core:+.0f} % with a core of its own,"
-        f" {without:+.0f} % without",
+        aim="the hog adds at most 30 % latency under cgroups (550 % without isolation)",
+        reached=(
+            f"{with_groups:+.0f} % with CPU shares, {own_core:+.0f} % with a dedicated core, "
+            f"{without:+.0f} % without isolation"
+        ),
         met=min(with_groups, own_core) <= 30,
         parameters={"spinning": spinning, "page_bytes": latency.PAGE_BYTES},
         details={"request_ms": found.by, "start_ms": starts.by, "memory_bytes": kept},

@@ -1,4 +1,4 @@
-"""Containers of a dockerd's own, for `startup`: through an agent, and by `docker run`."""
+"""Docker container start times on a private dockerd, through an agent and by `docker run`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _TOOLS: Final = ("docker", "dockerd", "busybox", "ip", "nsenter", "unshare")
 
 
 def lacks() -> str | None:
-    """Why it cannot be measured here."""
+    """Return the reason this measurement cannot run here, or None if it can."""
     if os.geteuid() != 0:
         return "needs root"
     missing = [tool for tool in _TOOLS if shutil.which(tool) is None]
@@ -28,7 +28,7 @@ def lacks() -> str | None:
 
 
 def measure(root: str, runs: int, launches: int) -> tuple[Parts, list[list[float]]]:
-    """Of an agent's docker containers; and of `docker run`, on the same dockerd."""
+    """Return the start times through an agent and by `docker run`, on the same dockerd."""
     from bench.isolation.startup import start_ours
     from tests.kit.agent.dockerd import IMAGE, PrivateDockerd
 
@@ -43,7 +43,7 @@ def measure(root: str, runs: int, launches: int) -> tuple[Parts, list[list[float
 
 
 def _run(argv: list[str]) -> float:
-    """Milliseconds from its start to its end."""
+    """Run a command and return its duration in milliseconds."""
     began = time.perf_counter()
     done = subprocess.run(
         argv, check=False, capture_output=True, text=True, stdin=subprocess.DEVNULL

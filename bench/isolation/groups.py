@@ -1,4 +1,4 @@
-"""The control groups of a bench, beneath one of its own."""
+"""A temporary parent cgroup for the benchmark's agents."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from bench.processes import BenchFailed
 
 @contextlib.contextmanager
 def bench_root() -> Iterator[str]:
-    """The name of a root (--cgroups-root), of which nothing is left in the end."""
+    """Yield a name for --cgroups-root and remove its cgroups on exit."""
     if os.geteuid() != 0:
-        raise BenchFailed("control groups need root")
+        raise BenchFailed("cgroups require root")
     name = f"mesos_py_bench_{os.getpid()}"
     try:
         yield name

@@ -1,7 +1,7 @@
-"""Requests to a web server (Debian's Apache) beside a hog, sent by httperf one after the other.
+"""Latency of sequential httperf requests to an Apache server that runs next to a CPU hog.
 
-Both are tasks of the same size on one agent.  Each request makes the server compress a page:
-some milliseconds of processor time.
+The server and the hog are tasks of equal size on one agent. Each request compresses a page, which
+takes a few milliseconds of CPU time.
 """
 
 from __future__ import annotations
@@ -26,25 +26,25 @@ NEEDS: Final = ("apache2", "httperf", "chrt", "setsid")
 MODULES: Final = Path("/usr/lib/apache2/modules")
 SPINNING: Final = 256
 OWN_CORE: Final = "own core"
-# One request after the other: so many for each second that a run is to take, and with the
-# hog without isolation, where each may take seconds, so many.
+# Requests per nominal second of a run. Without isolation a request can take seconds, so fewer are
+# sent.
 REQUESTS_PER_S: Final = 10
 REQUESTS_UNISOLATED_PER_S: Final = 0.5
 PAGE_BYTES: Final = 500_000
 SIZE: Final = "cpus:1;mem:512"
 AGENT: Final = "cpus:2;mem:2048"
 READY_WITHIN_S: Final = 60.0
-# As many daemons would: each process leads a session, so that no automatic grouping of
-# sessions by the kernel (sched_autogroup) makes them one.
+# Each process starts its own session, like a daemon, so that sched_autogroup does not schedule them
+# as one group.
 HOG: Final = (
     "i=0; while [ $i -lt {spinning} ]; do setsid sh -c 'while :; do :; done' & i=$((i+1));"
     " done; wait"
 )
 NOTES: Final = (
-    "latency: httperf runs at real-time priority, as if it were another machine; each process of"
-    " the hog leads a session of its own, or sched_autogroup would make one group of them;"
-    " what shares leave is that the kernel divides those of the hog among the cores: a server"
-    " of one thread gets two thirds of its core from equal shares on two",
+    "latency: httperf runs at real-time priority to emulate a separate machine. Each hog process "
+    "has its own session to bypass sched_autogroup. The kernel splits the hog's CPU shares "
+    "across cores, so with equal shares on two cores a single-threaded server gets two thirds of "
+    "a core.",
 )
 CONFIG: Final = """
 ServerRoot "{directory}"
@@ -65,8 +65,11 @@ SetOutputFilter DEFLATE
 
 @dataclass
 class Latencies:
-    """Median milliseconds per request of each run: "no hog", and beside it "cgroups",
-    "own core" (control groups, and the server has asked for whole cores) and "posix"."""
+    """The median request latency of each run in milliseconds, by configuration.
+
+    The keys are "no hog", "cgroups", "own core" (cgroups with a dedicated core for the server) and
+    "posix".
+    """
 
     by: dict[str, list[float]] = field(default_factory=dict)
 
@@ -111,14 +114,14 @@ async def _beside(
         await tasks.start(SIZE, ("web", web), **labels)
         await asyncio.to_thread(_wait_for, port)
         count = max(5, int(REQUESTS_PER_S * seconds))
-        await asyncio.to_thread(_requests, port, count)  # warms up
+        await asyncio.to_thread(_requests, port, count)  # warm-up
         for number in range(runs):
             if kind == "cgroups":
                 alone = await asyncio.to_thread(_requests, port, count)
                 found.by.setdefault("no hog", []).append(alone)
             hog = f"hog-{number}"
             await tasks.start(SIZE, (hog, command))
-            await asyncio.sleep(0.5)  # until all of them spin
+            await asyncio.sleep(0.5)  # let all hog processes start
             if kind == "posix":
                 count = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds))
             beside = await asyncio.to_thread(_requests, port, count)
@@ -128,7 +131,7 @@ async def _beside(
 
 
 def _site(directory: Path) -> int:
-    """Write the server's files; the port that it is to use."""
+    """Write the server's configuration and page, and return its port."""
     pages = directory / "pages"
     pages.mkdir(mode=0o755)
     words = [f"{word:x}" for word in random.Random(1).sample(range(10**6), 1000)]
@@ -151,11 +154,11 @@ def _wait_for(port: int) -> None:
             time.sleep(0.02)
         else:
             return
-    raise BenchFailed("the web server did not get ready")
+    raise BenchFailed("timed out waiting for the web server to start")
 
 
 def _requests(port: int, count: int) -> float:
-    """Send requests; their median time in milliseconds."""
+    """Send `count` requests and return their median latency in milliseconds."""
     command = ["chrt", "-f", "10", "httperf", "--hog", "--server", LOOPBACK, "--port", str(port)]
     command += ["--uri", "/page.html", "--num-conns", str(count)]
     command += ["--add-header", "Accept-Encoding: gzip\\n", "--timeout", "60"]

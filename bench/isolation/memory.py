@@ -1,4 +1,4 @@
-"""What the agent and its warden hold for each task that runs."""
+"""Memory use of the agent and its warden per running task."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from bench.stats import Spread
 
 
 def measure(root: str, tasks: int) -> dict[str, float]:
-    """Bytes per task (proportional set size), by isolation."""
+    """Return the proportional set size per task in bytes, by isolation mode."""
     found = {}
     for isolation in ("posix", "cgroups"):
         with processes() as running:
@@ -28,7 +28,7 @@ def measure(root: str, tasks: int) -> dict[str, float]:
 async def _per_task(agent: int, master: str, tasks: int) -> float:
     async with Tasks(master) as started:
         await started.start("cpus:0.1;mem:1", ("first", ["sleep", "1000"]))
-        # Its children as they are now: later ones are tasks' first moments.
+        # List the children now; later the list could include tasks that are starting.
         watched = [psutil.Process(agent), *psutil.Process(agent).children()]
         before = sum(each.memory_full_info().pss for each in watched)
         names = [f"t{number}" for number in range(tasks)]

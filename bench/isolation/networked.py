@@ -1,7 +1,9 @@
-"""Containers with networks of their own, for `startup`: as a program, in a namespace that is
-its own, so that the agent's bridge and rules are not this machine's.
+"""Start times of containers with network isolation.
 
-    unshare --net python -m bench.isolation.networked ROOT RUNS LAUNCHES
+The measurement runs in a new network namespace so that the agent's bridge and firewall rules do not
+affect the host:
+
+    unshare --net python -m bench.isolation.network ROOT RUNS LAUNCHES
 """
 
 from __future__ import annotations
@@ -16,16 +18,15 @@ from typing import Final, TypeAlias
 
 from bench.processes import ROOT, BenchFailed
 
-# Milliseconds of each start, by what was measured and by run.
 Parts: TypeAlias = dict[str, list[list[float]]]
 ISOLATION: Final = "cgroups,network"
 
 
 def lacks() -> str | None:
-    """Why it cannot be measured here."""
+    """Return the reason this measurement cannot run here, or None if it can."""
     if os.geteuid() != 0:
         return "needs root"
-    return None if shutil.which("unshare") else "needs unshare, of util-linux"
+    return None if shutil.which("unshare") else "needs unshare (util-linux)"
 
 
 def measure(root: str, runs: int, launches: int) -> Parts:

@@ -1,4 +1,4 @@
-"""What it costs to start and end a container that runs `true`, of each kind."""
+"""Start time of a container that runs `true`, for each container type."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ DOCKER: Final = "docker"
 
 @dataclass
 class Starts:
-    """Milliseconds of each start, by what was started and by run."""
+    """Start times in milliseconds, by container type and run."""
 
     by: dict[str, list[list[float]]] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
@@ -40,7 +40,7 @@ def measure(root: str, runs: int, launches: int) -> Starts:
         for part, values in start_ours(root, isolation, runs, launches).items():
             found.by[f"{name}: {part}"] = values
     if (lacking := networked.lacks()) is not None:
-        found.notes.append(f"containers with a network of their own: {lacking}")
+        found.notes.append(f"network isolation not measured: {lacking}")
     else:
         for part, values in networked.measure(root, runs, launches).items():
             found.by[f"{NETWORK}: {part}"] = values
@@ -54,7 +54,7 @@ def measure(root: str, runs: int, launches: int) -> Starts:
             _bundle(bundle, root)
             _floor(found, "runc run", lambda: _runc(bundle), runs, few)
     if (lacking := dockered.lacks()) is not None:
-        found.notes.append(f"docker containers: {lacking}")
+        found.notes.append(f"Docker not measured: {lacking}")
     else:
         ours, found.by[dockered.FLOOR] = dockered.measure(root, runs, few)
         for part, values in ours.items():
@@ -99,7 +99,7 @@ _OURS_ROWS: Final = {f"{name}: {part}" for name in (*OURS, NETWORK, DOCKER) for 
 
 def _floor(found: Starts, name: str, start: Callable[[], None], runs: int, launches: int) -> None:
     by_run = []
-    start()  # warms up
+    start()  # warm-up
     for _ in range(runs):
         values = []
         for _ in range(launches):
@@ -121,7 +121,7 @@ def _fork_and_exec() -> None:
 
 
 def _bundle(bundle: Path, root: str) -> None:
-    """A container of this machine's own programs."""
+    """Create an OCI bundle that bind-mounts the host's /usr."""
     rootfs = bundle / "rootfs"
     for name in ("usr", "proc", "dev", "sys", "tmp"):
         (rootfs / name).mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""A small framework: tasks on one agent, in its offers' order."""
+"""A minimal framework that starts and kills tasks on one agent."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ WITHIN_S = 60.0
 
 
 class Tasks:
-    """For use in `async with`: started one after the other, and ended with it."""
+    """An async context manager for launching tasks, which are killed when it exits."""
 
     def __init__(self, master: str) -> None:
         self._client = SchedulerClient(
@@ -36,12 +36,12 @@ class Tasks:
     async def start(
         self, resources: str, *commands: tuple[str, str | list[str]], **labels: str
     ) -> None:
-        """Start these on the next offer, and wait until all of them run."""
+        """Launch (name, command) pairs on the next suitable offer and wait until all run."""
         for tries_left in range(3, -1, -1):
             try:
                 await self._start(resources, commands, labels)
             except BenchFailed as error:
-                # Offers are taken back at times, as the master sees fit.
+                # The master may rescind an offer just before it is accepted.
                 if "is gone" not in str(error) or not tries_left:
                     raise
             else:
@@ -65,7 +65,7 @@ class Tasks:
             await self._until(TASK_RUNNING.__eq__, {name for name, _ in commands})
 
     async def kill(self, *names: str) -> None:
-        """End these, and wait until they are gone."""
+        """Kill the named tasks and wait until they terminate."""
         for name in names:
             self._client.kill_task(name)
         async with asyncio.timeout(WITHIN_S):
@@ -89,7 +89,7 @@ class Tasks:
         return None
 
     async def _event(self) -> TaskStatus | None:
-        """Wait for one; the status if it is an update."""
+        """Handle the next event and return its task status if it is an update."""
         event = await anext(self._events)
         if event.type == Event.OFFERS:
             self._offers.update((offer.id.value, offer) for offer in event.offers.offers)

@@ -1,5 +1,7 @@
-"""MapReduce: throughput beside a shell pipeline, mrjob and Dask, what the cluster costs, and
-what waiting for a place near the input brings."""
+"""Benchmark of MapReduce throughput, cluster overhead and data locality.
+
+Throughput is compared with a shell pipeline, mrjob and Dask.
+"""
 
 from __future__ import annotations
 
@@ -18,23 +20,23 @@ from bench.stats import Spread
 SIZE_MB: Final = 1024
 QUICK_MB: Final = 1
 RUNS: Final = 3
-# What can be had alone.  "overhead": our own jobs only, and what the result has to be.
+# Values of --only. "overhead" is "throughput" without the third-party engines.
 PARTS: Final = ("throughput", "overhead", "locality")
 AIM_PERCENT: Final = 4.0
-# From so many MB on mrjob runs once: it takes minutes.
+# From this input size on, mrjob runs only once because it takes minutes.
 _ONCE_MB: Final = 256
 _FILES: Final = 2
-# Nothing that is measured here is slower than this, on a busy machine.
+# Timeouts, generous enough for a busy machine.
 _WITHIN_S: Final = 120.0
 _WITHIN_S_PER_MB: Final = 8.0
-# What the agent has for the worker itself.
+# Extra agent CPUs for the worker process itself.
 _WORKER_CPUS: Final = 0.5
 _AGENT_MEM_MB: Final = 4096
 
 
 @dataclass(frozen=True)
 class Choices:
-    """only: one of PARTS; None: all, where throughput has what overhead is about."""
+    """Command-line options; `only` is one of PARTS, or None to run everything."""
 
     size_mb: int = SIZE_MB
     runs: int = RUNS
@@ -65,7 +67,7 @@ def run(quick: bool, choices: Choices | None = None) -> Result:
 
 
 def _throughput(quick: bool, chosen: Choices, result: Result) -> tuple[str, list[str]]:
-    """Adds what it finds; the title, and what was reached."""
+    """Add the throughput results to `result` and return a title and summary lines."""
     with adopting(), processes() as running:
         text = corpus.write(running.directory / "text", chosen.size_mb << 20, _FILES)
         within_s = _WITHIN_S + _WITHIN_S_PER_MB * chosen.size_mb
@@ -90,11 +92,11 @@ def _throughput(quick: bool, chosen: Choices, result: Result) -> tuple[str, list
     result.details["overhead_percent"] = {
         what: asdict(spread) for what, spread in overheads.items()
     }
-    return f"{text.size / 2**20:.0f} MB of text, {_width()} tasks at once", _costs(overheads)
+    return f"{text.size / 2**20:.0f} MB of text, {_width()} parallel tasks", _costs(overheads)
 
 
 def _locality(quick: bool, _chosen: Choices, result: Result) -> tuple[str, list[str]]:
-    """The same."""
+    """Add the locality results to `result` and return a title and summary lines."""
     load = locality.QUICK if quick else locality.Load()
     with adopting(), processes() as running:
         near = locality.measure(running, load)
@@ -112,7 +114,7 @@ def _width() -> int:
 
 
 def _cluster(running: Processes) -> str:
-    """One agent, with as many slots as there are cores; the master's address."""
+    """Start a master and an agent with one slot per core; return the master's address."""
     _, master = running.daemon("master")
     resources = f"cpus:{_width() + _WORKER_CPUS};mem:{_AGENT_MEM_MB}"
     running.daemon("agent", "--master", master, "--resources", resources, "--tasks-on-exit=end")

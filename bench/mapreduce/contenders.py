@@ -1,4 +1,4 @@
-"""Who does the same work: floors, peers, and ourselves with and without a cluster."""
+"""The compared implementations: shell baselines, mrjob, Dask and mesos-py MapReduce."""
 
 from __future__ import annotations
 
@@ -16,21 +16,24 @@ from bench.processes import ROOT, BenchFailed, Processes
 
 PROGRAMS: Final = Path(__file__).parent / "programs"
 PART: Final = "part-00000"
-# A line as a whole is its key: it has no more fields than that.
+# A key field count larger than any line has, which makes the whole line the key.
 _WHOLE_LINE: Final = 1_000_000
 
-# CPU seconds by what used them, where that can be told.
+# CPU seconds by component, where available.
 Shares = dict[str, float]
-# A counter that our command shows at the end: of attempts, and the programs that they run.
+# The job counter for the CPU time of task attempts and their subprocesses.
 _ATTEMPTS_MS: Final = re.compile(r"CPU_MILLISECONDS=(\d+)")
 
 
 @dataclass(frozen=True)
 class Contender:
-    """run: do the work, and leave its result as `part-*` in this new directory.
+    """One implementation of a workload.
 
-    once: it takes so much longer than others that one run has to do.
-    in_order: its parts are sorted.
+    Attributes:
+        run: Runs the workload and writes `part-*` files to the given empty directory.
+        floor: Whether this is the baseline.
+        once: Whether to run it only once because it is slow.
+        in_order: Whether each output file is sorted.
     """
 
     name: str
@@ -42,10 +45,7 @@ class Contender:
 
 @dataclass(frozen=True)
 class Stage:
-    """Where it happens.
-
-    width: how many tasks, processes or workers at once.  within_s: nothing takes longer.
-    """
+    """The processes, input, parallelism (`width`) and timeout shared by all variants."""
 
     running: Processes
     corpus: Corpus
@@ -89,7 +89,7 @@ def count_pipeline(stage: Stage) -> Contender:
 
 
 def dask(stage: Stage) -> Contender:
-    """A bag's `frequencies` combines in each partition, and then in a tree."""
+    """Count words with a Dask bag, which combines per partition and then in a tree."""
 
     def run(out: Path) -> Shares:
         block = max(1, min(64 << 20, stage.corpus.size // (2 * stage.width)))
@@ -101,7 +101,7 @@ def dask(stage: Stage) -> Contender:
 
 
 def mrjob(stage: Stage, once: bool) -> Contender:
-    """Its parts are in order, too, but it does not promise that."""
+    """Count words with mrjob, which does not guarantee sorted output."""
 
     def run(out: Path) -> Shares:
         argv = [*_python("count_mrjob.py"), "-r", "local", "--no-conf", "--no-cat-output"]
@@ -116,7 +116,7 @@ def mrjob(stage: Stage, once: bool) -> Contender:
 
 @dataclass(frozen=True)
 class Job:
-    """A job of ours.  words: its options, beside input and output."""
+    """A MapReduce job's name and command-line options, excluding input and output."""
 
     name: str
     words: tuple[str, ...]
@@ -137,7 +137,7 @@ def count_job(combined: bool) -> Job:
 
 
 def ours(stage: Stage, job: Job, master: str | None) -> Contender:
-    """On the cluster of this master, or with no cluster (None)."""
+    """Run `job` with mesos-py on the cluster at `master`, or locally if that is None."""
     where = ["--local", str(stage.width)] if master is None else ["--master", master]
     name = f"{job.name}-{'local' if master is None else 'cluster'}"
 
@@ -159,17 +159,17 @@ def _told(stage: Stage, name: str) -> Shares:
     said = (stage.running.directory / f"{name}.log").read_text()
     attempts_ms = _ATTEMPTS_MS.findall(said)
     if not attempts_ms:
-        raise BenchFailed(f"{name} does not say what it has used:\n{said[-1000:]}")
+        raise BenchFailed(f"{name} did not report its CPU time:\n{said[-1000:]}")
     return {"attempts": int(attempts_ms[-1]) / 1000}
 
 
 def command(name: str) -> list[str]:
-    """The beginning of a call of ours."""
+    """Return the argv prefix for `mesos-py mapreduce NAME`."""
     return [sys.executable, "-m", "mesos_py.cli", "mapreduce", name]
 
 
 def check(contender: Contender, out: Path, wanted: Path, stage: Stage) -> None:
-    """Raises BenchFailed if what it left is not `wanted`, byte for byte."""
+    """Raise BenchFailed unless the merged output equals the file `wanted` byte for byte."""
     parts = sorted(str(path) for path in out.glob("part-*"))
     merge: Sequence[str] = ["-m"] if contender.in_order else []
     sort = ["sort", *merge, "-T", str(stage.scratch), *parts]
@@ -182,7 +182,7 @@ def _python(program: str) -> list[str]:
 
 
 def _shell(program: str) -> str:
-    """As tasks run it, in whose directories it is."""
+    """Return the shell command that runs `program` from a task's working directory."""
     return f"{sys.executable} {program}"
 
 

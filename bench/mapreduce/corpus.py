@@ -1,4 +1,4 @@
-"""Text to count and to sort: the machine's own, repeated to size."""
+"""Benchmark input, built by repeating text files found on this machine."""
 
 from __future__ import annotations
 
@@ -12,18 +12,24 @@ from typing import Final
 
 from bench.processes import BenchFailed
 
-# Texts of Debian packages: what they are, under which terms, how to use them.
+# Documentation and license files of Debian packages.
 _SHARED: Final = Path("/usr/share")
 _NAMES: Final = ("copyright", "AUTHORS", "NEWS", "README")
 _KINDS: Final = (".md", ".rst", ".txt")
-# Third parties' packages differ from machine to machine, and come and go.
+# Third-party packages are excluded because they vary between machines.
 _LEFT_OUT: Final = ("site-packages", "__pycache__")
 
 
 @dataclass(frozen=True)
 class Corpus:
-    """files: of about the same size, in the order in which they are one text.
-    own_size: bytes before repetition.  digest: SHA-256 of the text, in hex."""
+    """A generated text corpus.
+
+    Attributes:
+        files: Consecutive parts of roughly equal size.
+        size: Total size in bytes.
+        source_size: Size of the source text before repetition.
+        digest: Hex SHA-256 of the whole text.
+    """
 
     files: tuple[Path, ...]
     size: int
@@ -32,12 +38,12 @@ class Corpus:
 
 
 def write(directory: Path, size: int, files: int) -> Corpus:
-    """`size` bytes (less by a line per file at most) in `files` files of a new directory."""
+    """Write `size` bytes to `files` files in a new directory, rounding down to whole lines."""
     directory.mkdir()
     sources = list(_sources())
     own_size = sum(path.stat().st_size for path in sources)
     if not own_size:
-        raise BenchFailed("this machine has no text to count")
+        raise BenchFailed("no source text found for the corpus")
     digest = hashlib.sha256()
     paths = []
     texts = _endless(sources)
@@ -73,10 +79,10 @@ def _beneath(top: Path, names: tuple[str, ...], kinds: tuple[str, ...]) -> Itera
 
 
 def _endless(sources: list[Path]) -> Iterator[bytes]:
-    """The text of each, which ends with a newline; over and over."""
+    """Cycle through the files forever, yielding each one's newline-terminated content."""
     while True:
         for path in sources:
-            # MapReduce drops byte order marks and ends lines at CR; the peers do not.
+            # MapReduce drops byte order marks and ends lines at CR; the other engines do not.
             text = path.read_bytes().replace(b"\xef\xbb\xbf", b"").replace(b"\r", b"")
             if text:
                 yield text if text.endswith(b"\n") else text + b"\n"

@@ -1,8 +1,7 @@
-"""Jobs whose blocks lie on some hosts of many: how often are they read there, and what is
-gained by waiting for a place there?
+"""The effect of delay scheduling on data locality and job time.
 
-All hosts are agents on this machine, whose disks and network are emulated by the maps
-(`programs/read_block.py`).  The jobs are there at once, and share the slots.
+All hosts are agents on this machine, and the mapper (`programs/read_block.py`) emulates disk and
+network read times. The jobs run concurrently and compete for slots.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from bench.stats import Spread
 from frameworks.mapreduce import api as mapreduce
 
 _SCRIPT: Final = "read_block.py"
-# What a slot is, and what an agent has beside it for the worker itself.
+# The memory of one slot, and agent resources for that slot plus the worker process.
 _SLOT_MEM_MB: Final = 32
 _WORKER: Final = "cpus:1.5;mem:320"
 _JOB_WITHIN_S: Final = 300.0
@@ -32,10 +31,10 @@ _JOB_WITHIN_S: Final = 300.0
 
 @dataclass(frozen=True)
 class Load:
-    """hosts: with one slot each.  maps: of a job, each with a block of its own.
+    """Workload parameters: one slot per host, and one block for each of a job's `maps`.
 
-    A block of 128 MB is read in 2 s from a disk (64 MB/s), in 5 s over a network that others
-    use, too (26 MB/s).
+    Reading a 128 MB block takes `here_s` from local disk (64 MB/s) and `elsewhere_s` over a shared
+    network (26 MB/s).
     """
 
     hosts: int = 20
@@ -51,15 +50,15 @@ class Load:
 QUICK: Final = Load(
     hosts=2, jobs=2, maps=2, replicas=1, here_s=0.1, elsewhere_s=0.3, waits_s=(1.0,), runs=1
 )
-# Published for these waits, in percent of the maps.
+# Published percentage of data-local maps, by locality wait in seconds.
 PUBLISHED: Final = {1.0: 90.0, 5.0: 95.0}
-# The setting in which all hosts have all blocks.
+# The baseline configuration, in which every read is local.
 EVERYWHERE: Final = "all blocks on all hosts"
 
 
 @dataclass
 class Round:
-    """Of all jobs, with one setting, once.  job_s: from its start to its end, of each."""
+    """The local and remote read counts and the job durations of one round."""
 
     here: int = 0
     elsewhere: int = 0
@@ -70,7 +69,7 @@ class Round:
         return 100 * self.here / (self.here + self.elsewhere)
 
 
-# By setting.
+# Rounds by configuration name.
 Found = dict[str, list[Round]]
 
 
@@ -100,7 +99,7 @@ def _host(number: int) -> str:
 
 
 def _tracker(running: Processes, master: str) -> str:
-    """One for all jobs; its address."""
+    """Start the job tracker that all jobs share and return its address."""
     port_file = running.directory / "tracker.port"
     argv = [*command("tracker"), "--master", master, "--port", "0"]
     argv += ["--port-file", str(port_file), "--state", str(running.directory / "tracker")]
@@ -109,7 +108,7 @@ def _tracker(running: Processes, master: str) -> str:
 
 
 class _Bed:
-    """Where all rounds happen: workers stay from one to the next."""
+    """Runs rounds on one tracker, reusing its workers between them."""
 
     def __init__(self, running: Processes, load: Load, tracker: str) -> None:
         self._running = running
@@ -118,11 +117,11 @@ class _Bed:
         self._directory = running.directory / "blocks"
 
     def warm_up(self) -> None:
-        """A worker on each host: what that takes is measured elsewhere."""
+        """Start a worker on every host, to exclude worker start-up from the measurement."""
         self.play(-1, self._load.hosts, 0.0)
 
     def play(self, number: int, replicas: int, wait_s: float) -> Round:
-        """Blocks lie in the same places in all settings of a round."""
+        """Run all jobs once; `number` seeds the block placement so that waits are comparable."""
         self._directory.mkdir()
         places = random.Random(number)
         for at in range(self._load.jobs):
@@ -135,7 +134,9 @@ class _Bed:
             found.job_s.append(view.ended_s - view.submitted_s)
             here = self._count(self._directory / f"job-{job}.out", found)
             if here != view.maps.on_host:
-                raise BenchFailed(f"{here} blocks were read where they are; told: {view.maps}")
+                raise BenchFailed(
+                    f"{here} blocks were read locally, but the tracker reports {view.maps}"
+                )
         shutil.rmtree(self._directory)
         return found
 
@@ -176,11 +177,13 @@ class _Bed:
         )
 
     def _count(self, out: Path, found: Round) -> int:
-        """How many blocks were read where they are.  Raises BenchFailed unless each was read, and
-        once."""
+        """Add a job's reads to `found` and return the number of local reads.
+
+        Raises BenchFailed unless every block was read exactly once.
+        """
         lines = sorted(_read(out))
         if [block for block, _ in lines] != list(range(self._load.maps)):
-            raise BenchFailed(f"{out.name} has the blocks {lines}")
+            raise BenchFailed(f"{out.name} has missing or duplicate blocks: {lines}")
         here = sum(where == "here" for _, where in lines)
         found.here += here
         found.elsewhere += len(lines) - here
@@ -204,13 +207,13 @@ def rows(found: Found, load: Load) -> list[Row]:
         floor = name == EVERYWHERE
         means = Spread.of([sum(one.job_s) / len(one.job_s) for one in rounds])
         whole = Spread.of([max(one.job_s) for one in rounds])
-        note = f"mean of {load.jobs} jobs; the last one after {whole.text()} s"
+        note = f"mean of {load.jobs} jobs; slowest {whole.text()} s"
         made.append(Row(f"job time, {name}", means, "s per job", floor=floor, note=note))
     return made
 
 
 def percent(found: Found, wait_s: float) -> float:
-    """How many of the maps ran where their blocks are: the round in the middle."""
+    """Return the median percentage of data-local maps for a locality wait."""
     return Spread.of([one.percent for one in found[setting(wait_s)]]).median
 
 

@@ -1,4 +1,4 @@
-"""Wall and CPU time of whatever processes do, however many there are."""
+"""Wall-clock and CPU time measurement for a process tree."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _libc: Final = ctypes.CDLL(None)
 
 @dataclass
 class Took:
-    """In seconds; `cpu_s` of this process's descendants, user and system."""
+    """Elapsed seconds, and user plus system CPU seconds of this process's descendants."""
 
     wall_s: float = 0.0
     cpu_s: float = 0.0
@@ -27,7 +27,7 @@ class Took:
 
 @contextlib.contextmanager
 def metered() -> Iterator[Took]:
-    """What passes until the block ends."""
+    """Time a block; the yielded object is filled in when the block exits."""
     took = Took()
     before, began = descendants_cpu_s(), time.perf_counter()
     yield took
@@ -37,8 +37,10 @@ def metered() -> Iterator[Took]:
 
 @contextlib.contextmanager
 def adopting() -> Iterator[None]:
-    """Descendants whose parents end become children of this process, so that their time is
-    not lost; those that have ended are forgotten when the block ends."""
+    """Become a child subreaper so that the CPU time of orphaned descendants is counted.
+
+    Exited children are reaped when the block ends.
+    """
     _libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     try:
         yield
@@ -50,8 +52,10 @@ def adopting() -> Iterator[None]:
 
 
 def descendants_cpu_s() -> float:
-    """Of all that there were: those that have been waited for are in the times of who has
-    waited, the others (also ended ones) in their own."""
+    """Return the CPU seconds of all descendants, running or exited.
+
+    A reaped process is counted in its parent's child times, and any other in its own times.
+    """
     ended = resource.getrusage(resource.RUSAGE_CHILDREN)
     used = ended.ru_utime + ended.ru_stime
     for process in psutil.Process().children(recursive=True):

@@ -1,4 +1,4 @@
-"""What a shell makes of `a | b | c > out`: programs in a row, and what each of them costs."""
+"""Shell-style pipelines with CPU accounting for each stage."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from typing import IO, Final
 
 from bench.processes import BenchFailed, end_with_parent
 
-# Bytes in their own order, whatever the machine's language.
+# Sort by byte value regardless of the machine's locale.
 BYTE_ORDER: Final = {"LC_ALL": "C"}
 
 
 def run(stages: Sequence[Sequence[str]], out: Path | None, log: Path) -> list[float]:
-    """The CPU time in seconds of each stage.  The last one's output goes into `out` (None: into
-    the log), complaints go into the log.
+    """Run a pipeline and return the CPU seconds of each stage.
 
-    Raises BenchFailed if any of them does not end well.
+    Output goes to `out`, or to `log` if `out` is None; stderr always goes to `log`. Raises
+    BenchFailed if any stage fails.
     """
     running: list[subprocess.Popen[bytes]] = []
     with log.open("ab") as complaints:
@@ -28,7 +28,7 @@ def run(stages: Sequence[Sequence[str]], out: Path | None, log: Path) -> list[fl
                 process = _start(stage, source, complaints, stage is stages[-1], out)
                 running.append(process)
                 if source is not None:
-                    source.close()  # it is the next stage's alone: who reads no more is noticed
+                    source.close()  # so that the writer gets SIGPIPE if the reader exits
                 source = process.stdout
             return [_finish(process, log) for process in running]
         finally:
@@ -68,5 +68,5 @@ def _finish(process: subprocess.Popen[bytes], log: Path) -> float:
     process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode:
         said = log.read_text(errors="replace")[-1000:]
-        raise BenchFailed(f"{process.args!r} ended with {process.returncode}:\n{said}")
+        raise BenchFailed(f"{process.args!r} exited with {process.returncode}:\n{said}")
     return used.ru_utime + used.ru_stime

@@ -1,4 +1,4 @@
-"""The same work by everybody, in turns, on the same text."""
+"""Sort and word count throughput, with all variants taking turns on the same input."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _MB = 2**20
 
 @dataclass
 class Runs:
-    """Of one contender; `shares` as that of the run that took the median's time."""
+    """The wall time, CPU time and CPU breakdown of each run of one variant."""
 
     wall_s: list[float] = field(default_factory=list)
     cpu_s: list[float] = field(default_factory=list)
@@ -33,11 +33,11 @@ class Runs:
         return Spread.of(self.cpu_s)
 
 
-# By workload, and contender.
+# Runs by workload and variant name.
 Found = dict[str, dict[str, Runs]]
 
 
-# By workload: the first one says what the result is, and what it takes without a framework.
+# Variants by workload. The first is the baseline and produces the expected output.
 Compete = dict[str, list[Contender]]
 
 
@@ -63,7 +63,7 @@ def workloads(stage: Stage, master: str, slow_once: bool) -> Compete:
 
 
 def quick_workloads(stage: Stage, master: str) -> Compete:
-    """A little of each kind."""
+    """Return a reduced set of variants for a smoke test."""
     combined = contenders.count_job(True)
     return {
         "word count": [
@@ -76,7 +76,7 @@ def quick_workloads(stage: Stage, master: str) -> Compete:
 
 
 def without_peers(compete: Compete) -> Compete:
-    """The floors, and ours."""
+    """Keep only the baselines and the mesos-py variants."""
     return {
         workload: [each[0], *(one for one in each[1:] if one.name.startswith("ours, "))]
         for workload, each in compete.items()
@@ -99,7 +99,7 @@ def measure(stage: Stage, compete: Compete, runs: int) -> Found:
 def _one(stage: Stage, contender: Contender, wanted: Any, runs: Runs) -> None:
     out = stage.running.directory / "out"
     out.mkdir()
-    os.sync()  # what the one before has written costs this one nothing
+    os.sync()  # do not charge this run for the previous run's writes
     with metered() as took:
         shares = contender.run(out)
     runs.wall_s.append(took.wall_s)
@@ -120,7 +120,7 @@ def rows(found: Found, compete: Compete, size: int) -> list[Row]:
             runs = found[workload][contender.name]
             note = f"{size / _MB / runs.wall().median:.1f} MB/s"
             if not contender.floor:
-                note += f", {runs.wall().median / floor:.2f} times the floor"
+                note += f", {runs.wall().median / floor:.2f} times the baseline"
             note += f"; CPU {runs.cpu().median:.1f} s{_shares(runs)}"
             what = f"{workload}: {contender.name}"
             made.append(Row(what, runs.wall(), "s", floor=contender.floor, note=note, digits=2))
@@ -128,7 +128,7 @@ def rows(found: Found, compete: Compete, size: int) -> list[Row]:
 
 
 def _shares(runs: Runs) -> str:
-    """Of the run in the middle."""
+    """Format the CPU breakdown of the run with the median wall time."""
     middle = sorted(range(len(runs.wall_s)), key=runs.wall_s.__getitem__)[len(runs.wall_s) // 2]
     shares = runs.shares[middle]
     each = ", ".join(f"{name} {used:.1f}" for name, used in shares.items())
@@ -136,8 +136,10 @@ def _shares(runs: Runs) -> str:
 
 
 def overheads(found: Found, pairs: Sequence[tuple[str, str, str]]) -> dict[str, Spread]:
-    """Of each (workload, without, with) what the latter takes longer, in percent, run by run:
-    those of one round were taken close to one another."""
+    """Return the cluster overhead in percent for each (workload, local, cluster) triple.
+
+    Runs are paired by round, because those ran under similar machine load.
+    """
     result = {}
     for workload, without, beside in pairs:
         bare, whole = found[workload][without].wall_s, found[workload][beside].wall_s
@@ -148,7 +150,7 @@ def overheads(found: Found, pairs: Sequence[tuple[str, str, str]]) -> dict[str, 
 
 
 def pairs(compete: Compete) -> list[tuple[str, str, str]]:
-    """Ours without a cluster, and the same with one, which follows it."""
+    """Return (workload, local name, cluster name) for each job that runs in both modes."""
     return [
         (workload, bare.name, whole.name)
         for workload, each in compete.items()

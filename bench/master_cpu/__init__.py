@@ -1,4 +1,4 @@
-"""The master's CPU time per task, next to that of a server that only moves the messages."""
+"""Benchmark of master CPU time per task, compared with a server that only replays messages."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ QUICK = Load(agents=20, frameworks=4, roles=2, warm_up_s=0.3, window_s=0.5, runs
 def run(quick: bool) -> Result:
     load = QUICK if quick else Load()
     windows, echoes = [], []
-    # A master and an echo in turn, so that whatever else the machine does meets both.
+    # Alternate the two servers so that background load affects both.
     for _ in range(load.runs):
         with processes() as running:
             recording = running.directory / "recording"
@@ -32,7 +32,7 @@ def run(quick: bool) -> Result:
 
 
 def measure_master(running: Processes, load: Load, recording: Path) -> Any:
-    """The CPU time, the tasks and the traffic of one window."""
+    """Record one window and return the master's CPU time, task count and traffic."""
     process, address = running.daemon("master")
     argv = [sys.executable, "-m", f"{MODULES}.load", "--master", address]
     argv += ["--master-pid", str(process.pid), "--recording", str(recording)]
@@ -43,7 +43,7 @@ def measure_master(running: Processes, load: Load, recording: Path) -> Any:
 
 
 def measure_echo(running: Processes, recording: Path) -> Any:
-    """The CPU time of the echo server for the messages of one window."""
+    """Replay a recorded window and return the echo server's CPU time."""
     name = "echo"
     port_file = running.directory / "echo.port"
     argv = [sys.executable, "-m", f"{MODULES}.echo", "--recording", str(recording)]
@@ -66,7 +66,7 @@ def result(load: Load, windows: list[Any], echoes: list[Any]) -> Result:
         Row("master, CPU per task", master, "µs"),
         Row("grpc.aio echo of the same messages", echo, "µs", floor=True),
         Row("ratio", ratio, "x", digits=2),
-        Row("tasks per second meanwhile", rate, "1/s", digits=0),
+        Row("task throughput", rate, "1/s", digits=0),
         *traffic_rows(windows),
     ]
     return Result(
@@ -74,8 +74,8 @@ def result(load: Load, windows: list[Any], echoes: list[Any]) -> Result:
         title=f"master_cpu: {load.agents} emulated agents of {load.slots} slots, "
         f"{load.frameworks} frameworks",
         rows=rows,
-        aim="within 3 times the echo's",
-        reached=f"{ratio.median:.2f} times the echo's CPU",
+        aim="at most 3 times the echo server's CPU",
+        reached=f"{ratio.median:.2f} times the echo server's CPU",
         met=ratio.median <= 3,
         parameters=asdict(load),
         details={"windows": windows, "echoes": echoes},
@@ -93,6 +93,6 @@ def traffic_rows(windows: list[Any]) -> list[Row]:
             batch = Spread.of([t[f"entries_{way}"] / max(1, t[f"messages_{way}"]) for t in traffic])
             what = f"messages {way}, {kind} streams, per task"
             rows.append(
-                Row(what, per_task, "", digits=2, note=f"{batch.median:.1f} entries in each")
+                Row(what, per_task, "", digits=2, note=f"{batch.median:.1f} entries per message")
             )
     return rows

@@ -1,7 +1,6 @@
-"""The floor: a bare grpc.aio server that receives and sends recorded messages.
+"""CPU baseline: a bare grpc.aio server that receives and sends recorded messages.
 
-No queue, no second task, no decision: each stream reads and writes in the order of
-its script, over and over.
+Each stream loops over its script in a single task, without queues or scheduling logic.
 """
 
 from __future__ import annotations
@@ -21,12 +20,12 @@ from mesos_py.base.atomic_files import write_atomically
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2_grpc, scheduler_pb2_grpc
 
-# The metadata key that tells which stream of the recording a call is.
+# The metadata key that holds the index of the recorded stream to replay.
 STREAM = "stream"
 
 
 class Echo:
-    """Both services, without a master."""
+    """Agent and scheduler services that replay recorded streams."""
 
     def __init__(self, scripts: Sequence[Script]) -> None:
         self._scripts = scripts

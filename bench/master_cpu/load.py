@@ -1,4 +1,4 @@
-"""The load generator: a process with all agents and frameworks of a cluster in it."""
+"""The master_cpu load generator, which emulates all agents and frameworks in one process."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ SEED = 20
 @click.command()
 @click.option("--master", required=True)
 @click.option("--master-pid", type=int, required=True)
-@click.option("--load", required=True, help="A Load, as JSON.")
+@click.option("--load", required=True, help="Workload parameters as JSON.")
 @click.option("--recording", type=click.Path(path_type=Path), required=True)
 @click.option("--out", type=click.Path(path_type=Path), required=True)
 def main(master: str, master_pid: int, load: str, recording: Path, out: Path) -> None:
-    """Keep every slot of every agent busy; measure the master for a while."""
-    # The generator must not be slower than it has to be.
+    """Keep all task slots busy and measure the master's CPU time for one window."""
+    # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
     found = asyncio.run(play(World(master), master_pid, Load(**json.loads(load)), recording))
@@ -56,7 +56,7 @@ async def play(world: World, master_pid: int, load: Load, recording: Path) -> di
 
 
 async def window(world: World, master_pid: int, seconds: float) -> dict[str, Any]:
-    """One measured stretch of time: the master's CPU, and what was done with it."""
+    """Record traffic for `seconds` and return the CPU times and number of tasks."""
     own = psutil.Process().pid
     world.recording = True
     began, acknowledged = time.monotonic(), world.acknowledged

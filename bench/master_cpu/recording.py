@@ -1,8 +1,4 @@
-"""What went over the streams of one window, as the peers of the master saw it.
-
-Kept per stream and in order, so that a server without any logic can receive and send
-the very same messages again.
-"""
+"""Recordings of the messages on each stream, in order, for replay by the echo server."""
 
 from __future__ import annotations
 
@@ -16,7 +12,7 @@ from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 AGENT: Final = "agent"
 FRAMEWORK: Final = "framework"
-# By kind of stream: how what the master receives, and what it sends, is read.
+# Parsers for messages to the master (IN) and from it (OUT), by stream kind.
 IN: Final[dict[str, Callable[[bytes], Any]]] = {
     AGENT: agent_pb2.Calls.FromString,
     FRAMEWORK: scheduler_pb2.Calls.FromString,
@@ -29,20 +25,20 @@ OUT: Final[dict[str, Callable[[bytes], Any]]] = {
 
 @dataclass
 class Script:
-    """The messages of one stream: (towards the master?, the message)."""
+    """The messages of one stream, as (sent to the master, message) pairs."""
 
     kind: str
     entries: list[tuple[bool, Any]] = field(default_factory=list)
 
     def rotated(self) -> Script:
-        """The same, beginning with a message to the master: its sender sets the pace."""
+        """Rotate the script to start with a client message, so the client sets the pace."""
         first = next((n for n, (inward, _) in enumerate(self.entries) if inward), 0)
         return Script(self.kind, self.entries[first:] + self.entries[:first])
 
 
 @dataclass
 class Traffic:
-    """How much it was."""
+    """Message, entry and byte counts to and from the master."""
 
     messages_in: int = 0
     messages_out: int = 0
@@ -63,7 +59,7 @@ class Traffic:
 
 
 def save(scripts: list[Script], path: Path) -> dict[str, Traffic]:
-    """Write the scripts; the traffic by kind of stream."""
+    """Write the scripts to `path` and return the traffic totals by stream kind."""
     traffic = {AGENT: Traffic(), FRAMEWORK: Traffic()}
     packed = []
     for script in scripts:
@@ -79,7 +75,7 @@ def save(scripts: list[Script], path: Path) -> dict[str, Traffic]:
 
 
 def load(path: Path) -> list[Script]:
-    """The scripts with their messages made, those without a message to the master left out."""
+    """Read and parse saved scripts, skipping streams that sent nothing to the master."""
     scripts = []
     for kind, entries in pickle.loads(path.read_bytes()):
         made = [(inward, (IN if inward else OUT)[kind](data)) for inward, data in entries]

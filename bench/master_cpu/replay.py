@@ -1,4 +1,4 @@
-"""The peers of the echo server: they send and await the recorded messages."""
+"""The client that replays a recording against the echo server."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def play(call: Any, script: Script) -> None:
 
 
 async def replay(scripts: list[Script], server: str, server_pid: int) -> dict[str, float]:
-    """Once to warm up, once measured."""
+    """Replay the scripts twice and return the server CPU and wall time of the second pass."""
     async with AsyncExitStack() as channels:
         calls = []
         for number, script in enumerate(scripts):
@@ -44,7 +44,7 @@ async def replay(scripts: list[Script], server: str, server_pid: int) -> dict[st
             began, cpu = time.monotonic(), cpu_seconds([server_pid])
             await asyncio.gather(*map(play, calls, scripts))
             seconds = time.monotonic() - began
-            await asyncio.sleep(0.1)  # what was sent last is read by then
+            await asyncio.sleep(0.1)  # let the server read the last messages
             found = {"cpu_s": cpu_seconds([server_pid]) - cpu, "seconds": seconds}
         for call in calls:
             call.cancel()

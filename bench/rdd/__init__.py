@@ -1,5 +1,5 @@
-"""The RDD engine beside MapReduce, PySpark, Dask and plain Python (`bench.rdd.bench`).
+"""Comparison of the RDD engine with MapReduce, PySpark, Dask and plain Python.
 
-Nothing is imported here: PySpark's Python runs `bench.rdd.programs` and need not have what
-the bench needs.
+The benchmark is in `bench.rdd.bench`. This file imports nothing, because `bench.rdd.programs` also
+runs under PySpark's interpreter, which may lack the benchmark's dependencies.
 """

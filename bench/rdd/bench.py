@@ -1,4 +1,4 @@
-"""Iterations over points in memory, empty tasks and shuffles: the RDD engine beside the others."""
+"""Benchmark of the RDD engine on logistic regression, empty tasks and shuffles."""
 
 from __future__ import annotations
 
@@ -18,23 +18,26 @@ from bench.report import Result
 SIZE_MB: Final = 400
 SHUFFLE_MB: Final = 1024
 RUNS: Final = 1
-# What can be had alone.
+# Values of --only.
 PARTS: Final = ("logistic", "tasks", "shuffle")
-# Nothing that is measured here is slower than this, on a busy machine.
+# Timeout per program, generous enough for a busy machine.
 _WITHIN_S: Final = 1800.0
-# Of a part of the text or of a shuffle: some for each task that runs at once.
+# Partition sizes, small enough to give each parallel task several partitions.
 _PART_MB: Final = 25
 _SHUFFLE_PART_MB: Final = 32
 _TASKS: Final = 2000
-# What the agent has for MapReduce's worker itself.
+# Extra agent CPUs for the MapReduce worker process itself.
 _WORKER_CPUS: Final = 0.5
-# Room for an executor, whose memory is that of `contenders`.
+# Enough for one executor with the memory setting in `variants`.
 _AGENT_MEM_MB: Final = 6144
 
 
 @dataclass(frozen=True)
 class Choices:
-    """pyspark: a Python that has PySpark, to be measured, too.  only: one of PARTS; None: all."""
+    """Command-line options of the RDD benchmark.
+
+    `pyspark` is an interpreter with PySpark installed. `only` is one of PARTS, or None for all.
+    """
 
     size_mb: int = SIZE_MB
     shuffle_mb: int = SHUFFLE_MB
@@ -49,7 +52,7 @@ def run(quick: bool, choices: Choices | None = None) -> Result:
         name="rdd" if chosen.only is None else f"rdd-{chosen.only}",
         title="rdd: ",
         rows=[],
-        aim="what others need is in the rows",
+        aim="none (comparison only)",
         reached="measured",
         met=True,
         parameters={"size_mb": chosen.size_mb, "runs": chosen.runs, "width": _width()},
@@ -64,7 +67,7 @@ def run(quick: bool, choices: Choices | None = None) -> Result:
                 titles.append(measured(stage, quick, chosen, result))
     result.title += "; ".join(titles)
     if chosen.pyspark is None:
-        result.notes.append("PySpark was not measured: --pyspark names a Python that has it")
+        result.notes.append("PySpark was not measured; pass its interpreter with --pyspark")
     return result
 
 
@@ -73,7 +76,7 @@ def _width() -> int:
 
 
 def _logistic(stage: Stage, quick: bool, chosen: Choices, result: Result) -> str:
-    """Adds what it finds; what was done."""
+    """Add the logistic regression results to `result` and return a title."""
     size_mb = 1 if quick else chosen.size_mb
     files = max(2 * stage.width, size_mb // _PART_MB)
     load = logistic.Load(size_mb, 3 if quick else max(logistic.MARKS), files)
@@ -85,7 +88,7 @@ def _logistic(stage: Stage, quick: bool, chosen: Choices, result: Result) -> str
     result.parameters["logistic"] = {"bytes": text.size, "points": text.points, "files": files}
     gain = logistic.gain(found, load)
     if gain is not None:
-        result.aim = f"a job of MapReduce for each takes {logistic.PUBLISHED:g} times as long"
+        result.aim = f"{logistic.PUBLISHED:g} times as fast as one MapReduce job per iteration"
         result.reached = f"{gain:.1f} times after {load.iterations} iterations"
         result.met = gain >= logistic.PUBLISHED
     return f"{text.points / 1e6:.1f} million points, {text.size / 2**20:.0f} MB"
@@ -96,7 +99,7 @@ def _clusters(stage: Stage) -> logistic.Clusters:
 
 
 def _cluster(stage: Stage) -> str:
-    """For our executors: an agent for each; the master's address."""
+    """Start a master with one agent per executor and return the master's address."""
     running = stage.running
     _, master = running.daemon("master-rdd")
     resources = f"cpus:{stage.slots};mem:{_AGENT_MEM_MB}"
@@ -107,8 +110,10 @@ def _cluster(stage: Stage) -> str:
 
 
 def _tracker(stage: Stage) -> str:
-    """MapReduce's, on a cluster of one agent that has room for `width` maps at once; it stays for
-    all jobs, and so do its workers.  Its address."""
+    """Start a MapReduce tracker on a new one-agent cluster and return its URL.
+
+    The agent fits `width` maps. All jobs reuse the tracker and its workers.
+    """
     running: Processes = stage.running
     _, master = running.daemon("master")
     resources = f"cpus:{stage.width + _WORKER_CPUS};mem:{_AGENT_MEM_MB}"
@@ -122,7 +127,7 @@ def _tracker(stage: Stage) -> str:
 
 
 def _tasks(stage: Stage, quick: bool, _chosen: Choices, result: Result) -> str:
-    """The same."""
+    """Add the empty-task results to `result` and return a title."""
     load = tasks.Load(20 if quick else _TASKS, 1 if quick else 3)
     compete = tasks.contenders(stage, load, "" if quick else _cluster(stage))
     found = tasks.measure(stage, compete)
@@ -132,7 +137,7 @@ def _tasks(stage: Stage, quick: bool, _chosen: Choices, result: Result) -> str:
 
 
 def _shuffle(stage: Stage, quick: bool, chosen: Choices, result: Result) -> str:
-    """The same."""
+    """Add the shuffle results to `result` and return a title."""
     size_mb = 1 if quick else chosen.shuffle_mb
     parts = max(2 * stage.width, size_mb // _SHUFFLE_PART_MB)
     load = shuffles.Load((size_mb << 20) // shuffles.RECORD_BYTES, parts)

@@ -1,4 +1,4 @@
-"""Who takes part: a program for each, which one process runs, and what is known of its run."""
+"""Command lines and timing for the compared implementations, each run as a subprocess."""
 
 from __future__ import annotations
 
@@ -19,19 +19,21 @@ PYSPARK: Final = "PySpark"
 DASK: Final = "Dask"
 PLAIN: Final = "plain Python"
 _ENGINES: Final = {OURS: "frameworks.rdd", PYSPARK: "pyspark"}
-# On a cluster.
+# Number of executors in cluster mode.
 EXECUTORS: Final = 2
-# The same for both engines; each takes the one that it knows.
+# Both engines get both settings and use the one that applies to them.
 _MEMORY: Final = ("spark.driver.memory=4g", "spark.executor.memory=4g")
 
 
 @dataclass(frozen=True)
 class Stage:
-    """Where it happens.
+    """The environment shared by all variants.
 
-    width: how many tasks, processes or threads at once.  pyspark: a Python that has PySpark; None:
-    PySpark takes no part.  quick: only ours and the floors, and a little of what they can do.
-    within_s: nothing takes longer.
+    Attributes:
+        width: Number of parallel tasks, processes or threads.
+        pyspark: An interpreter with PySpark installed, or None to skip PySpark.
+        quick: Whether to run only a small subset of mesos-py and baseline variants.
+        timeout_s: Time limit for each program.
     """
 
     running: Processes
@@ -42,7 +44,7 @@ class Stage:
 
     @property
     def slots(self) -> int:
-        """Of each executor on a cluster, where there are two."""
+        """The number of task slots per executor in cluster mode."""
         return max(1, self.width // EXECUTORS)
 
     @property
@@ -51,14 +53,19 @@ class Stage:
 
     @property
     def engines(self) -> list[str]:
-        """The names of those that have RDDs."""
+        """The names of the RDD engines to measure."""
         return [OURS, *([PYSPARK] if self.pyspark is not None and not self.quick else [])]
 
 
 @dataclass(frozen=True)
 class Contender:
-    """argv: but for `--out FILE`.  floor: done by hand.  once: it takes so much longer than others
-    that one run has to do."""
+    """One implementation of a workload.
+
+    Attributes:
+        argv: The command, without `--out FILE`.
+        floor: Whether this is the plain Python baseline.
+        once: Whether to run it only once because it is slow.
+    """
 
     name: str
     argv: Sequence[str]
@@ -68,10 +75,12 @@ class Contender:
 
 @dataclass
 class Runs:
-    """Of one contender.
+    """The timings of each run of one variant.
 
-    laps_s: what each run says of itself, from when its engine was there; whole_s: from the start of
-    its process to its end.  cpu_s: of the process and all that it has started.
+    Attributes:
+        laps_s: Cumulative lap times reported by the program, excluding engine start-up.
+        whole_s: Wall time from process start to exit.
+        cpu_s: CPU time of the process and its descendants.
     """
 
     laps_s: list[list[float]] = field(default_factory=list)
@@ -79,7 +88,7 @@ class Runs:
     cpu_s: list[float] = field(default_factory=list)
 
     def after(self, lap: int) -> Spread:
-        """From the beginning to the end of this lap; the first one is 1."""
+        """Return the elapsed seconds at the end of `lap`, counting from 1."""
         return Spread.of([laps[lap - 1] for laps in self.laps_s])
 
     def whole(self) -> Spread:
@@ -92,7 +101,7 @@ class Runs:
 def rdd(
     stage: Stage, engine: str, program: str, words: Iterable[object], master: str = ""
 ) -> list[str]:
-    """A program of an RDD engine: on the cluster of `master`, or without one."""
+    """Return the command for an RDD program, which runs locally if `master` is empty."""
     python = str(stage.pyspark) if engine == PYSPARK else sys.executable
     settings = [
         *_MEMORY,
@@ -122,16 +131,16 @@ def _module(python: str, program: str) -> list[str]:
 
 
 def run(stage: Stage, contender: Contender, runs: Runs) -> dict[str, Any]:
-    """What the program has written; what it took is added to `runs`.  Raises BenchFailed."""
+    """Run a variant, add its timings to `runs` and return its JSON output."""
     out = stage.running.directory / "found.json"
     out.unlink(missing_ok=True)
-    os.sync()  # what the one before has written costs this one nothing
+    os.sync()  # do not charge this run for the previous run's writes
     with metered() as took:
         argv = [*contender.argv, "--out", str(out)]
         stage.running.finish(_log(contender), argv, stage.within_s, _env(stage))
     found: dict[str, Any] = json.loads(out.read_text())
     if not found["laps_s"]:
-        raise BenchFailed(f"{contender.name} has measured nothing")
+        raise BenchFailed(f"{contender.name} reported no timings")
     runs.laps_s.append(found["laps_s"])
     runs.whole_s.append(took.wall_s)
     runs.cpu_s.append(took.cpu_s)
@@ -147,7 +156,7 @@ def _env(stage: Stage) -> dict[str, str]:
     env = {
         "PYTHONPATH": path,
         "TMPDIR": str(stage.scratch),
-        # Tasks are what runs in parallel.
+        # Keep NumPy single-threaded so that only tasks run in parallel.
         "OPENBLAS_NUM_THREADS": "1",
         "OMP_NUM_THREADS": "1",
         "SPARK_LOCAL_IP": LOOPBACK,

@@ -1,4 +1,4 @@
-"""Logistic regression: many iterations over the same points, kept in memory or read anew."""
+"""Iterative logistic regression, with the input cached in memory or reread each time."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from bench.rdd.contenders import (
 )
 from bench.report import Row
 
-# After how many iterations figures are given.
+# Iteration counts at which times are reported.
 MARKS: Final = (1, 5, 10, 20, 30)
-# Published for Spark beside Hadoop, after 30 iterations.
+# Published speed-up of Spark over Hadoop after 30 iterations.
 PUBLISHED: Final = 10.0
 WITHIN: Final = 1e-9
 CACHED: Final = f"{OURS}, cached"
@@ -34,7 +34,7 @@ _KILL_AFTER: Final = 10
 MAPREDUCE: Final = "MapReduce, a job each, no cluster"
 MAPREDUCE_CLUSTER: Final = "MapReduce, a job each, cluster"
 
-# By contender.
+# Runs by variant name.
 Found = dict[str, Runs]
 
 
@@ -51,7 +51,7 @@ class Load:
 
 @dataclass(frozen=True)
 class Clusters:
-    """master: of ours.  tracker: of the one that MapReduce uses."""
+    """The addresses of the RDD cluster's master and the MapReduce tracker."""
 
     master: str
     tracker: str
@@ -60,7 +60,7 @@ class Clusters:
 def contenders(
     stage: Stage, text: points.Text, load: Load, clusters: Clusters | None
 ) -> list[Contender]:
-    """The floor comes first."""
+    """Return the variants to compare, baseline first."""
     what = ["--text", text.directory, "--iterations", load.iterations]
     wide = [*what, "--width", stage.width]
     made = [Contender(PLAIN, python("logistic_plain", *wide), floor=True)]
@@ -87,7 +87,7 @@ def contenders(
 
 
 def measure(stage: Stage, compete: Sequence[Contender], runs: int) -> Found:
-    """Raises BenchFailed if anybody finds other weights than the first one."""
+    """Run all variants; raise BenchFailed if their weights differ from the baseline's."""
     found: Found = {contender.name: Runs() for contender in compete}
     wanted: list[float] | None = None
     for number in range(runs):
@@ -101,10 +101,10 @@ def measure(stage: Stage, compete: Sequence[Contender], runs: int) -> Found:
 
 
 def check(contender: Contender, weights: Sequence[float], wanted: Sequence[float]) -> None:
-    """Raises BenchFailed, also if any of them is no number."""
+    """Raise BenchFailed if any weight is NaN or outside the tolerance."""
     apart = [abs(one - other) for one, other in zip(weights, wanted, strict=True)]
     if not all(each <= WITHIN for each in apart):
-        raise BenchFailed(f"{contender.name} finds {weights}; others {wanted}")
+        raise BenchFailed(f"{contender.name} computed {weights}; expected {wanted}")
 
 
 def rows(found: Found, compete: Sequence[Contender], load: Load) -> list[Row]:
@@ -116,7 +116,7 @@ def rows(found: Found, compete: Sequence[Contender], load: Load) -> list[Row]:
             after = runs.after(mark)
             notes = []
             if ours is not None and contender.name != CACHED:
-                notes.append(f"{after.median / ours:.2f} times ours, cached")
+                notes.append(f"{after.median / ours:.2f} times the cached RDD")
             if mark == load.iterations:
                 notes.append(f"whole process {runs.whole().text()} s, CPU {runs.cpu().text()} s")
             what = f"logistic regression, {_times(mark)}: {contender.name}"
@@ -131,8 +131,10 @@ def _times(mark: int) -> str:
 
 
 def gain(found: Found, load: Load) -> float | None:
-    """How many times longer MapReduce takes than ours, cached, in the end; both on a cluster if
-    there was one.  None if one of both was not measured."""
+    """Return the speed-up of the cached RDD over MapReduce, or None if not measured.
+
+    Cluster runs are compared if available, and local runs otherwise.
+    """
     for theirs, ours in ((MAPREDUCE_CLUSTER, CACHED_CLUSTER), (MAPREDUCE, CACHED)):
         if theirs in found and ours in found:
             longer = found[theirs].after(load.iterations).median
@@ -141,7 +143,7 @@ def gain(found: Found, load: Load) -> float | None:
 
 
 def details(found: Found) -> dict[str, Any]:
-    """Seconds after each iteration, of each run."""
+    """Return the raw timings of every run, by variant."""
     return {
         name: {"laps_s": runs.laps_s, "whole_s": runs.whole_s, "cpu_s": runs.cpu_s}
         for name, runs in found.items()

@@ -1,4 +1,4 @@
-"""Seconds over iterations, a line for each contender."""
+"""Plots of elapsed time against iteration count, one line per variant."""
 
 from __future__ import annotations
 
@@ -12,15 +12,14 @@ from bench.stats import Spread
 
 
 def draw(result: Result, directory: Path) -> list[Path]:
-    """A picture (of which the second panel shows small differences), and a table of what it shows;
-    nothing if the iterations were not measured."""
+    """Save linear and log plots and a CSV file, if logistic regression was measured."""
     lines = {name: _line(each["laps_s"]) for name, each in result.details["logistic"].items()}
     if not lines:
         return []
     import matplotlib as mpl
 
     mpl.use("Agg")
-    # Words stay words in a drawing.
+    # Keep SVG text as text instead of paths.
     mpl.rcParams["svg.fonttype"] = "none"
     from matplotlib import pyplot as plt
 
@@ -38,7 +37,7 @@ def draw(result: Result, directory: Path) -> list[Path]:
 
 
 def _line(runs: list[list[float]]) -> list[float]:
-    """The middle one of the runs, after each iteration."""
+    """Return the median elapsed time after each iteration."""
     return [Spread.of(laps).median for laps in zip(*runs, strict=True)]
 
 
@@ -46,7 +45,7 @@ def _panel(panel: Any, lines: dict[str, list[float]], scale: str) -> None:
     for name, line in lines.items():
         panel.plot(range(1, len(line) + 1), line, ".-", markersize=4, linewidth=1, label=name)
     panel.set_xlabel("iterations")
-    panel.set_ylabel("s since the engine was there")
+    panel.set_ylabel("seconds since engine start-up")
     panel.set_yscale(scale)
     if scale == "linear":
         panel.set_ylim(0)

@@ -1,4 +1,4 @@
-"""Points for a logistic regression as text, the same on every machine."""
+"""Deterministic text input for logistic regression."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ import numpy.typing as npt
 
 from bench.rdd.programs.gradient import FEATURES
 
-# Millionths, as they are written: sign, "0.", six digits, and what follows.
+# Features are millionths, written as a sign, "0.", six digits and a separator.
 _SCALE: Final = 1_000_000
 _DIGITS: Final = 6
 _FIELD: Final = 2 + 1 + _DIGITS + 1
 _LABEL: Final = 3
 LINE: Final = _LABEL + FEATURES * _FIELD
 _AT_ONCE: Final = 1 << 16
-# Of 100 labels so many are what the features do not say.
+# Percentage of labels that are flipped.
 _NOISE_PERCENT: Final = 10
 
 Numbers = npt.NDArray[np.uint64]
@@ -27,7 +27,7 @@ Numbers = npt.NDArray[np.uint64]
 
 @dataclass(frozen=True)
 class Text:
-    """files: with the same number of points each, but for the last ones."""
+    """A generated data set, split evenly over `files` files with `size` bytes in total."""
 
     directory: Path
     files: int
@@ -36,7 +36,7 @@ class Text:
 
 
 def write(directory: Path, size: int, files: int) -> Text:
-    """About `size` bytes in a new directory: `points` lines."""
+    """Write about `size` bytes of points, one per line, to a new directory."""
     directory.mkdir()
     count = max(files, size // LINE)
     bounds = [count * at // files for at in range(files + 1)]
@@ -53,7 +53,7 @@ def _pieces(begin: int, end: int) -> Iterator[tuple[int, int]]:
 
 
 def lines(begin: int, end: int) -> bytes:
-    """The points of these numbers, each in LINE bytes."""
+    """Format the points from index `begin` up to `end` as lines of LINE bytes."""
     per_line = FEATURES + 1
     numbers = mixed(np.arange(begin * per_line, end * per_line, dtype=np.uint64))
     numbers = numbers.reshape(-1, per_line)
@@ -76,12 +76,12 @@ def lines(begin: int, end: int) -> bytes:
 
 
 def _weights() -> npt.NDArray[np.int64]:
-    """What the labels follow; whole numbers, so that no machine rounds differently."""
+    """Return the true weights, as integers so that labels do not depend on rounding."""
     return np.arange(FEATURES, dtype=np.int64) - FEATURES // 3
 
 
 def mixed(numbers: Numbers) -> Numbers:
-    """Each number's own: the finaliser of SplitMix64 (Steele, Lea and Flood, 2014)."""
+    """Hash each number with the SplitMix64 finalizer (Steele, Lea and Flood, 2014)."""
     state = numbers + np.uint64(0x9E3779B97F4A7C15)
     state = (state ^ (state >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
     state = (state ^ (state >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)

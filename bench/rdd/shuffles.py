@@ -1,4 +1,4 @@
-"""Records that go from all parts to all parts: by key, summed by key, in the order of keys."""
+"""Shuffle times for partitionBy, reduceByKey and sortByKey."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from bench.rdd.contenders import DASK, PLAIN, Contender, Runs, Stage, python, rd
 from bench.report import Row
 
 PARTITION, REDUCE, SORT = "partitionBy", "reduceByKey", "sortByKey"
-# What a record takes in memory and files, roughly: its value and its key.
+# Approximate size of a record's key and value.
 RECORD_BYTES: Final = 108
 _PAIRS_PER_KEY: Final = 10
-# What a bag can do of it: there is none that sorts.
+# Equivalent Dask bag operations; bags cannot be sorted.
 _BAG: Final = {PARTITION: "groupby", REDUCE: "foldby"}
 
-# By what is done, and contender.
+# Runs by operation and variant name.
 Found = dict[str, dict[str, Runs]]
 Compete = dict[str, list[Contender]]
 
@@ -29,12 +29,12 @@ class Load:
 
     @property
     def keys(self) -> int:
-        """Different ones, of the pairs that are summed."""
+        """The number of distinct keys in the reduceByKey input."""
         return max(1, self.records // _PAIRS_PER_KEY)
 
 
 def contenders(stage: Stage, load: Load) -> Compete:
-    """The floor comes first."""
+    """Return the variants for each operation, baseline first."""
     made: Compete = {}
     for what in (REDUCE,) if stage.quick else (PARTITION, REDUCE, SORT):
         words = ["--what", what, "--records", load.records, "--keys", load.keys]
@@ -52,7 +52,7 @@ def contenders(stage: Stage, load: Load) -> Compete:
 
 
 def measure(stage: Stage, compete: Compete, runs: int) -> Found:
-    """Raises BenchFailed if anybody has other records in the end than the first one."""
+    """Run all variants; raise BenchFailed if their output differs from the baseline's."""
     found: Found = {what: {one.name: Runs() for one in each} for what, each in compete.items()}
     for what, each in compete.items():
         wanted: Mapping[str, Any] = {}
@@ -69,10 +69,10 @@ def measure(stage: Stage, compete: Compete, runs: int) -> Found:
 def check(
     what: str, contender: Contender, summary: Mapping[str, Any], wanted: Mapping[str, Any]
 ) -> None:
-    """Raises BenchFailed."""
+    """Raise BenchFailed if a variant's checksum differs from the expected one."""
     names = ("count", "keys", "ordered") if what == SORT else ("count", "keys")
     if any(summary[name] != wanted[name] for name in names):
-        raise BenchFailed(f"{what}: {contender.name} has {summary}; others {wanted}")
+        raise BenchFailed(f"{what}: {contender.name} produced {summary}; expected {wanted}")
 
 
 def rows(found: Found, compete: Compete) -> list[Row]:
@@ -84,7 +84,7 @@ def rows(found: Found, compete: Compete) -> list[Row]:
             took = runs.after(1)
             note = f"whole process {runs.whole().text()} s, CPU {runs.cpu().text()} s"
             if not contender.floor:
-                note = f"{took.median / floor:.2f} times the floor; {note}"
+                note = f"{took.median / floor:.2f} times the baseline; {note}"
             name = f"shuffle, {what}: {contender.name}"
             made.append(Row(name, took, "s", contender.floor, note, digits=2))
     return made

@@ -1,4 +1,4 @@
-"""Empty tasks: what each costs."""
+"""Per-task overhead, measured with empty tasks."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ Found = dict[str, Runs]
 
 @dataclass(frozen=True)
 class Load:
-    """times: so often in one process."""
+    """The number of tasks per job, and how many `times` one process repeats the job."""
 
     tasks: int
     times: int
 
 
 def contenders(stage: Stage, load: Load, master: str = "") -> list[Contender]:
-    """The floor comes first.  master: of a cluster for ours, or ""."""
+    """Return the variants, baseline first, including a cluster run if `master` is set."""
     what = ["--tasks", load.tasks, "--runs", load.times]
     wide = [*what, "--width", stage.width]
     made = [Contender(f"{PLAIN}, a pool", python("tasks_plain", *wide), floor=True)]
@@ -43,7 +43,7 @@ def measure(stage: Stage, compete: Sequence[Contender]) -> Found:
 
 
 def each_ms(runs: Runs, tasks: int) -> Spread:
-    """What a task took, by run."""
+    """Return the milliseconds per task across the repetitions."""
     laps_s = runs.laps_s[0]
     return Spread.of([1000 * (end - begin) / tasks for begin, end in pairwise([0.0, *laps_s])])
 

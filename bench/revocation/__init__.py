@@ -1,5 +1,4 @@
-"""A framework that needs something beside one that has everything: what taking back
-gains, and what it costs."""
+"""Benchmark of the latency gained and work lost by revoking a greedy framework's tasks."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ SCALE: Final = 20.0
 QUICK_SCALE: Final = 100.0
 WITHIN: Final = 1.1
 
-# By scenario and kind.
+# Traces by (scenario, mode name).
 Stories = dict[tuple[str, str], Story]
 
 
@@ -38,10 +37,13 @@ def run(quick: bool) -> Result:
     misses = [miss for reading, stories in found.items() for miss in _misses(reading, stories)]
     return Result(
         name="revocation",
-        title=f"revocation: the published scenarios, {scale:g} times as fast; times as published",
+        title=f"revocation: published scenarios at {scale:g} times the speed, in scenario seconds",
         rows=rows,
-        aim="latency within 10 % of alone, kills and loss within one task, none after the first",
-        reached="all of it" if not misses else "; ".join(misses),
+        aim=(
+            "latency within 10 % of running alone; kills and lost work within one task of "
+            "the expected values; no kills after the first round"
+        ),
+        reached="all checks passed" if not misses else "; ".join(misses),
         met=not misses,
         parameters={"scale": scale, "slots": SLOTS, "less_per_task_s": LAUNCH_S},
         details={
@@ -55,13 +57,12 @@ def run(quick: bool) -> Result:
 
 
 def draw(result: Result, directory: Path) -> None:
-    """Goodput and latency over time, beside the bars that every bench has."""
+    """Plot goodput and latency over time."""
     pictures.draw(result, directory)
 
 
 def _measure(reading: Reading, scale: float) -> Stories:
-    """All scenarios and kinds at once: each has a cluster of its own, which is idle nearly
-    all of the time."""
+    """Run all scenarios and modes concurrently, each on its own mostly idle cluster."""
     cases = [(scenario, kind) for scenario in ARRIVES_S for kind in KINDS]
     with processes() as running:
         addresses = [
@@ -107,7 +108,7 @@ def _rows(reading: Reading, stories: Stories) -> list[Row]:
 
 
 def _misses(reading: Reading, stories: Stories) -> list[str]:
-    """What is not as it should be."""
+    """Return a description of each missed target."""
     found = []
     for scenario in ARRIVES_S:
         expected = EXPECTED[scenario, reading]
@@ -115,14 +116,14 @@ def _misses(reading: Reading, stories: Stories) -> list[str]:
         where = f"{scenario}, {reading.name}"
         ratio = mean(story.latencies()) / mean(alone.latencies())
         if ratio > WITHIN:
-            found.append(f"{where}: {ratio:.2f} of the latency alone")
+            found.append(f"{where}: {ratio:.2f} times the latency of running alone")
         killed = story.killed()
         if abs(len(killed) - expected.kills) > 1:
             found.append(f"{where}: {len(killed)} killed instead of {expected.kills}")
         task_s = max((one.end_s - one.start_s for one in killed), default=0.0)
         if abs(story.lost_s() - expected.lost_s) > task_s:
             found.append(f"{where}: {story.lost_s():.0f} slot-seconds lost")
-        # The first round is over when as many of its tasks as it needs have come.
+        # The first round ends once enough tasks have arrived to fill the declared need.
         over_s = list(reading.arrivals(scenario))[reading.need - 1] + REACTIVE_S / 2
         late = [one for one in killed if one.end_s > over_s]
         if late:

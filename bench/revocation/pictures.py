@@ -1,4 +1,4 @@
-"""Goodput and latency over time: with revocation, without, and alone."""
+"""Plots of goodput and latency over time with revocation, without it and running alone."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _STEP_S: Final = 1.0
 
 
 def draw(result: Result, directory: Path) -> list[Path]:
-    """A picture for each reading and scenario, from the details of the result."""
+    """Save one plot per workload and scenario and return the paths."""
     import matplotlib as mpl
 
     mpl.use("Agg")
@@ -49,7 +49,7 @@ def _stories(runs: Mapping[str, Any], scenario: str) -> dict[str, Story]:
 
 
 def _goodput(panel: Any, stories: Mapping[str, Story]) -> None:
-    """Slots that do work which will be finished."""
+    """Plot the number of slots whose tasks run to completion."""
     moments = [step * _STEP_S for step in range(int(END_S / _STEP_S))]
     for kind, story in stories.items():
         mine = [story.goodput("reactive", at_s) for at_s in moments]
@@ -61,7 +61,7 @@ def _goodput(panel: Any, stories: Mapping[str, Story]) -> None:
             moments, mine, color=COLOURS[kind], linewidth=1.4, linestyle="--", label="reactive"
         )
     panel.set_ylim(0, SLOTS + 0.5)
-    panel.set_ylabel("goodput: slots with work\nthat will be finished")
+    panel.set_ylabel("goodput (slots running\ntasks that complete)")
     panel.legend(fontsize=7, ncols=3)
 
 
@@ -79,5 +79,5 @@ def _latency(panel: Any, stories: Mapping[str, Story]) -> None:
         )
     panel.set_ylim(0)
     panel.set_ylabel("latency of reactive tasks (s)")
-    panel.set_xlabel("when they came (s)")
+    panel.set_xlabel("arrival time (s)")
     panel.legend(fontsize=7)

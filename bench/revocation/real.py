@@ -1,6 +1,6 @@
-"""The scenarios with a master, an agent and two frameworks, in less time.
+"""The revocation scenarios on a real master and agent, in accelerated time.
 
-All times are divided by `scale`, also those of the master's flags.  Tasks are `sleep`.
+All durations, including the master's flags, are divided by `scale`. Tasks run `sleep`.
 """
 
 from __future__ import annotations
@@ -25,19 +25,18 @@ from mesos_py.v1.scheduler_pb2 import Event
 
 SLOT: Final = Resources.of(cpus=1, mem=64)
 AGENT: Final = f"cpus:{SLOTS};mem:{64 * SLOTS}"
-# What a lack has to last, and how long what was freed is kept, unscaled.
+# Unscaled values of --revocation-patience and --revocation-hold.
 PATIENCE_S: Final = 1.0
 HOLD_S: Final = 30.0
 CONNECT_S: Final = 20.0
-# What it takes to start a task, to end it and to tell of it, unscaled by nature.  Tasks sleep
-# so much less: the reactive framework's load is all that its slots can do, and tasks that
-# took longer than they should would pile up.
+# Real time to start a task, reap it and report its end, which does not scale. Tasks sleep this much
+# less, because the reactive framework saturates its slots and longer tasks would queue up.
 LAUNCH_S: Final = 0.075
 
 
 @dataclass(frozen=True)
 class Kind:
-    """`revocation`: it is switched on, and needs are stated.  `greedy`: it is there."""
+    """Whether a run uses revocation and declared needs, and whether it has a greedy framework."""
 
     name: str
     revocation: bool
@@ -52,7 +51,7 @@ KINDS: Final = (
 
 
 def start(running: Processes, name: str, kind: Kind, scale: float) -> str:
-    """A master and its agent; the master's address."""
+    """Start a master and an agent and return the master's address."""
     _, address = running.daemon(
         f"master-{name}",
         f"--revocation={'youngest' if kind.revocation else 'off'}",
@@ -69,7 +68,7 @@ def start(running: Processes, name: str, kind: Kind, scale: float) -> str:
 
 @dataclass
 class _Run:
-    """The clock of one run, and what happened.  It begins when `began_s` is set."""
+    """The scaled clock and trace of one run; `begin` starts the clock."""
 
     scale: float
     story: Story = field(default_factory=Story)
@@ -82,7 +81,7 @@ class _Run:
             self.begun.set()
 
     def now_s(self) -> float:
-        assert self.began_s is not None, "it has not begun"
+        assert self.began_s is not None, "the run has not started"
         return (asyncio.get_running_loop().time() - self.began_s) * self.scale
 
     async def until(self, at_s: float) -> None:
@@ -90,7 +89,7 @@ class _Run:
 
 
 class _Framework:
-    """Launches tasks of one length on what it is offered."""
+    """A framework that launches tasks of a fixed duration."""
 
     def __init__(self, run: _Run, client: SchedulerClient, name: str, takes_s: float) -> None:
         self.run = run
@@ -98,7 +97,7 @@ class _Framework:
         self.name = name
         self._argv = ["/bin/sleep", f"{takes_s / run.scale - LAUNCH_S:g}"]
         self._numbers = itertools.count(1)
-        # By task id: wanted since, started.
+        # Task ID -> (arrival time, start time)
         self.running: dict[str, tuple[float, float]] = {}
 
     async def serve(self) -> None:
@@ -124,29 +123,29 @@ class _Framework:
     def _ended(self, status: pb.TaskStatus) -> None:
         wanted_s, start_s = self.running.pop(status.task_id.value)
         if status.reason == pb.TaskStatus.REASON_INVALID_OFFERS:
-            # Its offer was taken back at that moment.
+            # The offer was rescinded just before it was accepted.
             self.missed(wanted_s)
             return
         killed = status.state == TASK_KILLED
         if not killed and status.state != TASK_FINISHED:
             raise BenchFailed(f"a task ended with {status}")
         if killed and status.reason != pb.TaskStatus.REASON_CONTAINER_PREEMPTED:
-            raise BenchFailed(f"a task was killed, and not preempted: {status}")
+            raise BenchFailed(f"a task was killed for a reason other than preemption: {status}")
         self.run.story.ran.append(Ran(self.name, wanted_s, start_s, self.run.now_s(), killed))
         self.ended()
 
     def rescinded(self, offer_id: str) -> None:
-        """An offer is gone."""
+        """Handle a rescinded offer."""
 
     @abstractmethod
     def takes(self, slots: int) -> Iterable[float]:
-        """Of so many slots those that it uses: since when each task was wanted."""
+        """Select up to `slots` tasks to launch and return their arrival times."""
 
     def ended(self) -> None:
-        """One of its tasks has."""
+        """Handle the end of one of the framework's tasks."""
 
     def missed(self, wanted_s: float) -> None:
-        """A task could not be launched."""
+        """Handle a task whose launch failed because its offer was rescinded."""
 
 
 class _Greedy(_Framework):
@@ -165,7 +164,7 @@ class _Reactive(_Framework):
         self._needs = needs
         self._needed = 0
         self._waiting: list[float] = []
-        # Offers of slots that it needs, for the tasks that come next.
+        # Offers held for upcoming tasks, up to the declared need.
         self._kept: dict[str, pb.Offer] = {}
         self.done = asyncio.Event()
 
@@ -188,7 +187,7 @@ class _Reactive(_Framework):
         self._kept.pop(offer_id, None)
 
     async def arrive(self) -> None:
-        """Its tasks come."""
+        """Queue each task at its scheduled arrival time."""
         await self.run.begun.wait()
         while self._coming:
             at_s = self._coming[0]
@@ -203,7 +202,7 @@ class _Reactive(_Framework):
             self.client.set_needs_offers(True)
 
     def takes(self, slots: int) -> Iterator[float]:
-        # More than it is guaranteed might be taken back from it.
+        # Stay within the guaranteed share; tasks beyond it could be revoked.
         most = int(self.client.guaranteed_share().scalar("cpus")) - len(self.running)
         for _ in range(min(slots, len(self._waiting), max(0, most))):
             yield self._waiting.pop(0)
@@ -214,7 +213,7 @@ class _Reactive(_Framework):
 
     def ended(self) -> None:
         if not self._coming:
-            # No more than before, should tasks have piled up.
+            # Never raise the need here, even if tasks have queued up.
             self._state(min(self._needed, len(self.running) + len(self._waiting)))
             if not self.running and not self._waiting:
                 self.done.set()
@@ -222,7 +221,7 @@ class _Reactive(_Framework):
     def _state(self, needed: int) -> None:
         self._needed = needed
         if self._needs:
-            needs = [Need("tasks that wait", SLOT, needed)] if needed else []
+            needs = [Need("waiting tasks", SLOT, needed)] if needed else []
             self.client.request_resources(needs)
 
 
@@ -235,7 +234,7 @@ async def _client(name: str, address: str) -> AsyncIterator[SchedulerClient]:
 
 
 async def play(address: str, scenario: str, reading: Reading, kind: Kind, scale: float) -> Story:
-    """One run against the master there."""
+    """Run one scenario against the master at `address` and return its trace."""
     run = _Run(scale)
     last_s = max(reading.arrivals(scenario))
     async with (

@@ -1,9 +1,8 @@
-"""The published scenarios: one agent of 8 slots, a greedy framework and a reactive one.
+"""The published revocation scenarios: a greedy and a reactive framework share 8 slots.
 
-The greedy one has tasks of 180 seconds without end and takes whatever it is offered, from
-the beginning.  The reactive one arrives later (A: after 150 s, B: after 30 s), with tasks
-of 30 seconds.  The publication is not consistent about its load, so there are three
-readings of it.  All times are those of the publication; a run may scale them.
+The greedy framework fills every offer with 180 s tasks from the start. The reactive framework runs
+30 s tasks and arrives after 150 s (scenario A) or 30 s (B). The publication describes its load
+inconsistently, so three interpretations are measured. All times here are unscaled.
 """
 
 from __future__ import annotations
@@ -16,13 +15,13 @@ SLOTS: Final = 8
 GREEDY_S: Final = 180.0
 REACTIVE_S: Final = 30.0
 ARRIVES_S: Final = {"A": 150.0, "B": 30.0}
-# What is measured would end by here, if nothing had to wait.
+# The time by which the last reactive task finishes if none has to wait.
 END_S: Final = 1080.0
 
 
 @dataclass(frozen=True)
 class Reading:
-    """The reactive framework's load: `tasks` every `every_s`; it needs `need` slots."""
+    """The reactive framework's load: `tasks` tasks every `every_s`, needing `need` slots."""
 
     tasks: int
     every_s: float
@@ -33,7 +32,7 @@ class Reading:
         return f"{self.tasks} per {self.every_s:g} s, need {self.need}"
 
     def arrivals(self, scenario: str) -> Iterator[float]:
-        """When its tasks come."""
+        """Yield the arrival time of each reactive task."""
         at_s = ARRIVES_S[scenario]
         while at_s + REACTIVE_S <= END_S:
             for _ in range(self.tasks):
@@ -46,8 +45,13 @@ READINGS: Final = (Reading(2, 15, 4), Reading(1, 15, 2), Reading(2, 30, 2))
 
 @dataclass(frozen=True)
 class Expected:
-    """Latency without revocation (least, mean, most); with it: kills, and the seconds for
-    which the killed ones had run, in all."""
+    """The expected outcome of a scenario.
+
+    Attributes:
+        without: Minimum, mean and maximum latency without revocation.
+        kills: Number of tasks killed with revocation.
+        lost_s: Total run time of the killed tasks.
+    """
 
     without: tuple[float, float, float]
     kills: int
@@ -66,7 +70,7 @@ EXPECTED: Final = {
 
 @dataclass(frozen=True)
 class Ran:
-    """One task: when it was wanted (reactive ones), ran and ended."""
+    """The arrival (`wanted_s`), start and end times of one task."""
 
     framework: str
     wanted_s: float
@@ -77,28 +81,28 @@ class Ran:
 
 @dataclass
 class Story:
-    """All that happened in one run."""
+    """The tasks that ended during one run."""
 
     ran: list[Ran] = field(default_factory=list)
 
     def reactive(self) -> list[Ran]:
-        """Its tasks that ran to their end, in the order in which they came."""
+        """Return the completed reactive tasks in arrival order."""
         found = [one for one in self.ran if one.framework == "reactive" and not one.killed]
         return sorted(found, key=lambda one: one.wanted_s)
 
     def latencies(self) -> list[float]:
-        """Of the reactive tasks, from when they were wanted to their end."""
+        """Return each reactive task's time from arrival to completion."""
         return [one.end_s - one.wanted_s for one in self.reactive()]
 
     def killed(self) -> list[Ran]:
         return [one for one in self.ran if one.killed]
 
     def lost_s(self) -> float:
-        """Slot-seconds for which those that were killed had run."""
+        """Return the slot-seconds wasted on killed tasks."""
         return sum(one.end_s - one.start_s for one in self.killed())
 
     def goodput(self, framework: str, at_s: float) -> int:
-        """Slots with a task of the framework that will run to its end."""
+        """Count the framework's tasks that are running at `at_s` and later complete."""
         return sum(
             one.framework == framework and not one.killed and one.start_s <= at_s < one.end_s
             for one in self.ran

@@ -1,5 +1,4 @@
-"""A full cluster of many agents: how long does a newcomer wait for its place, and what
-does that cost the master?"""
+"""Benchmark of a new framework's scheduling delay and the master's load on a full cluster."""
 
 from __future__ import annotations
 
@@ -34,7 +33,7 @@ QUICK: Final = Load(
 
 @dataclass(frozen=True)
 class Choices:
-    """What to measure; `peer` and `peer_load`: see beside.measure_peer."""
+    """Command-line options; see `apache_mesos.measure_mesos` for `peer` and `peer_load`."""
 
     sizes: Sequence[int] = SIZES
     front: str = "lean"
@@ -65,13 +64,15 @@ def run(quick: bool, choices: Choices | None = None) -> Result:
         f"front {chosen.front}",
         rows=rows,
         aim=f"under {AIM_S:g} s with {load.agents} agents",
-        reached=f"{middle:.2f} s (± {margin(delays):.2f}) beyond its own length for a task of a "
-        f"newcomer, {load.agents} agents",
+        reached=(
+            f"{middle:.2f} s (± {margin(delays):.2f}) of delay for a new framework's task "
+            f"with {load.agents} agents"
+        ),
         met=middle < AIM_S,
         parameters={"loads": [asdict(each) for each in loads], "front": chosen.front},
         details=details,
         notes=[
-            f"{size} agents: what no sound run has: {found['complaints'][0]}"
+            f"{size} agents: error during the run: {found['complaints'][0]}"
             for size, found in details.items()
             if found["complaints"]
         ],
@@ -79,15 +80,15 @@ def run(quick: bool, choices: Choices | None = None) -> Result:
 
 
 def measure(load: Load, front: str) -> dict[str, Any]:
-    """A master alone, with its registry in SQLite, and everybody else in one process."""
+    """Run the load generator against a single master with a SQLite registry."""
     with processes() as running:
-        # What expires on a busy machine would be missing from a closed loop.
+        # On a busy machine, expiring offers would drop work from the closed loop.
         process, address = running.daemon("master", "--front", front, "--offer-timeout", "0")
         return _play(running, load, address, process.pid)
 
 
 def _beside(program: Path, load_program: Path, load: Load) -> dict[str, Any]:
-    """What the peer does under this load; `failed` says why if it did not get through."""
+    """Measure Apache Mesos under the same load; on failure return {"failed": reason}."""
     try:
         with processes() as running:
             found: dict[str, Any] = measure_peer(program, load_program, running, load)
@@ -118,25 +119,25 @@ def _rows(load: Load, found: dict[str, Any], delays: list[float]) -> list[Row]:
     busy = steady["running"] / (load.agents * load.slots)
     spread = f"mean {mean:.3f} ± {margin(delays):.3f}, 95th {percentile(delays, 95):.3f}"
     return [
-        _row(f"{load.agents} agents: delay of a newcomer's task", delays, "s", 3, note=spread),
+        _row(f"{load.agents} agents: delay of a new framework's task", delays, "s", 3, note=spread),
         _row(
-            "  the same, nobody else there",
+            "  delay on an empty cluster",
             [alone["finished"] - alone["asked"]],
             "s",
             3,
             floor=True,
         ),
         _row("  launches", [steady["launched"] / seconds], "1/s", 0, note=f"{busy:.0%} busy"),
-        _row("  messages", [messages / seconds], "1/s", 0, note="both ways"),
+        _row("  messages", [messages / seconds], "1/s", 0, note="both directions"),
         _row(
-            "  master's CPU",
+            "  master CPU",
             [100 * steady["cpu_s"] / seconds],
             "%",
             0,
             note=f"load average {found['load_average']:.1f} before",
         ),
         _row("  CPU per task", [1e6 * steady["cpu_s"] / max(1, steady["launched"])], "µs", 0),
-        _row("  master's memory", [steady["memory_bytes"] / 2**20], "MB", 0),
+        _row("  master memory", [steady["memory_bytes"] / 2**20], "MB", 0),
         _row(
             "  allocation cycle, mean",
             [1e3 * cycle_s / max(1, cycles)],
@@ -146,7 +147,7 @@ def _rows(load: Load, found: dict[str, Any], delays: list[float]) -> list[Row]:
             f"{1e3 * found['longest_cycle_s']:.0f} ms",
         ),
         _row(
-            "  all agents registered",
+            "  time to register all agents",
             [registration["seconds"]],
             "s",
             1,
@@ -157,10 +158,10 @@ def _rows(load: Load, found: dict[str, Any], delays: list[float]) -> list[Row]:
 
 def _rows_beside(theirs: dict[str, Any]) -> list[Row]:
     if "failed" in theirs:
-        return [_row("  Apache Mesos: did not get through", [0.0], "1/s", 0, note=theirs["failed"])]
+        return [_row("  Apache Mesos: run failed", [0.0], "1/s", 0, note=theirs["failed"])]
     delay = theirs["probe_total_minus_1s_ms"]
     if delay is None:
-        return [_row("  Apache Mesos: no probe came through", [theirs["launches_per_s"]], "1/s", 0)]
+        return [_row("  Apache Mesos: no probe completed", [theirs["launches_per_s"]], "1/s", 0)]
     note = f"{theirs['launches_per_s']} launches/s, CPU {theirs['master_cpu_percent']} %, "
     note += f"{theirs['master_rss_mb']} MB, 95th {delay['p95'] / 1e3:.3f}"
-    return [_row("  the same, Apache Mesos", [delay["p50"] / 1e3], "s", 3, note=note)]
+    return [_row("  delay with Apache Mesos", [delay["p50"] / 1e3], "s", 3, note=note)]

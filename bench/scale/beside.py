@@ -1,4 +1,4 @@
-"""A real Apache Mesos under the same load, measured by programs that are given."""
+"""The scale workload on Apache Mesos, run by user-supplied scripts."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ _WITHIN_S: Final = 330
 
 
 def measure_peer(program: Path, load_program: Path, running: Processes, load: Load) -> Any:
-    """Its master alone, run by `program` (see failover/peer.py: `PROGRAM --agents 0 --port P`
-    prints one line of JSON when it is ready, with `masters`, each with its `endpoint`), under
+    """Start a Mesos master, run the load script against it and return the script's results.
 
-    `LOAD_PROGRAM --master HOST:PORT --agents N --frameworks N --per-agent N --task-secs S
-    --warm S --measure S --probes N --port P --json FILE`, which plays the same agents and
-    frameworks, has a probe start a task of 1 s as often, and writes JSON with
-    `probe_total_minus_1s_ms` (p50, p95, or null), `launches_per_s`, `master_cpu_percent` and
-    `master_rss_mb`.
+    `PROGRAM --agents 0 --port P` starts the master, as in bench/failover/apache_mesos.py.
+
+    `LOAD_PROGRAM --master HOST:PORT --agents N --frameworks N --per-agent N --task-secs S --warm S
+    --measure S --probes N --port P --json FILE` emulates the agents and frameworks and runs 1 s
+    probe tasks. It writes JSON with `probe_total_minus_1s_ms` (p50 and p95, or null),
+    `launches_per_s`, `master_cpu_percent` and `master_rss_mb`.
     """
     port = _free_port()
     argv = [sys.executable, str(program), "--agents", "0", "--port", str(port)]
@@ -36,7 +36,7 @@ def measure_peer(program: Path, load_program: Path, running: Processes, load: Lo
         assert master.stdout is not None
         line = master.stdout.readline()
         if not line:
-            raise BenchFailed("the peer's program has ended")
+            raise BenchFailed("the --peer script exited unexpectedly")
         endpoint = json.loads(line)["masters"][0]["endpoint"]
         out = running.directory / "peer.json"
         argv = [sys.executable, str(load_program), "--master", endpoint]
@@ -55,7 +55,7 @@ def measure_peer(program: Path, load_program: Path, running: Processes, load: Lo
         try:
             subprocess.run(argv, timeout=_WITHIN_S, check=True, stdout=subprocess.DEVNULL)
         except subprocess.SubprocessError as error:
-            raise BenchFailed(f"the peer's load: {type(error).__name__}") from None
+            raise BenchFailed(f"the --peer-load script failed: {type(error).__name__}") from None
         return json.loads(out.read_text())
 
 

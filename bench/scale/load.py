@@ -1,4 +1,4 @@
-"""The load generator: a process with all agents, the frameworks and the probe in it."""
+"""The scale load generator, which emulates all agents, frameworks and the probe."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import operator_pb2_grpc
 
 LOOK_S: Final = 0.05
-# Before the first probe so much of the cluster is to be busy.
+# Fraction of slots that should be busy before probing starts.
 FULL: Final = 0.97
 
 
 @click.command()
 @click.option("--master", required=True)
 @click.option("--master-pid", type=int, required=True, multiple=True)
-@click.option("--load", required=True, help="A Load, as JSON.")
+@click.option("--load", required=True, help="Workload parameters as JSON.")
 @click.option("--out", type=click.Path(path_type=Path), required=True)
 def main(master: str, master_pid: tuple[int, ...], load: str, out: Path) -> None:
-    """Fill a cluster, keep it full, and see how long a newcomer waits for a place."""
-    # The generator must not be slower than it has to be.
+    """Keep a cluster full and measure the scheduling delay of a new framework."""
+    # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
     played = Played(parse_address(master, "--master"), master_pid, Load(**json.loads(load)))
@@ -55,8 +55,8 @@ class Played:
         found["registration"] = await self._measured(self._register)
         probe = Probe(self._world, await self._connect())
         probe.subscribe(PROBE_ROLE)
-        await self._until("the probe is subscribed", lambda: self._world.subscribed == 1, 10)
-        # Nobody else is there.
+        await self._until("the probe to subscribe", lambda: self._world.subscribed == 1, 10)
+        # Baseline: the cluster is still empty.
         found["alone"] = await probe.run(LOOK_S, self._load.probe_within_s)
         found["alone"]["asked"] = LOOK_S
         found["filling"] = await self._measured(self._fill)
@@ -71,14 +71,14 @@ class Played:
         return found
 
     async def _register(self) -> dict[str, Any]:
-        """All agents come as fast as the master lets them."""
+        """Register all agents as fast as the master accepts them."""
         load, world, wheel = self._load, self._world, Wheel()
         for number in range(load.agents):
             if number % load.together == 0:
                 wire = await self._connect()
             Agent(world, wheel, number, wire).register()
         await self._until(
-            "all agents are registered",
+            "all agents to register",
             lambda: world.registered == load.agents,
             load.register_within_s,
         )
@@ -90,8 +90,8 @@ class Played:
             role = f"role-{number % load.roles}"
             Framework(world, f"framework-{number}", role, await self._connect()).subscribe()
         full = FULL * load.agents * load.slots
-        with contextlib.suppress(BenchFailed):  # as far as it gets
-            await self._until("it is full", lambda: world.running >= full, load.fill_within_s)
+        with contextlib.suppress(BenchFailed):  # measure even if the cluster never fills
+            await self._until("a full cluster", lambda: world.running >= full, load.fill_within_s)
         return {"running": world.running}
 
     def _probed(self, probe: Probe) -> Callable[[], Any]:
@@ -103,7 +103,7 @@ class Played:
         return probed
 
     async def _measured(self, part: Callable[[], Any]) -> dict[str, Any]:
-        """What `part` returns, and what was done meanwhile."""
+        """Run `part` and return its result together with CPU, traffic and task counts."""
         world = self._world
         before = dict(world.entries), self._messages(), world.launched, world.finished
         cpu_s, own_s, began_s = cpu_seconds(self._pids), cpu_seconds([self._own]), time.monotonic()
@@ -138,11 +138,13 @@ class Played:
         until_s = time.monotonic() + within_s
         while not condition():
             if time.monotonic() > until_s:
-                raise BenchFailed(f"{what}: not within {within_s:g} s; {self._world}")
+                raise BenchFailed(
+                    f"timed out after {within_s:g} s waiting for {what}; {self._world}"
+                )
             await asyncio.sleep(LOOK_S)
 
     async def _cycles(self) -> tuple[float, float]:
-        """How many allocation cycles there were, and how many seconds they took."""
+        """Return the master's allocation cycle count and their total duration in seconds."""
         found = await self._metrics()
         return (
             found.get("master/allocation_cycles", 0.0),

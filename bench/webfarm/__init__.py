@@ -1,13 +1,11 @@
-"""A web farm whose load is ramped up and down: real haproxy, real Apache, real users.
+"""Benchmark of web farm autoscaling, with real haproxy and Apache and a synthetic load.
 
-The experiment that was published for Mesos (sessions per second at the balancer and at each
-server, and the number of servers, over time), smaller: as much as one machine serves beside
-those who ask.  Every answer that is missing or wrong is counted.  Then the load grows tenfold
-at once; then all servers are replaced, again and again.
+This is the published Mesos experiment scaled down to one machine. The load ramps up and down, then
+jumps tenfold, and finally the server is redeployed repeatedly. Every missing or incorrect response
+is counted.
 
-Whether the target is held is told by what users ask for, which is known without measuring: a
-load of more than the target for each server that serves may last for one period, in which the
-farm notices it, and for as long as the servers it then launches take to serve.
+The target is checked against the offered load, which is known exactly. The load per server may
+exceed the target for one sampling period plus the time that new servers take to start.
 """
 
 from __future__ import annotations
@@ -28,13 +26,13 @@ from bench.webfarm.watch import Sample, Watch, farm_argv
 
 TARGET: Final = 40.0
 LOOK_S: Final = 0.2
-# The farm's round, in which it does what a sample asks for, and ours.
+# Allowance for one farm control loop interval and one benchmark polling interval.
 ROUNDS_S: Final = 0.5 + LOOK_S
 
 
 @dataclass(frozen=True)
 class Plan:
-    """Sessions per second and seconds.  period_s: the farm's."""
+    """Workload parameters; `peak` is in sessions per second, `period_s` is the farm's --period."""
 
     peak: float
     agents: int
@@ -107,7 +105,7 @@ async def _measured(running: Processes, plan: Plan) -> Result:
 
 
 async def _ramp(plan: Plan, load: Load, watch: Watch) -> list[Sample]:
-    """Up, held, down again; what was seen."""
+    """Ramp the load up, hold it and ramp it down; return the samples."""
     begun_s, end_s = time.monotonic(), plan.up_s + plan.hold_s + plan.down_s
     samples = []
     while (now_s := time.monotonic() - begun_s) < end_s:
@@ -119,7 +117,7 @@ async def _ramp(plan: Plan, load: Load, watch: Watch) -> list[Sample]:
 
 
 async def _step(plan: Plan, load: Load, watch: Watch) -> list[Sample]:
-    """Ten times the load at once, when one server has had a tenth of it."""
+    """Let the farm shrink to one server, then raise the load tenfold; return the samples."""
     load.per_s = min(plan.peak, 10 * TARGET) / 10
     await watch.until(lambda sample: sample.serving == sample.wanted <= 1)
     load.per_s *= 10
@@ -133,7 +131,7 @@ async def _step(plan: Plan, load: Load, watch: Watch) -> list[Sample]:
 async def _replace(
     running: Processes, master: str, plan: Plan, load: Load, watch: Watch
 ) -> list[float]:
-    """Seconds for each replacement of the one server that there is."""
+    """Redeploy a one-server farm repeatedly and return the seconds that each deploy took."""
     load.per_s = 20.0
     await watch.until(lambda sample: sample.serving == sample.wanted <= 1)
     took = []
@@ -158,7 +156,7 @@ def _result(
     in_use: int,
 ) -> Result:
     if not any(sample.per_server is not None for sample in samples):
-        raise BenchFailed("the farm has measured no load")
+        raise BenchFailed("the farm reported no load")
     most = max(sample.serving for sample in samples)
     ramp = longest(samples, lambda s: s.serving < servers_for(s.offered))
     held = longest(step, lambda s: s.serving < servers_for(s.offered))
@@ -175,21 +173,26 @@ def _result(
         ),
         Row("ramp: longest time above the target", Spread.of([ramp]), "s"),
         Row("tenfold load: time above the target", Spread.of([held]), "s"),
-        Row("  a period, and the longest start", Spread.of([within_s]), "s", floor=True),
-        Row("one replacement", Spread.of(replaced_s), "s"),
+        Row("  one period plus the slowest server start", Spread.of([within_s]), "s", floor=True),
+        Row("redeployment", Spread.of(replaced_s), "s"),
         Row("requests", Spread.of([load.asked]), "requests", digits=0),
         Row("requests lost", Spread.of([len(load.lost)]), "requests", digits=0),
-        Row("ports in use", Spread.of([in_use]), "instances", digits=0),
+        Row("port conflicts", Spread.of([in_use]), "instances", digits=0),
     ]
     return Result(
         name="webfarm",
-        title="A web farm under a load that grows and shrinks",
+        title="webfarm: autoscaling under changing load",
         rows=rows,
-        aim="no request lost, no port in use, above the target for no longer than a period"
-        " and the start of a server",
-        reached=f"{len(load.lost)} of {load.asked} requests lost; {len(replaced_s)} replacements,"
-        f" {in_use} ports in use; above the target for {max(ramp, held):.1f} s at most, of which"
-        f" servers started for {start_s:.1f} s (period: {plan.period_s:g} s)",
+        aim=(
+            "no lost requests or port conflicts; overloaded for at most one period plus a "
+            "server start"
+        ),
+        reached=(
+            f"{len(load.lost)} of {load.asked} requests lost; {len(replaced_s)} "
+            f"redeployments, {in_use} port conflicts; overloaded for at most "
+            f"{max(ramp, held):.1f} s, including {start_s:.1f} s of server start-up (period: "
+            f"{plan.period_s:g} s)"
+        ),
         met=not load.lost and not in_use and max(ramp, held) <= within_s,
         parameters={**asdict(plan), "target": TARGET},
         details={
@@ -198,12 +201,12 @@ def _result(
             "lost": load.lost[:100],
             "retries": watch.retries,
         },
-        notes=["Who asks, balancer, servers and cluster share this machine."],
+        notes=["The load generator, balancer, servers and cluster share this machine."],
     )
 
 
 def longest(samples: list[Sample], is_so: Callable[[Sample], bool]) -> float:
-    """Seconds of the longest stretch of samples of which it is so, the last one until the next."""
+    """Return the longest time in seconds for which consecutive samples satisfy `is_so`."""
     most_s, since_s = 0.0, None
     for sample in samples:
         if not is_so(sample):
@@ -215,7 +218,7 @@ def longest(samples: list[Sample], is_so: Callable[[Sample], bool]) -> float:
 
 
 def servers_for(load: float) -> int:
-    """The fewest on which none gets more than the target."""
+    """Return the minimum number of servers that keeps each at or below the target load."""
     return max(1, math.ceil(load / TARGET - 1e-9))
 
 

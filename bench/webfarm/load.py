@@ -1,4 +1,4 @@
-"""Users: so many requests per second, whatever became of those before, each counted."""
+"""An open-loop HTTP load generator."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ _REQUEST: Final = b"GET / HTTP/1.1\r\nHost: farm\r\nConnection: close\r\n\r\n"
 
 
 class Load:
-    """per_s: may be changed at any time.  lost: why, of each request that had no answer with
-    200 and its whole content."""
+    """A client that sends `per_s` requests per second; the rate may be changed at any time.
+
+    `lost` holds the failure reason of each request that did not get a complete 200 response.
+    """
 
     def __init__(self, port: int) -> None:
         self.per_s = 0.0
@@ -27,7 +29,7 @@ class Load:
         self._stopped = True
 
     async def run(self) -> None:
-        """Until `stop`, and until all have their answers."""
+        """Send requests until `stop` is called, then wait for those in flight."""
         loop = asyncio.get_running_loop()
         next_s = loop.time()
         while not self._stopped:
@@ -35,7 +37,7 @@ class Load:
                 await asyncio.sleep(0.05)
                 next_s = loop.time()
                 continue
-            # What a busy machine was late with is made up for, of the last second.
+            # After a stall, catch up on at most one second of requests.
             next_s = max(next_s + 1 / self.per_s, loop.time() - 1.0)
             await asyncio.sleep(max(0.0, next_s - loop.time()))
             task = asyncio.create_task(self._ask())

@@ -1,4 +1,4 @@
-"""Sessions per second at the balancer and at each server, and the number of servers, over time."""
+"""Plots of session rates and server count over time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from bench.report import Result
 
 
 def draw(result: Result, directory: Path) -> list[Path]:
-    """One picture for the ramp and one for the step, and for each a table of what it shows."""
+    """Save a plot and a CSV file for each of the ramp and step phases."""
     import matplotlib as mpl
 
     mpl.use("Agg")
@@ -36,8 +36,10 @@ def draw(result: Result, directory: Path) -> list[Path]:
 
 
 def changes(samples: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Those in which the farm shows something new, the first and the last: it is looked at more
-    often than it measures."""
+    """Return the first and last samples and those in which the farm's status changed.
+
+    The benchmark polls more often than the farm updates its status.
+    """
 
     def shown(each: dict[str, Any]) -> list[Any]:
         return [each[name] for name in ("rate", "wanted", "serving", "rates")]
@@ -47,7 +49,7 @@ def changes(samples: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def write_table(path: Path, samples: list[dict[str, Any]]) -> None:
-    """A line for each sample; rates of servers are in the order of their launches."""
+    """Write one CSV row per sample, with per-server rates in launch order."""
     most = max((len(each["rates"]) for each in samples), default=0)
     with path.open("w", newline="") as file:
         writer = csv.writer(file)
@@ -62,7 +64,7 @@ def _cell(value: float | None) -> str:
 
 
 def _balancer(panel: Any, at_s: list[float], samples: list[dict[str, Any]]) -> None:
-    panel.plot(at_s, [each["offered"] for each in samples], color="0.6", label="asked by users")
+    panel.plot(at_s, [each["offered"] for each in samples], color="0.6", label="offered load")
     rates = [float("nan") if each["rate"] is None else each["rate"] for each in samples]
     panel.step(at_s, rates, where="post", color="tab:blue", label="at the balancer")
     panel.set_ylabel("sessions/s")

@@ -1,4 +1,4 @@
-"""What a farm shows of itself, as it goes."""
+"""Sampling of a running web farm's status file."""
 
 from __future__ import annotations
 
@@ -19,7 +19,11 @@ WITHIN_S: Final = 120.0
 
 @dataclass(frozen=True)
 class Sample:
-    """offered: by users.  rate: at the balancer; rates: at each server; sessions per second."""
+    """The farm's status at one point in time.
+
+    `offered` is the generated load, `rate` the load at the balancer and `rates` the load at each
+    server, all in sessions per second.
+    """
 
     at_s: float
     offered: float
@@ -56,11 +60,11 @@ class Watch:
         end_s = time.monotonic() + WITHIN_S
         while not done(self.sample(0.0, 0.0)):
             if time.monotonic() > end_s:
-                raise BenchFailed(f"not within {WITHIN_S:g} s; the farm: {self._read()}")
+                raise BenchFailed(f"timed out after {WITHIN_S:g} s; farm status: {self._read()}")
             await asyncio.sleep(0.1)
 
     def logs(self) -> list[Path]:
-        """What instances have said."""
+        """Return the paths of the servers' stderr logs."""
         return list(self._directory.glob("agent-*/**/stderr"))
 
     def _read(self) -> dict[str, Any]:
@@ -72,7 +76,7 @@ class Watch:
 
 
 def farm_argv(running: Processes, master: str, command: str, *arguments: str) -> list[str]:
-    """`mesos-py webfarm COMMAND` of the farm of this bench."""
+    """Return the argv of `mesos-py webfarm COMMAND` for the benchmark's farm."""
     argv = [sys.executable, "-m", "mesos_py.cli", "webfarm", command]
     argv += ["--state-dir", str(running.directory / "farm")]
     if command != "deploy":

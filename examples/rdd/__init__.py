@@ -1,1 +1,1 @@
-"""Programs on data sets that stay in memory; each runs with `mesos-py rdd submit` as it is."""
+"""Example RDD programs to run with `mesos-py rdd submit`."""

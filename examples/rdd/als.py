@@ -1,10 +1,10 @@
-"""Alternating least squares: ratings as the product of what users and items are like.
+"""Matrix factorization of ratings by alternating least squares.
 
     mesos-py rdd submit --master local[2] examples/rdd/als.py ratings.txt 8 10
 
-Each line of the file is a user, an item and a rating, separated by spaces.  Ratings are sent
-to users and to items once, and stay there in memory; in each round only factors travel
-(Zhou et al., "Large-scale parallel collaborative filtering for the Netflix prize", 2008).
+Each input line holds a user, an item and a rating, separated by spaces. Ratings are grouped by user
+and by item once and cached, so each round transfers only the factors (Zhou et al., "Large-scale
+parallel collaborative filtering for the Netflix prize", 2008).
 """
 
 from __future__ import annotations
@@ -25,8 +25,11 @@ Rating = tuple[str, str, float]
 def factorise(
     ratings: RDD[Rating], rank: int, rounds: int, weight: float
 ) -> tuple[dict[str, Factors], dict[str, Factors]]:
-    """Factors of users and of items, so many numbers each; `weight` is of the regularisation, per
-    rating.  It begins with items that are told by their names, so that it is repeatable."""
+    """Return the user and item factors, each a vector of length `rank`.
+
+    `weight` is the regularization weight per rating. Initial item factors are seeded from the item
+    names, so results are reproducible.
+    """
     by_user = ratings.map(lambda each: (each[0], (each[1], each[2]))).groupByKey()
     by_item = ratings.map(lambda each: (each[1], (each[0], each[2]))).groupByKey()
     by_user, by_item = by_user.mapValues(list).cache(), by_item.mapValues(list).cache()
@@ -43,7 +46,7 @@ def first_factors(name: str, rank: int) -> Factors:
 
 
 def solve(ratings: Iterable[tuple[Factors, float]], rank: int, weight: float) -> Factors:
-    """The factors that fit these ratings best, given those of the other side."""
+    """Solve for one factor vector, holding the other side's factors fixed."""
     listed = list(ratings)
     others = np.array([factors for factors, _ in listed])
     values = np.array([value for _, value in listed])
@@ -72,7 +75,7 @@ def _solved(
 
 
 def error(ratings: Iterable[Rating], users: dict[str, Factors], items: dict[str, Factors]) -> float:
-    """The root of the mean square of what the product misses."""
+    """Return the root mean square error of the predicted ratings."""
     missed = [value - float(users[user] @ items[item]) for user, item, value in ratings]
     return float(np.sqrt(np.mean(np.square(missed))))
 

@@ -1,8 +1,8 @@
-"""k-means by Lloyd's algorithm: points stay in memory, centres are sent to them.
+"""k-means clustering (Lloyd's algorithm) with cached points and broadcast centres.
 
     mesos-py rdd submit --master local[2] examples/rdd/kmeans.py points.txt 3
 
-Each line of the file is a point, its numbers separated by spaces.
+Each input line holds the space-separated coordinates of one point.
 """
 
 from __future__ import annotations
@@ -20,8 +20,10 @@ Points = npt.NDArray[np.float64]
 
 
 def cluster(blocks: RDD[Points], centres: Points, most: int) -> tuple[Points, int]:
-    """Centres that no longer move, or after `most` rounds; and after how many.  A centre without
-    points stays where it is."""
+    """Iterate until convergence or `most` rounds; return the centres and round count.
+
+    A centre with no points does not move.
+    """
     for done in range(most):
         here = blocks.context.broadcast(centres)
         sums = dict(
@@ -49,7 +51,7 @@ def _sums(sent: Broadcast[Points], block: Points) -> Iterable[tuple[int, tuple[P
 
 
 def as_block(lines: Iterator[str]) -> Iterator[Points]:
-    """The points of a partition, as one array."""
+    """Parse a partition's points into a single array."""
     rows = [[float(word) for word in line.split()] for line in lines]
     if rows:
         yield np.array(rows)

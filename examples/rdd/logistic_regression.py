@@ -1,9 +1,9 @@
-"""Logistic regression by gradient descent: the points stay in memory, one job per iteration.
+"""Logistic regression by gradient descent on cached points, with one job per iteration.
 
     mesos-py rdd submit --master local[2] examples/rdd/logistic_regression.py 100000 10 30
 
-Points are kept as blocks (arrays of many points), so that an iteration is a few products of
-matrices per partition and not a function call per point.
+Points are stored in array blocks, so an iteration costs a few matrix products per partition instead
+of a function call per point.
 """
 
 from __future__ import annotations
@@ -19,26 +19,26 @@ import numpy.typing as npt
 from frameworks.rdd import RDD, SparkContext
 
 Vector = npt.NDArray[np.float64]
-# Features, and for each point its label, 1 or -1.
+# A feature matrix and its labels (1 or -1).
 Block = tuple[Vector, Vector]
 
 
 def block(index: int, points: int, features: int) -> Block:
-    """Made-up points, the same for the same arguments: two clouds around -0.7 and 0.7."""
+    """Generate reproducible points in two clusters, centred on -0.7 and 0.7."""
     random = np.random.default_rng([index, points, features])
     labels = np.where(random.random(points) < 0.5, -1.0, 1.0)
     return random.normal(size=(points, features)) + 0.7 * labels[:, None], labels
 
 
 def gradient(weights: Vector, points: Block) -> Vector:
-    """Of the log loss, summed over the block."""
+    """Return the gradient of the log loss, summed over the block."""
     x, y = points
     slope: Vector = x.T @ ((1 / (1 + np.exp(-y * (x @ weights))) - 1) * y)
     return slope
 
 
 def train(blocks: RDD[Block], features: int, iterations: int, rate: float) -> Vector:
-    """Weights after so many steps of gradient descent from zero."""
+    """Return the weights after `iterations` gradient descent steps from zero."""
     weights = np.zeros(features)
     for _ in range(iterations):
         step = blocks.map(functools.partial(gradient, weights)).reduce(lambda a, b: a + b)
@@ -58,7 +58,7 @@ def main(argv: Sequence[str]) -> None:
         blocks = sc.parallelize(range(count), count).mapPartitionsWithIndex(make).cache()
         weights = train(blocks, features, iterations, rate=1 / points)
         right = blocks.map(lambda each: int((np.sign(each[0] @ weights) == each[1]).sum())).sum()
-        print(f"{right / (size * count):.2%} of {size * count} points are told right")
+        print(f"{right / (size * count):.2%} of {size * count} points classified correctly")
 
 
 if __name__ == "__main__":

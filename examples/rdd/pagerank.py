@@ -1,8 +1,8 @@
-"""PageRank: links stay in memory, partitioned once; ranks go to where the links are.
+"""PageRank over a cached link table that is partitioned once, so only ranks are shuffled.
 
     mesos-py rdd submit --master local[2] examples/rdd/pagerank.py links.txt 20
 
-Each line of the file is a page and one that it links to, separated by a space.
+Each input line holds a source page and a target page, separated by a space.
 """
 
 from __future__ import annotations
@@ -17,12 +17,14 @@ DAMPING = 0.85
 
 
 def ranks(links: RDD[tuple[str, str]], iterations: int, partitions: int) -> RDD[tuple[str, float]]:
-    """Of all pages that link or are linked to: probabilities that sum up to 1, of a surfer who
-    follows a link with DAMPING and else goes anywhere (Brin and Page, 1998).  One who is at a
-    page without links goes anywhere."""
+    """Return the PageRank of every page; the ranks sum to 1 (Brin and Page, 1998).
+
+    The random surfer follows a link with probability DAMPING. Otherwise, or on a page without
+    links, it jumps to a random page.
+    """
     pages = links.flatMap(lambda pair: pair).distinct(partitions).cache()
     count = pages.count()
-    # Every page is here, also those without links.
+    # Include pages that have no outgoing links.
     outgoing = (
         links.distinct()
         .union(pages.map(lambda page: (page, None)))
@@ -47,7 +49,7 @@ def _with(base: float, rank: float) -> float:
 
 def _give(page: tuple[str, tuple[list[str], float]]) -> Iterable[tuple[str, float]]:
     name, (targets, rank) = page
-    # So that it is there also if nobody links to it.
+    # Keep pages that have no incoming links in the result.
     yield name, 0.0
     for target in targets:
         yield target, rank / len(targets)

@@ -1,9 +1,9 @@
-"""How many triangles a graph has: of three vertices each is linked with the others.
+"""Triangle counting in an undirected graph.
 
     mesos-py rdd submit --master local[2] examples/rdd/triangles.py edges.txt
 
-Each line of the file is an edge: two vertices, separated by a space.  Directions, loops and
-edges that come twice do not count.
+Each input line holds the two vertices of an edge, separated by a space. Self-loops and duplicate
+edges are ignored.
 """
 
 from __future__ import annotations
@@ -18,9 +18,12 @@ Edge = tuple[str, str]
 
 
 def triangles(edges: RDD[Edge], partitions: int) -> int:
-    """Each edge goes from the vertex with fewer neighbours, so that none has very many that are
-    after it, and each triangle is seen from one of its corners only (Suri and Vassilvitskii,
-    "Counting triangles and the curse of the last reducer", 2011)."""
+    """Return the number of triangles in the graph.
+
+    Each edge is directed away from its lower-degree vertex. This bounds the out-degree and finds
+    each triangle exactly once (Suri and Vassilvitskii, "Counting triangles and the curse of the
+    last reducer", 2011).
+    """
     once = (
         edges.filter(lambda edge: edge[0] != edge[1])
         .map(lambda edge: (min(edge), max(edge)))

@@ -1,8 +1,8 @@
-"""Search text: lines that match, counted by file and word, the text kept in memory.
+"""Regular expression search and word count over cached text files.
 
     mesos-py rdd submit --master local[2] examples/rdd/wordsearch.py 'logs/*.txt' error timeout
 
-The first pattern reads the files; those after it find them in memory.
+The first search reads the files, and later searches use the cache.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from frameworks.rdd import SparkContext
 
 
 def search(sc: SparkContext, files: str, patterns: Sequence[str]) -> dict[str, list[str]]:
-    """For each pattern the lines that match it, in the order of the files."""
+    """Return the matching lines for each pattern, in file order."""
     lines = sc.textFile(files).cache()
     found = {}
     for pattern in patterns:
@@ -28,7 +28,7 @@ def search(sc: SparkContext, files: str, patterns: Sequence[str]) -> dict[str, l
 
 
 def common_words(sc: SparkContext, files: str, count: int) -> list[tuple[str, int]]:
-    """The words that come most often, and how often; of equals the first by alphabet."""
+    """Return the `count` most frequent words and their counts, ties in alphabetical order."""
     words = sc.textFile(files).flatMap(_words)
     counts = words.map(lambda word: (word, 1)).reduceByKey(lambda a, b: a + b)
     return counts.takeOrdered(count, key=lambda pair: (-pair[1], pair[0]))

@@ -1,1 +1,1 @@
-"""What runs over the text: the same programs for everybody who can run programs."""
+"""Mappers, reducers and comparison programs for the MapReduce benchmark."""

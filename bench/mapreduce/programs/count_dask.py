@@ -1,6 +1,6 @@
-"""Word count with a Dask bag, in processes; the result is in order, as that of the others.
+"""Word count with a multi-process Dask bag, with sorted output.
 
-python count_dask.py WORKERS BLOCK_BYTES OUT FILE...
+Usage: python count_dask.py WORKERS BLOCK_BYTES OUT FILE...
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ words = re.compile(r"[\w']+", re.ASCII).findall
 
 
 def main(workers: str, block_bytes: str, out: str, *files: str) -> None:
-    # Each byte is a character of its own: text that is not UTF-8 comes out as it was.
+    # Latin-1 maps each byte to one character, so input that is not UTF-8 is preserved.
     read: Any = dask.bag.read_text
     lines = read(list(files), blocksize=int(block_bytes), encoding="latin-1")
     with dask.config.set(scheduler="processes", num_workers=int(workers)):

@@ -1,4 +1,4 @@
-"""Word count, map: each word of each line, and a one."""
+"""Word count mapper: emits each word with a count of 1."""
 
 import re
 import sys

@@ -1,4 +1,4 @@
-"""Word count as an mrjob program, with the protocol that costs mrjob least."""
+"""Word count for mrjob, using its fastest protocol (raw bytes)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Word count, combine and reduce: the sum for each of the words, which come in order."""
+"""Word count combiner and reducer: sums the counts of each word in sorted input."""
 
 import sys
 

@@ -1,7 +1,8 @@
-"""A map over one block, whose reading is emulated: its line says how long it takes (seconds)
-on a host that has it and elsewhere, and which hosts have it.
+"""A mapper that emulates reading one block by sleeping.
 
-The host is known by the work directory of its agent, since all of them are one machine.
+Its input line holds the block number, the local and remote read times in seconds, and the hosts
+that store the block. All agents share one machine, so the agent's work directory identifies the
+host.
 """
 
 import os

@@ -1,2 +1,5 @@
-"""What contenders run.  They need numpy and their own engine only, write what they have found
-as JSON into the file `--out`, and count time from when their engine is there."""
+"""The programs that the RDD benchmark compares.
+
+Each needs only NumPy and its own engine, starts timing once the engine is up, and writes its
+results as JSON to `--out`.
+"""

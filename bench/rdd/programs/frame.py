@@ -1,4 +1,4 @@
-"""What all programs have: their arguments, their engine, and where the result goes."""
+"""Argument parsing, engine set-up, timing and output shared by the programs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 
 
 def parser(**arguments: type) -> argparse.ArgumentParser:
-    """`--out` and these, by their types; all of them have to be given."""
+    """Create a parser with `--out` and one required option per name=type argument."""
     made = argparse.ArgumentParser(allow_abbrev=False)
     for name, kind in {"out": Path, **arguments}.items():
         made.add_argument(f"--{name}", type=kind, required=True)
@@ -19,14 +19,14 @@ def parser(**arguments: type) -> argparse.ArgumentParser:
 
 
 def engine_parser(**arguments: type) -> argparse.ArgumentParser:
-    """For programs of an RDD engine."""
+    """Create a parser that also has the `--engine`, `--master` and `--set` options."""
     made = parser(engine=str, master=str, **arguments)
     made.add_argument("--set", action="append", default=[], metavar="NAME=VALUE")
     return made
 
 
 def context(given: argparse.Namespace) -> Any:
-    """A SparkContext of `--engine`, which is the module that has it."""
+    """Create a SparkContext from the module named by `--engine`."""
     engine = importlib.import_module(given.engine)
     conf = engine.SparkConf().setMaster(given.master).setAppName("bench")
     for each in given.set:
@@ -36,7 +36,7 @@ def context(given: argparse.Namespace) -> Any:
 
 
 class Watch:
-    """laps_s: seconds from the beginning to each lap."""
+    """A stopwatch whose `laps_s` holds the seconds from its creation to each lap."""
 
     def __init__(self) -> None:
         self._began = time.perf_counter()

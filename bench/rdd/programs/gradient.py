@@ -1,6 +1,6 @@
-"""Logistic regression by gradient descent: what every contender computes.
+"""The gradient descent steps shared by all logistic regression programs.
 
-A point is a line of text: its label (1 or -1) and its features.
+Each input line is one point: a label (1 or -1) followed by its features.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ RATE = 4.0
 
 
 def block(lines: Iterable[str]) -> Array:
-    """A row for each point."""
+    """Parse lines into an array with one row per point."""
     return np.loadtxt(lines, ndmin=2)
 
 
 def blocks(lines: Iterator[str]) -> Iterator[Array]:
-    """For partitions: all points of one in one array."""
+    """Parse a whole partition into a single array, for use with `mapPartitions`."""
     yield block(lines)
 
 
@@ -36,13 +36,13 @@ def beginning() -> Array:
 
 
 def part(points: Array, weights: Array) -> Array:
-    """The sum of the gradients at these points, and behind it how many they are."""
+    """Return the summed gradient of the points, with the point count appended."""
     labels, features = points[:, 0], points[:, 1:]
     factors = (1 / (1 + np.exp(-labels * (features @ weights))) - 1) * labels
     return np.append(factors @ features, float(len(points)))
 
 
 def step(weights: Array, total: Array) -> Array:
-    """The next weights; `total`: the sum of all parts."""
+    """Return the updated weights, given the sum of all `part` results."""
     moved: Array = weights - RATE * total[:-1] / total[-1]
     return moved

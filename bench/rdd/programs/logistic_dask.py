@@ -1,7 +1,6 @@
-"""Logistic regression with Dask in one process: blocks are kept, threads compute.
+"""Logistic regression with Dask, using persisted blocks and a thread pool.
 
-Threads would read the text one after the other (numpy's reader keeps Python's lock), so
-processes read it.
+Processes parse the input, because NumPy's text reader holds the GIL.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ def main() -> None:
     parser = frame.parser(text=Path, iterations=int, width=int)
     parser.add_argument("--readers", choices=["processes", "threads"], default="processes")
     given = parser.parse_args()
-    # Its functions have no types.
+    # Dask's functions have no type annotations.
     untyped: Any = dask
     watch = frame.Watch()
     blocks = [untyped.delayed(_read)(file) for file in sorted(given.text.iterdir())]

@@ -1,4 +1,4 @@
-"""The map of logistic regression: reads points, and writes the one sum of their gradients."""
+"""Logistic regression mapper: reads points and emits the sum of their gradients."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def main() -> None:
 
 
 def _texts() -> Iterator[bytes]:
-    """The input in blocks of whole lines."""
+    """Yield stdin in blocks of whole lines."""
     source = sys.stdin.buffer
     while text := source.read(_BLOCK):
         yield text + source.readline()

@@ -1,6 +1,6 @@
-"""Logistic regression with MapReduce: a job for each iteration, whose maps read all text anew.
+"""Logistic regression with one MapReduce job per iteration, each rereading the input.
 
-It has no reduces, which would only add to what a job takes: the few parts are summed here.
+The jobs are map-only, because summing the few outputs here is faster than a reduce phase.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[3]
 
 def main() -> None:
     parser = frame.parser(text=str, iterations=int, width=int)
-    parser.add_argument("--tracker", help="Of a cluster; without it jobs run in this machine.")
+    parser.add_argument("--tracker", help="Job tracker URL (default: run jobs locally).")
     given = parser.parse_args()
     output = given.out.with_suffix(".output")
     watch = frame.Watch()

@@ -1,4 +1,4 @@
-"""Logistic regression by hand: processes that keep their blocks, and are sent the weights."""
+"""Logistic regression baseline: worker processes cache their blocks and receive weights."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Logistic regression with an RDD; if that is wanted, an executor is killed on the way."""
+"""Logistic regression on an RDD, optionally killing an executor during the run."""
 
 from __future__ import annotations
 
@@ -12,19 +12,24 @@ from typing import Any, Final
 
 from bench.rdd.programs import frame, gradient
 
-# As it is in the command of our executors.
+# Identifies an executor by its command line.
 _EXECUTOR: Final = b"frameworks.rdd.executor"
 
 
 def main() -> None:
     parser = frame.engine_parser(text=str, iterations=int)
     parser.add_argument("--cache", action="store_true")
-    parser.add_argument("--kill-after", type=int, default=0, help="So many iterations; 0: never.")
+    parser.add_argument(
+        "--kill-after",
+        type=int,
+        default=0,
+        help="Kill an executor after this iteration (0: never).",
+    )
     given = parser.parse_args()
     context: Any
     with frame.context(given) as context:
         watch = frame.Watch()
-        # A partition for each file.
+        # One partition per file.
         points = context.textFile(given.text, 1).mapPartitions(gradient.blocks)
         if given.cache:
             points.cache()
@@ -39,7 +44,7 @@ def main() -> None:
 
 
 def _kill_one(points: Any) -> None:
-    """The executor that has the first partition, without a warning; it is on this machine."""
+    """Send SIGKILL to the local executor that holds the first partition."""
     worker = points.mapPartitions(_own_pid).first()
     executor = [pid for pid in _ancestors(worker) if _EXECUTOR in _command(pid)][-1]
     os.kill(executor, signal.SIGKILL)
@@ -50,7 +55,7 @@ def _own_pid(_: Iterator[object]) -> Iterator[int]:
 
 
 def _ancestors(pid: int) -> Iterator[int]:
-    """From the process itself up to the first of all."""
+    """Yield `pid` and then the PIDs of its ancestors."""
     while pid:
         yield pid
         stat = Path(f"/proc/{pid}/stat").read_text()

@@ -1,4 +1,4 @@
-"""What is shuffled, and how it is known that nothing was lost: the same for every contender."""
+"""Input records and output checksums shared by all shuffle programs."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from typing import Final
 
 Record = tuple[int, bytes]
 Pair = tuple[int, int]
-# What is told of a partition: how many records, the sum of their keys modulo 2**64, whether they
-# are in order, its first and its last key (0, 0 for an empty one).
+# A partition's record count, key sum modulo 2**64, whether it is sorted, and its first and last
+# keys (both 0 if it is empty).
 Told = tuple[int, int, bool, int, int]
 
 VALUE: Final = 100
-# Bytes without a pattern, from which values are cut.
+# Pseudo-random bytes from which values are sliced.
 _BYTES: Final = hashlib.shake_128(b"values").digest(1 << 16)
 _MASK: Final = (1 << 64) - 1
-# An odd number near 2**64 divided by the golden ratio: keys that follow one another are spread.
+# Fibonacci hashing multiplier (2**64 / golden ratio), which scatters consecutive keys.
 _STEP: Final = 0x9E3779B97F4A7C15
 
 
 def of_part(part: int, parts: int, records: int) -> Iterator[Record]:
-    """The records of one of `parts` parts; no two keys of all are equal."""
+    """Yield the records of partition `part`; keys are unique across all partitions."""
     for at in _numbers(part, parts, records):
         key = at * _STEP & _MASK
         place = key >> 49
@@ -30,7 +30,7 @@ def of_part(part: int, parts: int, records: int) -> Iterator[Record]:
 
 
 def pairs_of_part(part: int, parts: int, records: int, keys: int) -> Iterator[Pair]:
-    """(key, 1), with `keys` different keys in all, each as often as any other."""
+    """Yield the (key, 1) pairs of partition `part`, uniformly spread over `keys` keys."""
     for at in _numbers(part, parts, records):
         yield (at * _STEP & _MASK) % keys, 1
 
@@ -54,7 +54,7 @@ def told(elements: Iterable[tuple[int, object]]) -> Told:
 
 
 def told_of_sums(elements: Iterable[Pair]) -> Told:
-    """The same for sums: how much they are in all, and not how many."""
+    """Return the checksum of reduced pairs, whose count is the sum of their values."""
     count = total = 0
     for key, value in elements:
         count += value
@@ -63,7 +63,7 @@ def told_of_sums(elements: Iterable[Pair]) -> Told:
 
 
 def summary(parts: Iterable[Told]) -> dict[str, object]:
-    """Of all partitions, which follow one another."""
+    """Combine the checksums of consecutive partitions."""
     known = [part for part in parts if part[0]]
     ordered = all(part[2] for part in known) and all(
         before[4] <= after[3] for before, after in pairwise(known)

@@ -1,6 +1,6 @@
-"""The same with a Dask bag in processes.
+"""Shuffles with a multi-process Dask bag.
 
-A bag cannot be sorted; what comes nearest to a partitioning by key is `groupby`.
+Bags cannot be sorted, and `groupby` is their closest equivalent of `partitionBy`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The same by hand: a pool of processes, a file for each pair of parts, and pickle.
+"""Shuffle baseline: a process pool with one pickle file per pair of partitions.
 
-No partition is larger than memory here, and no machine fails.
+It neither spills to disk nor tolerates failures.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Any, Final
 
 from bench.rdd.programs import frame, records
 
-# So many records are pickled together.
+# Number of records per pickle.
 _BATCH: Final = 1000
-# Pieces of the range of all keys, which are spread evenly: there is nothing to sample.
+# Keys are uniform over this range, so range partitioning needs no sampling.
 _KEY_BITS: Final = 63
 
 
@@ -28,7 +28,7 @@ def main() -> None:
         multiprocessing.Pool(given.width) as pool,
         tempfile.TemporaryDirectory(dir=given.out.parent) as directory,
     ):
-        # Its workers have started then.
+        # Start the workers before timing.
         pool.map(_nothing, range(10), chunksize=1)
         watch = frame.Watch()
         work = (Path(directory), given.what, given.records, given.keys, given.parts)

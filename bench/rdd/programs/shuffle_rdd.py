@@ -1,4 +1,4 @@
-"""A shuffle of an RDD engine: records are made in tasks, and only told of at the end."""
+"""Shuffles on an RDD engine; tasks generate the records and return only checksums."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def main() -> None:
     context: Any
     with frame.context(given) as context:
         parts = context.parallelize(range(given.parts), given.parts)
-        # Its workers have started then.
+        # Start the workers before timing.
         parts.count()
         watch = frame.Watch()
         made = parts.flatMap(_source(given))

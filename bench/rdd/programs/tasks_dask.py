@@ -1,4 +1,4 @@
-"""Empty tasks of Dask in processes."""
+"""Per-task overhead of Dask's multi-process scheduler."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from bench.rdd.programs import frame
 
 def main() -> None:
     given = frame.parser(tasks=int, runs=int, width=int).parse_args()
-    # Its functions have no types.
+    # Dask's functions have no type annotations.
     untyped: Any = dask
     with ProcessPoolExecutor(given.width) as pool:
 
         def run(tasks: int) -> None:
-            # Pure ones of equal arguments would be one task.
+            # Distinct arguments keep Dask from merging the tasks.
             untyped.compute(
                 *[untyped.delayed(_nothing)(at) for at in range(tasks)],
                 scheduler="processes",

@@ -1,4 +1,4 @@
-"""Empty tasks of a pool of processes, each sent by itself."""
+"""Per-task overhead baseline: empty tasks sent one at a time to a process pool."""
 
 from __future__ import annotations
 

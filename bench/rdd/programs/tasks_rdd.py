@@ -1,4 +1,4 @@
-"""Empty tasks of an RDD: what one costs."""
+"""Per-task overhead of an RDD engine, measured with empty tasks."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ def main() -> None:
     given = frame.engine_parser(tasks=int, runs=int).parse_args()
     context: Any
     with frame.context(given) as context:
-        # Its workers have started then.
+        # Start the workers before timing.
         context.parallelize(range(10), 10).foreachPartition(_nothing)
         watch = frame.Watch()
         for _ in range(given.runs):
