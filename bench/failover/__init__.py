@@ -6,9 +6,9 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
-from bench.failover import elected, peer
-from bench.failover.peers import Load
+from bench.failover import apache_mesos, election
 from bench.failover.rounds import BarePair, Pair, Servers, measure
+from bench.failover.workload import Load
 from bench.processes import processes
 from bench.report import Result, Row
 from bench.stats import Spread, margin
@@ -16,7 +16,7 @@ from bench.stats import Spread, margin
 SIZES: Final = (200, 1_000, 4_000)
 AIM_S: Final = 3.0
 QUICK: Final = Load(agents=20, frameworks=4, roles=2, rounds=1, rest_s=0.2)
-BESIDE: Final = Load(agents=peer.AGENTS, frameworks=1, roles=1, idle=True, rest_s=1.0)
+BESIDE: Final = Load(agents=apache_mesos.AGENTS, frameworks=1, roles=1, idle=True, rest_s=1.0)
 
 Rounds = list[dict[str, Any]]
 Measured = tuple[Load, Rounds, Rounds]
@@ -45,14 +45,16 @@ def _measured(load: Load) -> tuple[Rounds, Rounds]:
 
 
 def _masters() -> Servers:
-    return elected.Elected() if elected.available() else Pair()
+    return election.Elected() if election.available() else Pair()
 
 
 def _beside(program: Path, load: Load, details: dict[str, Any]) -> list[Row]:
     with processes() as running:
         ours = [x["flowing_s"] for x in measure(running, _masters(), load)]
     with processes() as running:
-        theirs = peer.measure_peer(program, running, elected.SESSION_S, load.rounds, load.rest_s)
+        theirs = apache_mesos.measure_peer(
+            program, running, election.SESSION_S, load.rounds, load.rest_s
+        )
     details["peer"] = theirs
     return [
         _row(f"{load.agents} idle agents: time to the next offer", ours),
@@ -65,8 +67,8 @@ def _result(measured: list[Measured], rows: list[Row], details: dict[str, Any]) 
     values = [found["flowing_s"] for found in rounds]
     middle = sum(values) / len(values)
     how = (
-        f"ZooKeeper election, {elected.SESSION_S:g} s session timeout"
-        if elected.available()
+        f"ZooKeeper election, {election.SESSION_S:g} s session timeout"
+        if election.available()
         else "no election, because ZooKeeper is not installed"
     )
     return Result(

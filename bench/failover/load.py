@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import json
+import random
 import resource
 import time
 from pathlib import Path
@@ -17,14 +18,21 @@ from typing import Any
 
 import click
 
-from bench.failover.peers import Agent, Count, Framework, Load, Peer, World, follow
-from bench.failover.told import ToldDetector
+from bench.failover.file_detector import ToldDetector
+from bench.failover.workload import (
+    SEED,
+    Count,
+    FailoverAgent,
+    FailoverFramework,
+    FailoverWorld,
+    Load,
+    follow_leader,
+)
 from bench.processes import BenchFailed
 from bench.stats import percentile
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.election import parse_master
 from mesos_py.election.zookeeper.url import is_zookeeper
-from mesos_py.v1 import types_pb2 as pb
 
 LOOK_S = 0.02
 COME_EVERY_S = 0.05
@@ -61,23 +69,26 @@ class Generator:
             parse_master(master) if is_zookeeper(master) else ToldDetector(Path(master))
         )
         self._found_s = 0.0
-        self._world = World(self._detector, Count(load.agents), Count(load.frameworks))
+        self._world = FailoverWorld(
+            self._detector, Count(load.agents), Count(load.frameworks), rng=random.Random(SEED)
+        )
 
     async def play(self) -> None:
         load, world = self._load, self._world
-        hosts = [Agent(world, number, load.slots) for number in range(load.agents)]
+        hosts = [FailoverAgent(world, number, load.slots) for number in range(load.agents)]
         schedulers = [
-            Framework(world, number, load.roles, load.idle) for number in range(load.frameworks)
+            FailoverFramework(world, number, load.roles, load.idle)
+            for number in range(load.frameworks)
         ]
         if self._bare:
             _hold_tasks(hosts, schedulers, load.slots)
-        peers: list[Peer] = [*schedulers, *hosts]
+        links = [scheduler.link for scheduler in schedulers] + [host.link for host in hosts]
         tasks = []
-        for number, peer in enumerate(peers):
-            tasks.append(asyncio.create_task(peer.run()))
+        for number, link in enumerate(links):
+            tasks.append(asyncio.create_task(link.run()))
             if number % load.come_together == 0:
                 await asyncio.sleep(COME_EVERY_S)
-        tasks.append(asyncio.create_task(follow(self._detector, peers, self._found)))
+        tasks.append(asyncio.create_task(follow_leader(self._detector, links, self._found)))
         try:
             for number in range(load.rounds):
                 await self._wait_for("steady state", self._steady, load.steady_within_s)
@@ -96,19 +107,19 @@ class Generator:
     def _steady(self) -> bool:
         load, world = self._load, self._world
         wanted = 0 if self._bare or load.idle else load.busy * load.agents * load.slots
-        return world.complete and world.running >= wanted
+        return world.all_connected and world.running >= wanted
 
     async def _round(self, number: int) -> dict[str, Any]:
         """Measure one failover, from the kill until all peers are back and offers resume."""
         load, world = self._load, self._world
-        world.begin()
+        world.start_round()
         killed = self._directory / f"killed-{number}"
         await self._wait_for("the leader to be killed", killed.exists, load.steady_within_s)
         cpu_s = time.process_time()
         killed_s = json.loads(killed.read_text())["killed_s"]
         await self._wait_for("offers to resume", self._flowing, load.back_within_s)
-        ends = [c.all_s or 0.0 for c in (world.agents, world.frameworks)]
-        back = [moment - killed_s for moment in world.agents.back_s]
+        ends = [c.all_connected_s or 0.0 for c in (world.agents, world.frameworks)]
+        back = [moment - killed_s for moment in world.agents.registered_s]
         return {
             "killed_s": killed_s,
             "leader": str(await self._detector.leader()),
@@ -118,17 +129,17 @@ class Generator:
             "half_of_agents_s": percentile(back, 50),
             "back_s": max(ends) - killed_s,
             "first_offer_s": (world.first_offer_s or max(ends)) - killed_s,
-            "flowing_s": (world.flowing_s or max(ends)) - killed_s,
-            "complaints": list(world.complaints),
+            "flowing_s": (world.resumed_s or max(ends)) - killed_s,
+            "complaints": list(world.errors),
             "attempts": world.attempts,
             "refused": world.refused,
-            "links_made": len(world.agents.back_s) + len(world.frameworks.back_s),
+            "links_made": len(world.agents.registered_s) + len(world.frameworks.registered_s),
             "generator_cpu_s": time.process_time() - cpu_s,
         }
 
     def _flowing(self) -> bool:
         # The baseline server sends no offers.
-        return self._world.renewed and (self._bare or self._world.flowing_s is not None)
+        return self._world.all_reconnected and (self._bare or self._world.resumed_s is not None)
 
     def _found(self) -> None:
         self._found_s = time.monotonic()
@@ -145,24 +156,25 @@ class Generator:
     def _summary(self) -> str:
         world = self._world
         return (
-            f"agents {world.agents.linked} of {world.agents.total}, frameworks "
-            f"{world.frameworks.linked} of {world.frameworks.total}, {world.running} tasks, "
-            f"complaints {world.complaints[:3]}"
+            f"agents {world.agents.connected} of {world.agents.total}, frameworks "
+            f"{world.frameworks.connected} of {world.frameworks.total}, {world.running} tasks, "
+            f"errors {world.errors[:3]}"
         )
 
     def _write(self, name: str, content: dict[str, Any]) -> None:
         write_atomically(self._directory / name, json.dumps(content))
 
 
-def _hold_tasks(hosts: list[Agent], schedulers: list[Framework], slots: int) -> None:
+def _hold_tasks(
+    hosts: list[FailoverAgent], schedulers: list[FailoverFramework], slots: int
+) -> None:
     for number, scheduler in enumerate(schedulers):
-        scheduler.info.id.value = f"5f0c2d4e-8a51-4c56-9d3e-2b7a90c1e4f6-{number:04}"
+        scheduler.id = f"5f0c2d4e-8a51-4c56-9d3e-2b7a90c1e4f6-{number:04}"
     for number, host in enumerate(hosts):
-        host.info.id.value = f"5f0c2d4e-8a51-4c56-9d3e-2b7a90c1e4f6-S{number}"
+        host.id = f"5f0c2d4e-8a51-4c56-9d3e-2b7a90c1e4f6-S{number}"
         for slot in range(slots):
             owner = schedulers[(number * slots + slot) % len(schedulers)]
-            task = owner.task(pb.AgentID(value=host.info.id.value))
-            host.hold(owner.info, task)
+            host.add_running_task(owner)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import psutil
 
-from bench.failover.peers import Load
+from bench.failover.workload import Load
 from bench.processes import LOOPBACK, Processes, cpu_seconds
 from mesos_py.base.atomic_files import write_atomically
 
@@ -100,7 +100,7 @@ class BarePair(Pair):
     def _started(self, number: int, port: str) -> tuple[subprocess.Popen[bytes], str]:
         name = f"bare-{number}"
         port_file = self._running.directory / f"{name}.port"
-        argv = [sys.executable, "-m", f"{MODULES}.bare", "--port", port]
+        argv = [sys.executable, "-m", f"{MODULES}.baseline", "--port", port]
         process = self._running.start(name, [*argv, "--port-file", str(port_file)])
         return process, self._running.wait_for(port_file, process, name)
 

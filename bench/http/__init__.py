@@ -16,8 +16,8 @@ from typing import Any, Final
 import psutil
 
 from bench.http.dashboard import Polled
-from bench.http.forms import FORMS
 from bench.http.load import Rates
+from bench.http.transports import FORMS
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread, percentile
@@ -72,7 +72,7 @@ def measure_rates(running: Processes, rates: Rates, mesos: str | None) -> list[A
     argv = _master(running, "bench.http.load")
     port_file = running.directory / "floor.port"
     floor = running.start(
-        "floor", [sys.executable, "-m", "bench.http.floor", "--port-file", str(port_file)]
+        "floor", [sys.executable, "-m", "bench.http.baseline", "--port-file", str(port_file)]
     )
     port = running.wait_for(port_file, floor, "floor")
     argv += ["--floor", f"{LOOPBACK}:{port}", "--floor-pid", str(floor.pid)]

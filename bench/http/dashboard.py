@@ -21,9 +21,9 @@ from typing import IO, Any, Final
 import click
 
 from bench.http.load import until
-from bench.http.peers import Host, Scheduler, register
+from bench.http.workload import ManualAgent, Scheduler, register
+from bench.kit.peers import World
 from bench.processes import BenchFailed, cpu_seconds, end_with_parent
-from bench.scale import peers as scale
 from mesos_py.base.address import Address, parse_address
 from mesos_py.http.media import Media
 
@@ -56,7 +56,7 @@ class Polled:
 class Probe(Scheduler):
     """A scheduler that runs a short task on every offer and times the following offer."""
 
-    def __init__(self, hosts: list[Host], task_s: tuple[float, float]) -> None:
+    def __init__(self, hosts: list[ManualAgent], task_s: tuple[float, float]) -> None:
         super().__init__(_PROBE, 1)
         self._hosts = hosts
         self._task_s = task_s
@@ -78,9 +78,9 @@ class Probe(Scheduler):
             asyncio.get_running_loop().call_later(after_s, self._end, agent_id, task_id)
 
     def _end(self, agent_id: str, task_id: str) -> None:
-        host = next(each for each in self._hosts if each.agent_id == agent_id)
+        host = next(each for each in self._hosts if each.id == agent_id)
         self.ended_s[agent_id] = time.monotonic()
-        host.end(task_id)
+        host.finish(task_id)
 
 
 @click.command()
@@ -111,8 +111,8 @@ class _Played:
     async def play(self) -> dict[str, Any]:
         polled = self._polled
         fill = await self._fill()
-        world = scale.World(scale.Load(agents=polled.probes, slots=1))
-        hosts = await self._hosts(world, polled.agents)
+        world = World()
+        hosts = await self._register_agents(world, polled.agents, polled.probes, slots=1)
         probe = Probe(hosts, polled.task_s)
         await probe.subscribe(self._http, Media.JSON, role=_PROBE)
         await until(lambda: probe.updates >= 3 * polled.probes, probe.trouble)
@@ -122,7 +122,7 @@ class _Played:
             for on in (False, True):
                 await self._window(probe, pollers.stdin, on)
         told, _ = pollers.communicate(timeout=_POLLERS_END_WITHIN_S)
-        if trouble := probe.trouble() or fill.trouble() or next(iter(world.complaints), ""):
+        if trouble := probe.trouble() or fill.trouble() or next(iter(world.errors), ""):
             raise BenchFailed(trouble)
         return {"windows": self._windows, "pages": json.loads(told)}
 
@@ -142,8 +142,7 @@ class _Played:
         """Register the background agents and fill them with tasks."""
         polled = self._polled
         slots = polled.tasks_per_agent
-        world = scale.World(scale.Load(agents=polled.agents, slots=slots))
-        await self._hosts(world, 0)
+        await self._register_agents(World(), 0, polled.agents, slots)
         fill = Scheduler(_LAUNCH, slots)
         fill.launching = True
         await fill.subscribe(self._http, Media.JSON, role=_LAUNCH)
@@ -153,14 +152,12 @@ class _Played:
         await until(lambda: fill.updates == tasks, fill.trouble)
         return fill
 
-    async def _hosts(self, world: scale.World, first: int) -> list[Host]:
-        def made(number: int, wire: Any) -> Host:
-            return Host(world, first + number, wire)
-
-        hosts = await register(world, self._grpc, made)
-        await until(
-            lambda: world.registered == len(hosts), lambda: next(iter(world.complaints), "")
-        )
+    async def _register_agents(
+        self, world: World, first: int, count: int, slots: int
+    ) -> list[ManualAgent]:
+        hosts = [ManualAgent(world, first + number, slots) for number in range(count)]
+        await register(hosts, self._grpc)
+        await until(lambda: world.registered == len(hosts), lambda: next(iter(world.errors), ""))
         return hosts
 
     async def _window(self, probe: Probe, pollers: IO[bytes], on: bool) -> None:

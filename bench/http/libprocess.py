@@ -13,8 +13,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from bench.kit.peers import World
 from bench.processes import LOOPBACK
-from bench.scale.peers import World
 from mesos_py.base.address import Address
 from mesos_py.http import binary
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TaskState
@@ -118,8 +118,12 @@ class Messages:
 class MesosAgents:
     """All emulated agents of one Mesos master; they behave like `RepeatingAgent`."""
 
-    def __init__(self, world: World, master: Address, telling: Callable[[], bool]) -> None:
+    def __init__(
+        self, world: World, count: int, slots: int, master: Address, telling: Callable[[], bool]
+    ) -> None:
         self._world = world
+        self._count = count
+        self._slots = slots
         self._master = master
         self._telling = telling
         self._to_master: asyncio.WriteTransport | None = None
@@ -139,11 +143,11 @@ class MesosAgents:
     def begin(self, to_master: asyncio.WriteTransport, port: int) -> None:
         """Send all registrations, advertising `port` for the master's messages."""
         self._to_master, self._port = to_master, port
-        for number in range(1, self._world.load.agents + 1):
+        for number in range(1, self._count + 1):
             self._send(number, b"master", "RegisterSlaveMessage", self._registration())
 
     def _registration(self) -> bytes:
-        slots = self._world.load.slots
+        slots = self._slots
         info = pb.AgentInfo(
             hostname=LOOPBACK,
             port=self._port,
@@ -220,6 +224,3 @@ class Incoming(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         for message in self._messages.feed(data):
             self._agents.received(*message)
-
-
-__all__ = ["Incoming", "MesosAgents", "Messages", "field", "fields"]

@@ -13,16 +13,16 @@ import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import click
 import psutil
 
-from bench.http.forms import FORMS
 from bench.http.libprocess import MesosAgents
-from bench.http.peers import Scheduler, Teller, ready_made, register
+from bench.http.transports import FORMS
+from bench.http.workload import RepeatingAgent, Scheduler, ready_made, register
+from bench.kit.peers import World
 from bench.processes import BenchFailed, cpu_seconds
-from bench.scale import peers as scale
 from mesos_py.base.address import Address, parse_address
 from mesos_py.http.media import Media
 
@@ -106,21 +106,21 @@ class _Played:
         self._servers = servers
         self._rates = rates
         self._telling = True
-        load = scale.Load(agents=rates.agents, slots=rates.slots)
-        self._world = scale.World(load)
+        self._world = World()
         self._own = psutil.Process().pid
         self.found: list[Measured] = []
 
     async def play(self) -> None:
-        def made(number: int, wire: Any) -> Teller:
-            return Teller(self._world, number, wire, lambda: self._telling)
-
-        await register(self._world, self._servers["grpc"].address, made)
+        count, slots = self._rates.agents, self._rates.slots
+        agents = [
+            RepeatingAgent(self._world, n, slots, lambda: self._telling) for n in range(count)
+        ]
+        await register(agents, self._servers["grpc"].address)
         await self._registered(self._world)
         if "mesos" in self._servers:
-            world = scale.World(self._world.load)
+            world = World()
             mesos = self._servers["mesos"].address
-            await MesosAgents(world, mesos, lambda: self._telling).register()
+            await MesosAgents(world, count, slots, mesos, lambda: self._telling).register()
             await self._registered(world)
         for number in range(self._rates.rounds):
             for name, media in FORMS.items():
@@ -130,7 +130,7 @@ class _Played:
                     if "mesos" in self._servers:
                         await self._master("mesos", f"{name} {number}", name, media)
 
-    async def _registered(self, world: scale.World) -> None:
+    async def _registered(self, world: World) -> None:
         await until(lambda: world.registered == self._rates.agents, self._trouble)
 
     async def _master(
@@ -212,7 +212,7 @@ class _Played:
         await until(condition, lambda: scheduler.trouble() or self._trouble())
 
     def _trouble(self) -> str:
-        return next(iter(self._world.complaints), "")
+        return next(iter(self._world.errors), "")
 
 
 async def until(condition: Callable[[], bool], trouble: Callable[[], str]) -> None:

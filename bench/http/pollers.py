@@ -17,7 +17,7 @@ from typing import Final
 
 import click
 
-from bench.http.wire import head
+from bench.http.client import head
 from bench.stats import percentile
 from mesos_py.base.address import Address, parse_address
 

@@ -8,7 +8,7 @@ per running task.
 from __future__ import annotations
 
 from bench.isolation import latency, memory, startup
-from bench.isolation.groups import bench_root
+from bench.isolation.cgroups import bench_root
 from bench.report import Result, Row
 from bench.stats import Spread
 

@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import os
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from bench.isolation import dockered, networked
-from bench.launch import AGENT, ARGV, Launch, Run
-from bench.launch import measure as launch_all
+from bench.isolation import docker, network
+from bench.isolation.launches import _PARTS, start_ours
+from bench.launch import ARGV
 from bench.processes import BenchFailed, processes
 from bench.report import Row
 from bench.stats import Spread, percentile
-from mesos_py.v1.types_pb2 import ContainerInfo
 
 OURS: Final = {"process": "posix", "cgroup": "cgroups"}
 NETWORK: Final = "cgroup and network"
@@ -39,10 +37,10 @@ def measure(root: str, runs: int, launches: int) -> Starts:
     for name, isolation in OURS.items():
         for part, values in start_ours(root, isolation, runs, launches).items():
             found.by[f"{name}: {part}"] = values
-    if (lacking := networked.lacks()) is not None:
+    if (lacking := network.lacks()) is not None:
         found.notes.append(f"network isolation not measured: {lacking}")
     else:
-        for part, values in networked.measure(root, runs, launches).items():
+        for part, values in network.measure(root, runs, launches).items():
             found.by[f"{NETWORK}: {part}"] = values
     _floor(found, "fork, exec, wait", _fork_and_exec, runs, launches)
     few = max(2, launches // 10)
@@ -53,10 +51,10 @@ def measure(root: str, runs: int, launches: int) -> Starts:
         else:
             _bundle(bundle, root)
             _floor(found, "runc run", lambda: _runc(bundle), runs, few)
-    if (lacking := dockered.lacks()) is not None:
+    if (lacking := docker.lacks()) is not None:
         found.notes.append(f"Docker not measured: {lacking}")
     else:
-        ours, found.by[dockered.FLOOR] = dockered.measure(root, runs, few)
+        ours, found.by[docker.FLOOR] = docker.measure(root, runs, few)
         for part, values in ours.items():
             found.by[f"{DOCKER}: {part}"] = values
     return found
@@ -70,30 +68,6 @@ def rows(found: Starts) -> list[Row]:
     return made
 
 
-def start_ours(
-    root: str,
-    isolation: str,
-    runs: int,
-    launches: int,
-    container: ContainerInfo | None = None,
-    more_flags: Sequence[str] = (),
-) -> networked.Parts:
-    with processes() as running:
-        _, master = running.daemon("master")
-        flags = ["--master", master, "--resources", AGENT, "--isolation", isolation]
-        flags += ["--tasks-on-exit=end", "--cgroups-root", root, *more_flags]
-        running.daemon("agent", *flags)
-        made: list[Run] = asyncio.run(launch_all(master, runs, launches, container))
-    return {
-        part: [[value(one) for one in run.launches] for run in made]
-        for part, value in _PARTS.items()
-    }
-
-
-_PARTS: Final[dict[str, Callable[[Launch], float]]] = {
-    "agent to process": lambda one: one.running_at_agent - one.starting_at_agent,
-    "accept to RUNNING": lambda one: one.running,
-}
 _OURS_ROWS: Final = {f"{name}: {part}" for name in (*OURS, NETWORK, DOCKER) for part in _PARTS}
 
 

@@ -16,6 +16,10 @@ from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskState, TaskStatus
 WITHIN_S = 60.0
 
 
+class OfferRescinded(BenchFailed):
+    """A launch failed because its offer was no longer valid."""
+
+
 class Tasks:
     """An async context manager for launching tasks, which are killed when it exits."""
 
@@ -40,9 +44,9 @@ class Tasks:
         for tries_left in range(3, -1, -1):
             try:
                 await self._start(resources, commands, labels)
-            except BenchFailed as error:
+            except OfferRescinded:
                 # The master may rescind an offer just before it is accepted.
-                if "is gone" not in str(error) or not tries_left:
+                if not tries_left:
                     raise
             else:
                 return
@@ -80,7 +84,9 @@ class Tasks:
             if name in names and wanted(status.state):
                 names.discard(name)
             elif name in names and is_terminal(status.state):
-                raise BenchFailed(f"{name} ended: {status.message}")
+                rescinded = status.reason == TaskStatus.REASON_INVALID_OFFERS
+                error = OfferRescinded if rescinded else BenchFailed
+                raise error(f"{name} ended: {status.message}")
 
     def _fitting(self, need: Resources) -> Offer | None:
         for offer in self._offers.values():

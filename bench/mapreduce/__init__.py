@@ -11,8 +11,8 @@ from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from bench.mapreduce import corpus, locality, throughput
-from bench.mapreduce.contenders import Stage
 from bench.mapreduce.meter import adopting
+from bench.mapreduce.variants import Stage
 from bench.processes import Processes, processes
 from bench.report import Result
 from bench.stats import Spread

@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from bench.mapreduce.contenders import PROGRAMS, command
+from bench.mapreduce.variants import PROGRAMS, command
 from bench.processes import BenchFailed, Processes
 from bench.report import Row
 from bench.stats import Spread

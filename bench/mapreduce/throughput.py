@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from bench.mapreduce import contenders
-from bench.mapreduce.contenders import Contender, Shares, Stage
+from bench.mapreduce import variants
 from bench.mapreduce.meter import metered
+from bench.mapreduce.variants import Contender, Shares, Stage
 from bench.report import Row
 from bench.stats import Spread
 
@@ -42,35 +42,35 @@ Compete = dict[str, list[Contender]]
 
 
 def workloads(stage: Stage, master: str, slow_once: bool) -> Compete:
-    sort = contenders.sort_job()
-    plain, combined = contenders.count_job(False), contenders.count_job(True)
+    sort = variants.sort_job()
+    plain, combined = variants.count_job(False), variants.count_job(True)
     return {
         "sort": [
-            contenders.gnu_sort(stage),
-            contenders.ours(stage, sort, None),
-            contenders.ours(stage, sort, master),
+            variants.gnu_sort(stage),
+            variants.ours(stage, sort, None),
+            variants.ours(stage, sort, master),
         ],
         "word count": [
-            contenders.count_pipeline(stage),
-            contenders.ours(stage, plain, None),
-            contenders.ours(stage, plain, master),
-            contenders.ours(stage, combined, None),
-            contenders.ours(stage, combined, master),
-            contenders.dask(stage),
-            contenders.mrjob(stage, slow_once),
+            variants.count_pipeline(stage),
+            variants.ours(stage, plain, None),
+            variants.ours(stage, plain, master),
+            variants.ours(stage, combined, None),
+            variants.ours(stage, combined, master),
+            variants.dask(stage),
+            variants.mrjob(stage, slow_once),
         ],
     }
 
 
 def quick_workloads(stage: Stage, master: str) -> Compete:
     """Return a reduced set of variants for a smoke test."""
-    combined = contenders.count_job(True)
+    combined = variants.count_job(True)
     return {
         "word count": [
-            contenders.count_pipeline(stage),
-            contenders.ours(stage, combined, None),
-            contenders.ours(stage, combined, master),
-            contenders.dask(stage),
+            variants.count_pipeline(stage),
+            variants.ours(stage, combined, None),
+            variants.ours(stage, combined, master),
+            variants.dask(stage),
         ],
     }
 
@@ -106,9 +106,9 @@ def _one(stage: Stage, contender: Contender, wanted: Any, runs: Runs) -> None:
     runs.cpu_s.append(took.cpu_s)
     runs.shares.append(shares)
     if wanted.exists():
-        contenders.check(contender, out, wanted, stage)
+        variants.check(contender, out, wanted, stage)
     else:
-        (out / contenders.PART).rename(wanted)
+        (out / variants.PART).rename(wanted)
     shutil.rmtree(out)
 
 

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from bench.master_cpu.peers import Load
+from bench.master_cpu.workload import Load
 from bench.processes import LOOPBACK, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread

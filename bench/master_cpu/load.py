@@ -14,8 +14,16 @@ from typing import Any
 import click
 import psutil
 
-from bench.master_cpu.peers import UPDATES, Agent, Framework, Load, World, while_running
+from bench.kit.peers import World
 from bench.master_cpu.recording import save
+from bench.master_cpu.workload import (
+    UPDATES_PER_TASK,
+    InstantAgent,
+    InstantFramework,
+    Load,
+    RecordedStream,
+    while_running,
+)
 from bench.processes import cpu_seconds
 
 SEED = 20
@@ -32,44 +40,51 @@ def main(master: str, master_pid: int, load: str, recording: Path, out: Path) ->
     # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
-    found = asyncio.run(play(World(master), master_pid, Load(**json.loads(load)), recording))
+    found = asyncio.run(play(master, master_pid, Load(**json.loads(load)), recording))
     out.write_text(json.dumps(found))
 
 
-async def play(world: World, master_pid: int, load: Load, recording: Path) -> dict[str, Any]:
+async def play(master: str, master_pid: int, load: Load, recording: Path) -> dict[str, Any]:
     chance = random.Random(SEED)
     delays = [chance.uniform(0, load.warm_up_s / 2) for _ in range(load.agents)]
-    hosts = [Agent(world, n, load.slots, delay) for n, delay in enumerate(delays)]
-    schedulers = [Framework(world, n, load.roles) for n in range(load.frameworks)]
+    world, measuring = World(), asyncio.Event()
+    hosts = [
+        RecordedStream(InstantAgent(world, n, load.slots), master, measuring, delay)
+        for n, delay in enumerate(delays)
+    ]
+    frameworks = [
+        InstantFramework(world, f"framework-{n}", f"role-{n % load.roles}")
+        for n in range(load.frameworks)
+    ]
+    schedulers = [RecordedStream(framework, master, measuring) for framework in frameworks]
     found: dict[str, Any] = {}
 
     async def body() -> None:
         await asyncio.sleep(load.warm_up_s)
+        measuring.set()
         found.update(await window(world, master_pid, load.window_s))
+        measuring.clear()
 
     await while_running([hosts, schedulers], body)
-    if world.complaints:
-        raise RuntimeError("; ".join(world.complaints[:5]))
-    traffic = save([peer.script for peer in (*hosts, *schedulers)], recording)
+    if world.errors:
+        raise RuntimeError("; ".join(world.errors[:5]))
+    traffic = save([stream.script for stream in (*hosts, *schedulers)], recording)
     found["traffic"] = {kind: asdict(amount) for kind, amount in traffic.items()}
     return found
 
 
 async def window(world: World, master_pid: int, seconds: float) -> dict[str, Any]:
-    """Record traffic for `seconds` and return the CPU times and number of tasks."""
+    """Return the CPU times and number of tasks for the next `seconds`."""
     own = psutil.Process().pid
-    world.recording = True
     began, acknowledged = time.monotonic(), world.acknowledged
     cpu, own_cpu = cpu_seconds([master_pid]), cpu_seconds([own])
     await asyncio.sleep(seconds)
-    found = {
+    return {
         "cpu_s": cpu_seconds([master_pid]) - cpu,
         "generator_cpu_s": cpu_seconds([own]) - own_cpu,
-        "tasks": (world.acknowledged - acknowledged) / UPDATES,
+        "tasks": (world.acknowledged - acknowledged) / UPDATES_PER_TASK,
         "seconds": time.monotonic() - began,
     }
-    world.recording = False
-    return found
 
 
 if __name__ == "__main__":

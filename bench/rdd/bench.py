@@ -11,8 +11,8 @@ from typing import Any, Final
 from bench.mapreduce.meter import adopting
 from bench.processes import LOOPBACK, Processes, processes
 from bench.rdd import logistic, points, shuffles, tasks
-from bench.rdd.contenders import EXECUTORS, Stage
-from bench.rdd.pictures import draw
+from bench.rdd.plots import draw
+from bench.rdd.variants import EXECUTORS, Stage
 from bench.report import Result
 
 SIZE_MB: Final = 400

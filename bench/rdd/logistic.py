@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from bench.processes import BenchFailed
 from bench.rdd import points
-from bench.rdd.contenders import (
+from bench.rdd.variants import (
     DASK,
     EXECUTORS,
     OURS,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from bench.processes import BenchFailed
-from bench.rdd.contenders import DASK, PLAIN, Contender, Runs, Stage, python, rdd, run
+from bench.rdd.variants import DASK, PLAIN, Contender, Runs, Stage, python, rdd, run
 from bench.report import Row
 
 PARTITION, REDUCE, SORT = "partitionBy", "reduceByKey", "sortByKey"

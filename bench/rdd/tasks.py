@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from bench.rdd.contenders import DASK, OURS, PLAIN, Contender, Runs, Stage, python, rdd, run
+from bench.rdd.variants import DASK, OURS, PLAIN, Contender, Runs, Stage, python, rdd, run
 from bench.report import Row
 from bench.stats import Spread
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from bench.processes import processes
 from bench.report import Result, Row
-from bench.revocation import pictures
+from bench.revocation import plots
 from bench.revocation.real import KINDS, LAUNCH_S, Kind, play, start
 from bench.revocation.scenario import (
     ARRIVES_S,
@@ -58,7 +58,7 @@ def run(quick: bool) -> Result:
 
 def draw(result: Result, directory: Path) -> None:
     """Plot goodput and latency over time."""
-    pictures.draw(result, directory)
+    plots.draw(result, directory)
 
 
 def _measure(reading: Reading, scale: float) -> Stories:

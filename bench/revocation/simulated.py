@@ -1,234 +1,278 @@
-"""The scenarios against the allocator alone, in virtual time.
+"""The revocation scenarios on the real master core, in virtual time.
 
-A master of a few lines: offers are taken at once, or `answer_s` later, tasks end on the
-second, and what is to be taken back is killed `ask_s` after the allocator said so.
+Messages and kills take no time. The allocation window and offer timeouts are disabled, so the
+results depend only on the allocation and revocation policy.
 """
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from itertools import count
-from typing import Final
+import itertools
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
 
+from bench.kit.peers import Agent, Framework, Peer, World, slots_in
+from bench.processes import BenchFailed
 from bench.revocation.scenario import GREEDY_S, REACTIVE_S, SLOTS, Ran, Reading, Story
-from mesos_py.allocation import (
-    AgentChanged,
-    AgentRow,
-    Allocator,
-    AllocatorOptions,
-    FrameworkChanged,
-    FrameworkRow,
-    Freed,
-    Grant,
-    Need,
-    Refusal,
-    Revived,
-    Revocation,
-    RevocationEnded,
-    Tenant,
+from master.core.master import Master
+from master.core.state.cluster import Options
+from mesos_py.allocation import Allocator, AllocatorOptions
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import MasterIds
+from mesos_py.model.task_states import (
+    TASK_FINISHED,
+    TASK_KILLED,
+    TASK_RUNNING,
+    TaskState,
 )
-from mesos_py.constraints import Host
 from mesos_py.resources import Resources
-from mesos_py.testing.allocator_harness import BookedCluster
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import scheduler_pb2 as sched
+from mesos_py.v1 import types_pb2 as pb
 
-AGENT: Final = "agent"
 SLOT: Final = Resources.of(cpus=1, mem=64)
-REFUSE_S: Final = 5.0
-# Of what happens in one moment: what comes is known before anything ends.
-COMES, ENDS, WAKES = range(3)
+# Priorities of simultaneous events: arrivals come first.
+ARRIVAL, OTHER = range(2)
 
 
 def options(*, revocation: bool) -> AllocatorOptions:
-    """Of both: as a master has them that was told nothing."""
+    """Return the default allocator options with revocation enabled or disabled."""
     return AllocatorOptions(victims="youngest" if revocation else "off")
 
 
-@dataclass
-class _Task:
-    grant: Grant
-    wanted_s: float
-    start_s: float
-    ends: bool = True
-
-
-@dataclass
 class Simulation:
-    """One run.  `needs`: the reactive framework says what it needs."""
+    """A discrete-event loop for one run, which also serves as the core's outbox.
 
-    allocator: Allocator
-    needs: bool
-    ask_s: float = 0.0
-    answer_s: float = 0.0
-    now_s: float = 0.0
-    story: Story = field(default_factory=Story)
+    Args:
+        allocator: The allocator under test.
+        needs: Whether the reactive framework declares its needs.
+        grace_s: Time between a revocation request and the kill.
+        response_s: Time that frameworks take to respond to an offer.
+    """
 
-    def __post_init__(self) -> None:
-        self.cluster = BookedCluster()
-        self._tasks: dict[str, _Task] = {}
-        self._names = count(1)
-        self._queue: list[tuple[float, int, int, Callable[[], None]]] = []
-        self._order = count()
-        self._waiting: list[float] = []
-        self._needed = 0
-        self._last_s = 0.0
-        # Offers that are out, and those of slots that the reactive framework needs and has
-        # no task for at the moment.
-        self._out: list[tuple[Grant, float]] = []
-        self._kept: list[Grant] = []
-        # Nobody asks for the disk, which goes along with any offer.
-        total = Resources.of(cpus=SLOTS, mem=64 * SLOTS, disk=1000)
-        self.cluster.add_agent(AGENT, total)
-        self.allocator.tell(AgentChanged(AgentRow(AGENT, Host(AGENT, {}), total)))
+    def __init__(
+        self, allocator: Allocator, needs: bool, grace_s: float = 0.0, response_s: float = 0.0
+    ) -> None:
+        self.needs = needs
+        self.response_s = response_s
+        self.now_s = 0.0
+        self.story = Story()
+        self.world = World()
+        settings = Options(allocation_window_s=0, offer_timeout_s=0, revocation_grace_s=grace_s)
+        ids = MasterIds("master", self.world.uuid)
+        self._core = Master(settings, pb.MasterInfo(id="master"), ids, self, allocator)
+        # A peer's index is its link number.
+        self._peers: list[Peer] = []
+        self._events: deque[tuple[int, Any]] = deque()
+        self._timers: list[tuple[float, int, int, Callable[[], None]]] = []
+        self._sequence = itertools.count()
 
     def run(self, scenario: str, reading: Reading, *, greedy: bool = True) -> Story:
+        """Run a scenario until the last reactive task ends and return its trace."""
+        self.connect(_Agent(self))
         if greedy:
-            self.allocator.tell(FrameworkChanged(FrameworkRow("greedy", "greedy", ("greedy",))))
-        for at_s in reading.arrivals(scenario):
-            self._at(at_s, COMES, lambda at_s=at_s: self._wanted(at_s, reading))  # type: ignore[misc]
-        last = self._last_s = max(reading.arrivals(scenario))
-        self._settle()
-        while self._queue and (self.now_s <= last or self._is_busy()):
-            # No two things happen at once: what one task leaves is given away before the
-            # next one ends.
-            self.now_s, _, _, happens = heapq.heappop(self._queue)
-            happens()
-            self._settle()
+            self.connect(_Framework(self, "greedy", GREEDY_S))
+        arrivals = list(reading.arrivals(scenario))
+        reactive = _Reactive(self, reading.need, arrivals[-1])
+        for at_s in arrivals:
+            self.call_at(at_s, reactive.arrive, ARRIVAL)
+        while self.now_s <= arrivals[-1] or reactive.demand:
+            deadline_s = self._core.next_deadline_s()
+            assert deadline_s is not None, "the agent ping timer is always set"
+            # The core catches up after each event, so it reallocates one task's resources before
+            # the next task ends.
+            if deadline_s > self.now_s and self._timers and self._timers[0][0] <= deadline_s:
+                self.now_s, _, _, callback = heapq.heappop(self._timers)
+                callback()
+            else:
+                self.now_s = max(self.now_s, deadline_s)
+                self._core.tick(Now(self.now_s, self.now_s))
+            self._deliver()
+            if self.world.errors:
+                raise BenchFailed(self.world.errors[0])
         return self.story
 
-    def _is_busy(self) -> bool:
-        return bool(self._waiting) or any(
-            task.grant.framework_id == "reactive" for task in self._tasks.values()
-        )
+    def call_at(self, at_s: float, callback: Callable[[], None], priority: int = OTHER) -> None:
+        heapq.heappush(self._timers, (at_s, priority, next(self._sequence), callback))
 
-    def _at(self, at_s: float, kind: int, what: Callable[[], None]) -> None:
-        heapq.heappush(self._queue, (at_s, kind, next(self._order), what))
+    def connect(self, peer: Peer) -> None:
+        self._peers.append(peer)
+        self.submit(peer, peer.first_message())
+        self._deliver()
 
-    # ---- The frameworks -----------------------------------------------------
+    def submit(self, peer: Peer, batch: Any) -> None:
+        """Pass a peer's batch of calls to the core."""
+        handle = self._core.agent_call if isinstance(peer, Agent) else self._core.framework_call
+        for call in batch.calls:
+            handle(self._peers.index(peer), call, Now(self.now_s, self.now_s))
 
-    def _wanted(self, at_s: float, reading: Reading) -> None:
-        """A task of the reactive framework has come."""
-        self._waiting.append(at_s)
-        wanted = min(reading.need, self._running() + len(self._waiting))
-        self._state(max(self._needed, wanted))
-        kept, self._kept = self._kept, []
-        for grant in kept:
-            self._answer(grant)
-        self.allocator.tell(Revived("reactive", ("reactive",)))
+    def _deliver(self) -> None:
+        while self._events:
+            link, event = self._events.popleft()
+            replies = self._peers[link].handle([event])
+            if replies is not None:
+                self.submit(self._peers[link], replies)
 
-    def _running(self) -> int:
-        return sum(one.grant.framework_id == "reactive" for one in self._tasks.values())
+    def to_framework(self, link: int, event: sched.Event) -> None:
+        self._events.append((link, event))
 
-    def _state(self, needed: int) -> None:
-        """It says that it needs so many slots."""
-        self._needed = needed
-        needs = (Need("reactive", SLOT, needed),) if self.needs and needed else ()
-        row = FrameworkRow("reactive", "reactive", ("reactive",), needs=needs)
-        self.allocator.tell(FrameworkChanged(row))
+    def to_agent(self, link: int, event: agent_pb2.Event) -> None:
+        self._events.append((link, event))
 
-    def _offered(self, grant: Grant) -> None:
-        self._out.append((grant, self.now_s))
-        if self.answer_s:
-            self._at(self.now_s + self.answer_s, ENDS, lambda: self._answer(grant))
+    def close(self, link: int, reason: str) -> None:
+        self.world.report_error(f"the master closed link {link}: {reason}")
+
+    def dropped(self, reason: str, **ids: object) -> None:
+        self.world.report_error(f"the master dropped an input: {reason} {ids}")
+
+    def store(self, number: int, changes: Mapping[str, bytes | None]) -> None:
+        """Do nothing; the simulated master has no durable registry."""
+
+    def newer_epoch(self, epoch: int) -> None:
+        """Do nothing; the simulation has only one master."""
+
+
+class _Agent(Agent):
+    """An agent that runs `sleep N` tasks in virtual time."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        super().__init__(simulation.world, 0, SLOTS)
+        self._simulation = simulation
+        # Task ID -> framework ID
+        self._tasks: dict[str, str] = {}
+
+    def resources(self) -> Resources:
+        # No task uses the disk, so it is part of every offer.
+        return Resources.of(cpus=SLOTS, mem=64 * SLOTS, disk=1000)
+
+    def on_launch(
+        self, framework: pb.FrameworkInfo, task: pb.TaskInfo, replies: list[agent_pb2.Call]
+    ) -> None:
+        task_id = task.task_id.value
+        self._tasks[task_id] = framework.id.value
+        replies.append(self.make_update(framework.id.value, task_id, TASK_RUNNING))
+        end_s = self._simulation.now_s + float(task.command.value.removeprefix("sleep "))
+        self._simulation.call_at(end_s, partial(self._end, task_id, TASK_FINISHED))
+
+    def on_other(self, event: agent_pb2.Event) -> None:
+        if event.type == agent_pb2.Event.KILL_TASK:
+            self._end(event.kill_task.task_id.value, TASK_KILLED)
         else:
-            self._answer(grant)
+            super().on_other(event)
 
-    def _answer(self, grant: Grant) -> None:
-        """Take what is of use and decline the rest, or keep it for the tasks that come next."""
-        if all(one is not grant for one, _ in self._out):
-            return  # taken back
-        if grant.framework_id == "reactive" and self._lacks():
-            self._kept.append(grant)
+    def _end(self, task_id: str, state: TaskState.ValueType) -> None:
+        if task_id in self._tasks:
+            call = self.make_update(self._tasks.pop(task_id), task_id, state)
+            self._simulation.submit(self, agent_pb2.Calls(calls=[call]))
+
+
+class _Framework(Framework):
+    """A greedy framework that adds its tasks to the trace and never releases any voluntarily."""
+
+    task_template = pb.TaskInfo(name="bench", resources=SLOT.to_proto())
+
+    def __init__(self, simulation: Simulation, name: str, task_s: float) -> None:
+        super().__init__(simulation.world, name, name)
+        self._simulation = simulation
+        self._command = f"sleep {task_s}"
+        self._offers: dict[str, pb.Offer] = {}
+        # Task ID -> (arrival time, start time)
+        self._running: dict[str, tuple[float, float]] = {}
+
+    def on_offers(self, offers: Sequence[pb.Offer], replies: sched.Calls) -> None:
+        for offer in offers:
+            self._offers[offer.id.value] = offer
+            if delay_s := self._simulation.response_s:
+                respond = partial(self._respond, offer.id.value)
+                self._simulation.call_at(self._simulation.now_s + delay_s, respond)
+            else:
+                self._respond(offer.id.value)
+
+    def on_rescind(self, offer_id: str) -> None:
+        self._offers.pop(offer_id, None)
+
+    def on_update(self, status: pb.TaskStatus, replies: sched.Calls) -> None:
+        super().on_update(status, replies)
+        if status.state != TASK_RUNNING:
+            times = self._running.pop(status.task_id.value)
+            killed = status.state == TASK_KILLED
+            self._simulation.story.ran.append(
+                Ran(self.name, *times, self._simulation.now_s, killed)
+            )
+
+    def on_task_failed(self, status: pb.TaskStatus) -> None:
+        if status.state != TASK_KILLED:
+            super().on_task_failed(status)
+
+    def on_other(self, event: sched.Event) -> None:
+        """Ignore inverse offers and confirmations of needs."""
+
+    def _respond(self, offer_id: str) -> None:
+        offer = self._offers.pop(offer_id, None)
+        if offer is None:
+            return  # rescinded
+        arrivals, calls = self._select_tasks(slots_in(offer)), sched.Calls()
+        task_ids = self.accept(offer, [self._command] * len(arrivals), calls)
+        for task_id, arrival_s in zip(task_ids, arrivals, strict=True):
+            self._running[task_id] = (arrival_s, self._simulation.now_s)
+        self._simulation.submit(self, calls)
+
+    def _select_tasks(self, slots: int) -> list[float]:
+        """Select up to `slots` tasks to launch and return their arrival times."""
+        return [self._simulation.now_s] * slots
+
+
+class _Reactive(_Framework):
+    """A framework that launches tasks as they arrive and holds offers up to its declared need."""
+
+    def __init__(self, simulation: Simulation, max_need: int, last_arrival_s: float) -> None:
+        # The load saturates the framework's slots, so longer tasks would queue up.
+        super().__init__(simulation, "reactive", REACTIVE_S - simulation.response_s)
+        self._max_need = max_need
+        self._last_arrival_s = last_arrival_s
+        self._need = 0
+        self._waiting: list[float] = []
+        self._held: list[str] = []
+
+    @property
+    def demand(self) -> int:
+        """The number of running and waiting tasks."""
+        return len(self._running) + len(self._waiting)
+
+    def arrive(self) -> None:
+        """Queue a new task, subscribing if it is the first."""
+        if not self.id:
+            self._simulation.connect(self)
+        self._waiting.append(self._simulation.now_s)
+        self._set_need(max(self._need, min(self._max_need, self.demand)))
+        held, self._held = self._held, []
+        for offer_id in held:
+            self._respond(offer_id)
+        self._simulation.submit(self, sched.Calls(calls=[sched.Call(type=sched.Call.REVIVE)]))
+
+    def on_update(self, status: pb.TaskStatus, replies: sched.Calls) -> None:
+        super().on_update(status, replies)
+        if self._simulation.now_s > self._last_arrival_s:
+            self._set_need(min(self._need, self.demand))
+
+    def _set_need(self, slots: int) -> None:
+        if not self._simulation.needs or slots == self._need:
             return
-        self._out = [item for item in self._out if item[0] is not grant]
-        slots = grant.resources.scalars["cpus"] // 1000
-        if grant.framework_id == "reactive":
-            slots = min(slots, len(self._waiting))
-        self.cluster.release(grant)
-        rest = grant.resources
-        for _ in range(slots):
-            rest = rest - SLOT
-            self._launch(Grant(grant.framework_id, grant.role, AGENT, SLOT))
-        if rest:
-            until_s = self.now_s + REFUSE_S
-            self.allocator.tell(Refusal(grant.framework_id, grant.role, AGENT, rest, until_s))
-            self.allocator.tell(Freed(AGENT))
+        self._need = slots
+        requests = [pb.Request(resources=SLOT.to_proto(), count=slots)] if slots else []
+        call = sched.Call(type=sched.Call.REQUEST, request=sched.Call.Request(requests=requests))
+        self._simulation.submit(self, sched.Calls(calls=[call]))
 
-    def _lacks(self) -> bool:
-        """Whether it has no task to launch, and is short of slots that it needs for the next."""
-        if not self.needs or self._waiting or self.now_s >= self._last_s:
-            return False
-        kept = sum(one.resources.scalars["cpus"] // 1000 for one in self._kept)
-        return self._running() + kept < self._needed
-
-    def _launch(self, grant: Grant) -> None:
-        name = f"task-{next(self._names)}"
-        wanted_s = self.now_s
-        takes_s = GREEDY_S
-        if grant.framework_id == "reactive":
-            # Its load is all that its slots can do: tasks that took longer would pile up.
-            wanted_s, takes_s = self._waiting.pop(0), REACTIVE_S - self.answer_s
-        self._tasks[name] = _Task(grant, wanted_s, self.now_s)
-        self.cluster.hold(grant)
-        tenant = Tenant(grant.framework_id, grant.role, name, SLOT, self.now_s)
-        self.cluster.tasks.setdefault(AGENT, []).append(tenant)
-        self._at(self.now_s + takes_s, ENDS, lambda: self._ended(name))
-
-    def _ended(self, name: str, killed: bool = False) -> None:
-        task = self._tasks.pop(name, None)
-        if task is None:
-            return
-        self.cluster.release(task.grant)
-        kept = [one for one in self.cluster.tasks[AGENT] if one.task_id != name]
-        self.cluster.tasks[AGENT] = kept
-        self.story.ran.append(
-            Ran(task.grant.framework_id, task.wanted_s, task.start_s, self.now_s, killed)
-        )
-        self.allocator.tell(Freed(AGENT))
-        if task.grant.framework_id == "reactive" and self.now_s > self._last_s:
-            # Nothing more will come.
-            self._state(min(self._needed, self._running() + len(self._waiting)))
-
-    # ---- The master -----------------------------------------------------------
-
-    def _settle(self) -> None:
-        """Cycles until nothing more follows at this moment."""
-        while True:
-            grants = self.allocator.allocate(self.cluster, self.now_s)
-            for grant in grants:
-                self.cluster.hold(grant)
-            self.cluster.offers[AGENT] = [
-                Tenant(one.framework_id, one.role, "", one.resources, since_s)
-                for one, since_s in (*self._out, *((grant, self.now_s) for grant in grants))
-            ]
-            revocations = self.allocator.revocations(self.cluster, self.now_s)
-            for grant in grants:
-                self._offered(grant)
-            for revocation in revocations:
-                self._revoke(revocation)
-            if not grants and not revocations:
-                break
-        wake_s = self.allocator.next_wake_s()
-        if wake_s is not None:
-            self._at(wake_s, WAKES, lambda: None)
-
-    def _rescind(self, framework_id: str) -> None:
-        for grant, _ in [item for item in self._out if item[0].framework_id == framework_id]:
-            self._out = [item for item in self._out if item[0] is not grant]
-            self._kept = [one for one in self._kept if one is not grant]
-            self.cluster.release(grant)
-            self.allocator.tell(Freed(AGENT))
-
-    def _revoke(self, revocation: Revocation) -> None:
-        def kill() -> None:
-            for name in revocation.task_ids:
-                self._ended(name, killed=True)
-            if not revocation.task_ids:
-                self._rescind(revocation.framework_id)
-            self.allocator.tell(RevocationEnded(revocation, freed=True))
-
-        if self.ask_s:
-            self._at(self.now_s + self.ask_s, ENDS, kill)
+    def _respond(self, offer_id: str) -> None:
+        held = sum(slots_in(offer) for key, offer in self._offers.items() if key in self._held)
+        expects_more = self._simulation.now_s < self._last_arrival_s
+        if expects_more and not self._waiting and len(self._running) + held < self._need:
+            self._held.append(offer_id)
         else:
-            kill()
+            super()._respond(offer_id)
+
+    def _select_tasks(self, slots: int) -> list[float]:
+        selected, self._waiting = self._waiting[:slots], self._waiting[slots:]
+        return selected

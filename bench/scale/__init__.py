@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row
-from bench.scale.beside import measure_peer
-from bench.scale.peers import Load
+from bench.scale.apache_mesos import measure_peer
+from bench.scale.workload import Load
 from bench.stats import Spread, margin, percentile
 
 SIZES: Final = (1_000, 5_000, 10_000, 25_000, 50_000)

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import gc
 import json
+import random
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -14,9 +15,10 @@ from typing import Any, Final
 import click
 import psutil
 
+from bench.kit.http2 import Connection, connect
+from bench.kit.peers import World
 from bench.processes import BenchFailed, cpu_seconds
-from bench.scale.connection import Connection
-from bench.scale.peers import PROBE_ROLE, Agent, Framework, Load, Probe, Wheel, World
+from bench.scale.workload import PROBE_ROLE, SEED, Load, Probe, SleepAgent, SleepFramework, Wheel
 from mesos_py.base.address import Address, parse_address
 from mesos_py.transport import rpc
 from mesos_py.v1 import operator_pb2 as op
@@ -46,15 +48,15 @@ class Played:
         self._master = master
         self._pids = pids
         self._load = load
-        self._world = World(load)
+        self._world = World(rng=random.Random(SEED))
         self._wires: list[Connection] = []
         self._own = psutil.Process().pid
 
     async def play(self) -> dict[str, Any]:
         found: dict[str, Any] = {"load_average": psutil.getloadavg()[0]}
         found["registration"] = await self._measured(self._register)
-        probe = Probe(self._world, await self._connect())
-        probe.subscribe(PROBE_ROLE)
+        probe = Probe(self._world, self._load)
+        probe.subscribe(await self._connect(), PROBE_ROLE)
         await self._until("the probe to subscribe", lambda: self._world.subscribed == 1, 10)
         # Baseline: the cluster is still empty.
         found["alone"] = await probe.run(LOOK_S, self._load.probe_within_s)
@@ -65,7 +67,7 @@ class Played:
         found["steady"] = await self._measured(self._probed(probe))
         found["cycles"] = [after - b for b, after in zip(before, await self._cycles(), strict=True)]
         found["longest_cycle_s"] = (await self._metrics()).get("master/allocation_longest_seconds")
-        found["complaints"] = self._world.complaints
+        found["complaints"] = self._world.errors
         for wire in self._wires:
             wire.close()
         return found
@@ -76,7 +78,7 @@ class Played:
         for number in range(load.agents):
             if number % load.together == 0:
                 wire = await self._connect()
-            Agent(world, wheel, number, wire).register()
+            SleepAgent(world, number, load.slots, wheel).register(wire)
         await self._until(
             "all agents to register",
             lambda: world.registered == load.agents,
@@ -88,7 +90,8 @@ class Played:
         load, world = self._load, self._world
         for number in range(load.frameworks):
             role = f"role-{number % load.roles}"
-            Framework(world, f"framework-{number}", role, await self._connect()).subscribe()
+            framework = SleepFramework(world, f"framework-{number}", role, load)
+            framework.subscribe(await self._connect())
         full = FULL * load.agents * load.slots
         with contextlib.suppress(BenchFailed):  # measure even if the cluster never fills
             await self._until("a full cluster", lambda: world.running >= full, load.fill_within_s)
@@ -128,9 +131,7 @@ class Played:
         return sum(w.received_messages for w in wires), sum(w.sent_messages for w in wires)
 
     async def _connect(self) -> Connection:
-        host, port = self._master.host, self._master.port
-        loop = asyncio.get_running_loop()
-        _, wire = await loop.create_connection(lambda: Connection(str(self._master)), host, port)
+        wire = await connect(self._master)
         self._wires.append(wire)
         return wire
 

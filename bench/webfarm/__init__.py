@@ -21,8 +21,8 @@ from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread
 from bench.webfarm.load import Load
-from bench.webfarm.pictures import draw
-from bench.webfarm.watch import Sample, Watch, farm_argv
+from bench.webfarm.monitor import Sample, Watch, farm_argv
+from bench.webfarm.plots import draw
 
 TARGET: Final = 40.0
 LOOK_S: Final = 0.2

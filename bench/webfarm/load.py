@@ -67,6 +67,3 @@ class Load:
             return await reader.read(-1)
         finally:
             writer.close()
-
-
-__all__ = ["Load"]

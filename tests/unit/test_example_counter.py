@@ -162,7 +162,7 @@ def test_where_no_volume_can_be_made_it_is_not_tried_for_ever(notes, driver):
         made.resource_offers(driver, [offer("a")])
         made.operation_update(driver, said(f"make-{attempt}", types_pb2.OPERATION_ERROR))
     made.resource_offers(driver, [offer("a")])
-    with pytest.raises(MesosPyError, match=f"make-{MAX_FAILURES}: not done: why"):
+    with pytest.raises(MesosPyError, match=f"make-{MAX_FAILURES}: failed: why"):
         made.operation_update(driver, said(f"make-{MAX_FAILURES}", types_pb2.OPERATION_ERROR))
 
 

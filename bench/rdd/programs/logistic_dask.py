@@ -10,16 +10,16 @@ from typing import Any
 
 import dask
 
-from bench.rdd.programs import frame, gradient
+from bench.rdd.programs import gradient, harness
 
 
 def main() -> None:
-    parser = frame.parser(text=Path, iterations=int, width=int)
+    parser = harness.parser(text=Path, iterations=int, width=int)
     parser.add_argument("--readers", choices=["processes", "threads"], default="processes")
     given = parser.parse_args()
     # Dask's functions have no type annotations.
     untyped: Any = dask
-    watch = frame.Watch()
+    watch = harness.Watch()
     blocks = [untyped.delayed(_read)(file) for file in sorted(given.text.iterdir())]
     blocks = untyped.persist(*blocks, scheduler=given.readers, num_workers=given.width)
     weights = gradient.beginning()
@@ -28,7 +28,7 @@ def main() -> None:
         parts = untyped.compute(*parts, scheduler="threads", num_workers=given.width)
         weights = gradient.step(weights, sum(parts))
         watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _read(file: Path) -> gradient.Array:

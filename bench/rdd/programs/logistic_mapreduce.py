@@ -11,18 +11,18 @@ from pathlib import Path
 
 import numpy as np
 
-from bench.rdd.programs import frame, gradient, logistic_map
+from bench.rdd.programs import gradient, harness, logistic_map
 from frameworks import mapreduce
 
 ROOT = Path(__file__).parents[3]
 
 
 def main() -> None:
-    parser = frame.parser(text=str, iterations=int, width=int)
+    parser = harness.parser(text=str, iterations=int, width=int)
     parser.add_argument("--tracker", help="Job tracker URL (default: run jobs locally).")
     given = parser.parse_args()
     output = given.out.with_suffix(".output")
-    watch = frame.Watch()
+    watch = harness.Watch()
     weights = gradient.beginning()
     for _ in range(given.iterations):
         mapreduce.run(
@@ -41,7 +41,7 @@ def main() -> None:
         weights = gradient.step(weights, _total(output))
         shutil.rmtree(output)
         watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _total(output: Path) -> gradient.Array:

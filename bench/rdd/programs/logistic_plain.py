@@ -7,14 +7,14 @@ from collections.abc import Sequence
 from multiprocessing.connection import Connection
 from pathlib import Path
 
-from bench.rdd.programs import frame, gradient
+from bench.rdd.programs import gradient, harness
 
 
 def main() -> None:
-    given = frame.parser(text=Path, iterations=int, width=int).parse_args()
+    given = harness.parser(text=Path, iterations=int, width=int).parse_args()
     files = sorted(given.text.iterdir())
     workers = [_start(files[at :: given.width]) for at in range(given.width)]
-    watch = frame.Watch()
+    watch = harness.Watch()
     weights = gradient.beginning()
     for _ in range(given.iterations):
         for _, pipe in workers:
@@ -24,7 +24,7 @@ def main() -> None:
     for process, pipe in workers:
         pipe.send(None)
         process.join()
-    frame.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _start(files: Sequence[Path]) -> tuple[multiprocessing.Process, Connection]:

@@ -10,14 +10,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from bench.rdd.programs import frame, gradient
+from bench.rdd.programs import gradient, harness
 
 # Identifies an executor by its command line.
 _EXECUTOR: Final = b"frameworks.rdd.executor"
 
 
 def main() -> None:
-    parser = frame.engine_parser(text=str, iterations=int)
+    parser = harness.engine_parser(text=str, iterations=int)
     parser.add_argument("--cache", action="store_true")
     parser.add_argument(
         "--kill-after",
@@ -27,8 +27,8 @@ def main() -> None:
     )
     given = parser.parse_args()
     context: Any
-    with frame.context(given) as context:
-        watch = frame.Watch()
+    with harness.context(given) as context:
+        watch = harness.Watch()
         # One partition per file.
         points = context.textFile(given.text, 1).mapPartitions(gradient.blocks)
         if given.cache:
@@ -40,7 +40,7 @@ def main() -> None:
             watch.lap()
             if number == given.kill_after:
                 _kill_one(points)
-    frame.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _kill_one(points: Any) -> None:

@@ -13,15 +13,15 @@ from typing import Any
 import dask
 import dask.bag
 
-from bench.rdd.programs import frame, records
+from bench.rdd.programs import harness, records
 
 
 def main() -> None:
-    parser = frame.parser(what=str, records=int, keys=int, parts=int, width=int)
+    parser = harness.parser(what=str, records=int, keys=int, parts=int, width=int)
     given = parser.parse_args()
     bag: Any = dask.bag
     first = operator.itemgetter(0)
-    watch = frame.Watch()
+    watch = harness.Watch()
     parts = bag.from_sequence(range(given.parts), npartitions=given.parts)
     with dask.config.set(scheduler="processes", num_workers=given.width):
         if given.what == "reduceByKey":
@@ -35,7 +35,7 @@ def main() -> None:
             groups = parts.map(make).flatten().groupby(first, npartitions=given.parts)
             found = groups.map_partitions(_told_of_groups).compute()
     watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
+    harness.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
 
 
 def _add_pair(total: int, pair: records.Pair) -> int:

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from bench.rdd.programs import frame, records
+from bench.rdd.programs import harness, records
 
 # Number of records per pickle.
 _BATCH: Final = 1000
@@ -22,7 +22,7 @@ _KEY_BITS: Final = 63
 
 
 def main() -> None:
-    parser = frame.parser(what=str, records=int, keys=int, parts=int, width=int)
+    parser = harness.parser(what=str, records=int, keys=int, parts=int, width=int)
     given = parser.parse_args()
     with (
         multiprocessing.Pool(given.width) as pool,
@@ -30,12 +30,12 @@ def main() -> None:
     ):
         # Start the workers before timing.
         pool.map(_nothing, range(10), chunksize=1)
-        watch = frame.Watch()
+        watch = harness.Watch()
         work = (Path(directory), given.what, given.records, given.keys, given.parts)
         pool.map(partial(_write, *work), range(given.parts), chunksize=1)
         found = pool.map(partial(_read, *work), range(given.parts), chunksize=1)
         watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
+    harness.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
 
 
 def _nothing(_: int) -> None:

@@ -7,22 +7,22 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
 
-from bench.rdd.programs import frame, records
+from bench.rdd.programs import harness, records
 
 
 def main() -> None:
-    given = frame.engine_parser(what=str, records=int, keys=int, parts=int).parse_args()
+    given = harness.engine_parser(what=str, records=int, keys=int, parts=int).parse_args()
     context: Any
-    with frame.context(given) as context:
+    with harness.context(given) as context:
         parts = context.parallelize(range(given.parts), given.parts)
         # Start the workers before timing.
         parts.count()
-        watch = frame.Watch()
+        watch = harness.Watch()
         made = parts.flatMap(_source(given))
         told = records.told_of_sums if given.what == "reduceByKey" else records.told
         found = _shuffled(given, made).mapPartitions(partial(_alone, told)).collect()
         watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
+    harness.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
 
 
 def _source(given: Any) -> Any:

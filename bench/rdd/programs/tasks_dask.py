@@ -7,11 +7,11 @@ from typing import Any
 
 import dask
 
-from bench.rdd.programs import frame
+from bench.rdd.programs import harness
 
 
 def main() -> None:
-    given = frame.parser(tasks=int, runs=int, width=int).parse_args()
+    given = harness.parser(tasks=int, runs=int, width=int).parse_args()
     # Dask's functions have no type annotations.
     untyped: Any = dask
     with ProcessPoolExecutor(given.width) as pool:
@@ -25,11 +25,11 @@ def main() -> None:
             )
 
         run(10)
-        watch = frame.Watch()
+        watch = harness.Watch()
         for _ in range(given.runs):
             run(given.tasks)
             watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s)
+    harness.write(given.out, laps_s=watch.laps_s)
 
 
 def _nothing(_: int) -> None:

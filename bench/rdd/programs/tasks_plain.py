@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import multiprocessing
 
-from bench.rdd.programs import frame
+from bench.rdd.programs import harness
 
 
 def main() -> None:
-    given = frame.parser(tasks=int, runs=int, width=int).parse_args()
+    given = harness.parser(tasks=int, runs=int, width=int).parse_args()
     with multiprocessing.Pool(given.width) as pool:
         pool.map(_nothing, range(10), chunksize=1)
-        watch = frame.Watch()
+        watch = harness.Watch()
         for _ in range(given.runs):
             pool.map(_nothing, range(given.tasks), chunksize=1)
             watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s)
+    harness.write(given.out, laps_s=watch.laps_s)
 
 
 def _nothing(_: int) -> None:

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from bench.rdd.programs import frame
+from bench.rdd.programs import harness
 
 
 def main() -> None:
-    given = frame.engine_parser(tasks=int, runs=int).parse_args()
+    given = harness.engine_parser(tasks=int, runs=int).parse_args()
     context: Any
-    with frame.context(given) as context:
+    with harness.context(given) as context:
         # Start the workers before timing.
         context.parallelize(range(10), 10).foreachPartition(_nothing)
-        watch = frame.Watch()
+        watch = harness.Watch()
         for _ in range(given.runs):
             context.parallelize(range(given.tasks), given.tasks).foreachPartition(_nothing)
             watch.lap()
-    frame.write(given.out, laps_s=watch.laps_s)
+    harness.write(given.out, laps_s=watch.laps_s)
 
 
 def _nothing(_: Iterator[int]) -> None:

@@ -260,7 +260,7 @@ def test_the_demo_counts_right_and_uses_every_agent(cluster):
     ended = demo("--tasks", "16", env=environment(cluster.master))
     assert (ended.returncode, ended.stderr) == (0, "")
     assert "counting: 16 of 16 tasks have finished" in ended.stdout
-    assert "The same as a count made here. 16 tasks took " in ended.stdout
+    assert "Results match a local count. 16 tasks took " in ended.stdout
     for row in cluster.json("agents"):
         assert row["id"] in ended.stdout
 

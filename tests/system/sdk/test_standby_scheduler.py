@@ -118,7 +118,7 @@ def test_a_successor_asks_for_the_long_task_before_it_launches_anything(
             said = [line.split(": ", 2)[2] for line in two.lines]
     # It may have stood by, for as long as the master did not know of the end of the other one.
     said = said[next(n for n, line in enumerate(said) if line.startswith("active: ")) :]
-    assert said[1].startswith("asking for ")
+    assert said[1].startswith("reconciling ")
     assert "job-1-1" in said[1]
     first_launch = next((n for n, line in enumerate(said) if ": launch as" in line), len(said))
     heard = next(n for n, line in enumerate(said) if line.startswith("job 1: "))
@@ -166,7 +166,7 @@ def test_one_that_stood_still_cannot_write_when_it_wakes(
         new.begin_reign("new")
         (first, _) = old.jobs()
         first.state = "done"
-        with pytest.raises(Deposed, match="reign 1 is over"):
+        with pytest.raises(Deposed, match="term 1 is over"):
             old.write(first)
         assert [job.state for job in new.jobs()] == ["waiting", "waiting"]
         first.state = "launched"

@@ -3,11 +3,10 @@
 import asyncio
 import struct
 
-from bench.failover.peers import Count, World
-from bench.failover.told import ToldDetector
-from bench.failover.wire import Wire, preface
+from bench.failover.file_detector import ToldDetector
+from bench.failover.workload import Count, FailoverWorld
+from bench.kit.http2 import HANDSHAKE, Connection, request_headers
 
-PREFACE = preface("127.0.0.1:5050", "/service/Method")
 SETTINGS, PING, WINDOW_UPDATE, HEADERS, DATA = 4, 6, 8, 1, 0
 
 
@@ -44,11 +43,13 @@ class Receiver:
         self.ends += 1
 
 
-def connected() -> tuple[Wire, Transport, Receiver]:
+def connected() -> tuple[Connection, Transport, Receiver]:
     transport, receiver = Transport(), Receiver()
-    wire = Wire(receiver, PREFACE)
+    wire = Connection("127.0.0.1:5050", dedicated=True)
+    wire.open("/service/Method", receiver)
     wire.connection_made(transport)
-    assert transport.written == PREFACE
+    headers = request_headers("127.0.0.1:5050", "/service/Method")
+    assert transport.written == HANDSHAKE + frame(HEADERS, headers, flags=4, stream=1)
     transport.written = b""
     return wire, transport, receiver
 
@@ -66,7 +67,7 @@ def test_messages_arrive_whole_however_they_are_cut():
 def test_what_the_window_has_no_room_for_waits_until_it_has():
     wire, transport, _ = connected()
     body = b"x" * 70_000
-    wire.send(body)
+    wire.send(1, body)
     sent = transport.written
     assert len(sent) - 9 * 4 == 65_535
     wire.data_received(frame(WINDOW_UPDATE, struct.pack(">I", 100_000), stream=1))
@@ -80,7 +81,7 @@ def test_the_peers_settings_change_the_window_and_are_acknowledged():
     wire.data_received(frame(SETTINGS, struct.pack(">HI", 4, 10)))
     assert transport.written == frame(SETTINGS, b"", flags=1)
     transport.written = b""
-    wire.send(b"longer than the window")
+    wire.send(1, b"longer than the window")
     assert transport.written == frame(DATA, message(b"longer than the window")[:10], stream=1)
 
 
@@ -95,30 +96,30 @@ def test_trailers_end_the_stream_once():
     wire.data_received(frame(HEADERS, b"", flags=5, stream=1))
     wire.connection_lost(None)
     assert (receiver.ends, transport.aborted) == (1, True)
-    wire.send(b"late")
+    wire.send(1, b"late")
     assert transport.written == b""
 
 
 async def test_offers_flow_when_one_comes_after_the_last_peer_is_back(tmp_path):
     told = tmp_path / "leader"
     told.write_text("127.0.0.1:1")
-    world = World(ToldDetector(told), Count(2), Count(1))
-    world.begin()
-    world.offered()
+    world = FailoverWorld(ToldDetector(told), Count(2), Count(1))
+    world.start_round()
+    world.record_offer()
     assert offers(world) == (False, False)  # the old leader's
-    world.linked(world.agents)
-    world.linked(world.frameworks)
-    world.offered()
+    world.record_registration(world.agents)
+    world.record_registration(world.frameworks)
+    world.record_offer()
     assert offers(world) == (True, False)
-    world.linked(world.agents)
-    assert world.renewed
-    world.offered()
+    world.record_registration(world.agents)
+    assert world.all_reconnected
+    world.record_offer()
     assert offers(world) == (True, True)
 
 
-def offers(world: World) -> tuple[bool, bool]:
+def offers(world: FailoverWorld) -> tuple[bool, bool]:
     """Whether there was one, and one that came when everybody was back."""
-    return world.first_offer_s is not None, world.flowing_s is not None
+    return world.first_offer_s is not None, world.resumed_s is not None
 
 
 async def test_a_told_detector_follows_its_file(tmp_path):

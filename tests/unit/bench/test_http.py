@@ -7,11 +7,11 @@ from collections.abc import Sequence
 import pytest
 
 from bench.http import Choices, polled_rows, rate_rows
-from bench.http.floor import Floor
-from bench.http.forms import Shape, brief, call_of, event_of
-from bench.http.peers import Scheduler, ready_made
+from bench.http.baseline import Floor
+from bench.http.client import Caller, Callers, Chunks, EventStream
 from bench.http.pollers import Poller, Seen
-from bench.http.wire import Caller, Callers, Chunks, EventStream
+from bench.http.transports import Shape, brief, call_of, event_of
+from bench.http.workload import Scheduler, ready_made
 from mesos_py.base.address import Address
 from mesos_py.http import binary, jsonpb
 from mesos_py.http.media import Media
@@ -176,10 +176,10 @@ def test_updates_are_acknowledged_if_they_ask_for_it():
     hear(made, update())
     hear(made, update(pb.TASK_FINISHED))
     assert [call["type"] for call in line.calls] == ["ACKNOWLEDGE"] * 2
-    assert (made.updates, made.finished, made.complaints) == (2, 1, [])
+    assert (made.updates, made.finished, made.errors) == (2, 1, [])
     hear(made, update(pb.TASK_LOST, b""))
     assert len(line.calls) == 2
-    assert made.complaints
+    assert made.errors
 
 
 def test_once_all_have_been_answered_it_asks_again():
@@ -192,7 +192,7 @@ def test_once_all_have_been_answered_it_asks_again():
     made.stop_asking()
     # What was on its way meanwhile is no fault.
     hear(made, update(pb.TASK_LOST, b"", "unknown-1"))
-    assert not made.complaints
+    assert not made.errors
 
 
 def test_the_floor_is_told_what_to_say():
@@ -239,15 +239,15 @@ def test_rows_say_rates_costs_and_ratios():
     ]
     assert [(row.what, row.value.median, row.floor) for row in rate_rows(found)] == [
         ("status updates, HTTP, JSON", 500.0, False),
-        ("  CPU of each", 1000.0, False),
+        ("  CPU per event", 1000.0, False),
         ("  bare aiohttp, the same bytes", 250.0, True),
-        ("  our CPU by that", 4.0, False),
-        ("  our CPU by gRPC's", 2.0, False),
+        ("  CPU relative to the row above", 4.0, False),
+        ("  CPU relative to gRPC", 2.0, False),
         ("  Apache Mesos", 250.0, False),
-        ("  its CPU of each", 2000.0, False),
-        ("  our CPU by that", 0.5, False),
+        ("  Mesos CPU per event", 2000.0, False),
+        ("  CPU relative to the row above", 0.5, False),
         ("status updates, gRPC", 1000.0, False),
-        ("  CPU of each", 500.0, False),
+        ("  CPU per event", 500.0, False),
     ]
 
 

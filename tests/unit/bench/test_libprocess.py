@@ -6,7 +6,7 @@ import re
 import pytest
 
 from bench.http.libprocess import Incoming, MesosAgents, Messages, field, fields
-from bench.scale.peers import Load, World
+from bench.kit.peers import World
 from mesos_py.base.address import Address
 from mesos_py.v1 import types_pb2 as pb
 
@@ -83,8 +83,8 @@ def test_messages_are_found_wherever_they_are_cut(step):
 @pytest.fixture
 def cluster():
     """Two registered agents, whether they tell of their tasks, and what they have written."""
-    world, telling, wire = World(Load(agents=2, slots=4)), [True], Wire()
-    agents = MesosAgents(world, Address("127.0.0.1", 5050), lambda: telling[0])
+    world, telling, wire = World(), [True], Wire()
+    agents = MesosAgents(world, 2, 4, Address("127.0.0.1", 5050), lambda: telling[0])
     agents.begin(wire, PORT)
     first = said(wire.written)
     incoming = Incoming(agents)

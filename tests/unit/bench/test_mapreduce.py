@@ -6,10 +6,10 @@ import sys
 
 import pytest
 
-from bench.mapreduce import contenders, corpus, locality, pipelines, throughput
-from bench.mapreduce.contenders import Contender, Stage
+from bench.mapreduce import corpus, locality, pipelines, throughput, variants
 from bench.mapreduce.corpus import Corpus
 from bench.mapreduce.meter import adopting, metered
+from bench.mapreduce.variants import Contender, Stage
 from bench.processes import BenchFailed, Processes
 
 
@@ -60,14 +60,14 @@ UNORDERED = Contender("one", lambda out: {}, in_order=False)
 
 def test_parts_that_together_are_the_result_are_right(stage):
     out, wanted = result(stage, part_0=b"a\t1\nc\t3\n", part_1=b"b\t2\n")
-    contenders.check(ORDERED, out, wanted, stage)
+    variants.check(ORDERED, out, wanted, stage)
 
 
 def test_who_promises_no_order_needs_none(stage):
     out, wanted = result(stage, part_0=b"c\t3\na\t1\n", part_1=b"b\t2\n")
-    contenders.check(UNORDERED, out, wanted, stage)
+    variants.check(UNORDERED, out, wanted, stage)
     with pytest.raises(BenchFailed, match="differ"):
-        contenders.check(ORDERED, out, wanted, stage)
+        variants.check(ORDERED, out, wanted, stage)
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_who_promises_no_order_needs_none(stage):
 def test_a_line_too_few_too_many_or_other_fails(stage, part):
     out, wanted = result(stage, part_0=part)
     with pytest.raises(BenchFailed, match="cmp"):
-        contenders.check(ORDERED, out, wanted, stage)
+        variants.check(ORDERED, out, wanted, stage)
 
 
 def test_a_pipeline_says_what_each_program_has_used(tmp_path):

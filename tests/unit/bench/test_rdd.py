@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from bench.processes import BenchFailed, Processes
-from bench.rdd import contenders, logistic, points, shuffles, tasks
-from bench.rdd.contenders import Contender, Runs, Stage
+from bench.rdd import logistic, points, shuffles, tasks, variants
 from bench.rdd.programs import gradient, records
+from bench.rdd.variants import Contender, Runs, Stage
 
 
 def test_the_points_are_the_same_on_every_machine(tmp_path):
@@ -127,7 +127,7 @@ def stage(tmp_path):
 def test_a_program_is_measured_from_its_start_and_from_when_its_engine_was_there(stage):
     script = "import json, sys; json.dump({'laps_s': [1.5], 'x': 1}, open(sys.argv[2], 'w'))"
     runs = Runs()
-    found = contenders.run(stage, Contender("one", [sys.executable, "-c", script]), runs)
+    found = variants.run(stage, Contender("one", [sys.executable, "-c", script]), runs)
     assert found == {"laps_s": [1.5], "x": 1}
     assert runs.after(1).median == 1.5
     assert len(runs.whole_s) == len(runs.cpu_s) == 1
@@ -136,7 +136,7 @@ def test_a_program_is_measured_from_its_start_and_from_when_its_engine_was_there
 def test_a_program_that_measures_nothing_fails(stage):
     script = "import sys; open(sys.argv[2], 'w').write('{\"laps_s\": []}')"
     with pytest.raises(BenchFailed, match="nothing"):
-        contenders.run(stage, Contender("one", [sys.executable, "-c", script]), Runs())
+        variants.run(stage, Contender("one", [sys.executable, "-c", script]), Runs())
 
 
 def test_who_is_not_there_takes_no_part(stage, tmp_path):

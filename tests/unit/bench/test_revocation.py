@@ -57,19 +57,21 @@ def test_no_more_is_killed_than_is_needed_and_nothing_after_the_first_round(scen
     assert max(one.end_s for one in killed) <= last_new + 1.0
 
 
-@pytest.mark.parametrize("ask_s", [0.5, 1.5])
-def test_time_to_choose_what_to_give_up_is_added_to_the_first_tasks_only(ask_s):
-    story = run("A", READINGS[0], ask_s=ask_s)
+@pytest.mark.parametrize("grace_s", [0.5, 1.5])
+def test_time_to_choose_what_to_give_up_is_added_to_the_first_tasks_only(grace_s):
+    story = run("A", READINGS[0], grace_s=grace_s)
     waited = [one.start_s - one.wanted_s for one in story.reactive()]
-    assert waited[:4] == pytest.approx([1.0 + ask_s] * 4)
+    assert waited[:4] == pytest.approx([1.0 + grace_s] * 4)
     assert len(story.killed()) == 4
     assert mean(story.latencies()) <= 1.1 * REACTIVE_S
 
 
-@pytest.mark.parametrize("answer_s", [0.5, 1.0, 5.0])
+@pytest.mark.parametrize("response_s", [0.5, 1.0, 5.0])
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
-def test_frameworks_that_take_their_time_to_answer_cost_no_more_tasks(scenario, reading, answer_s):
-    story = run(scenario, reading, answer_s=answer_s)
+def test_frameworks_that_take_their_time_to_answer_cost_no_more_tasks(
+    scenario, reading, response_s
+):
+    story = run(scenario, reading, response_s=response_s)
     assert len(story.killed()) == EXPECTED[scenario, reading].kills
     assert mean(story.latencies()) <= 1.1 * REACTIVE_S
 

@@ -5,10 +5,10 @@ import struct
 
 import pytest
 
-from bench.failover import wire
-from bench.failover.wire import frame
-from bench.scale.connection import Connection
-from bench.scale.peers import TICK_S, Wheel
+from bench.kit.http2 import Connection
+from bench.scale.workload import TICK_S, Wheel
+from master.api.http2 import frames as wire
+from master.api.http2.frames import frame
 from tests.unit.bench.test_failover import Receiver, Transport, message
 
 
@@ -56,7 +56,7 @@ async def test_what_a_window_has_no_room_for_waits_and_nothing_overtakes_it(conn
     connection.send(stream, large)
     connection.send(stream, b"last")
     sent = b"".join(f[2] for f in frames(connection))
-    assert len(sent) <= wire.FIRST_WINDOW
+    assert len(sent) <= wire.DEFAULT_WINDOW
     for opened in (stream, 0):
         update = struct.pack(">I", 1_000_000)
         connection.data_received(frame(wire.WINDOW_UPDATE, 0, opened, update))

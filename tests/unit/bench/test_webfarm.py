@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from bench.webfarm import LOOK_S, longest, servers_for
-from bench.webfarm.pictures import changes, write_table
-from bench.webfarm.watch import Sample
+from bench.webfarm.monitor import Sample
+from bench.webfarm.plots import changes, write_table
 
 
 def sample(at_s, serving, offered=100.0):

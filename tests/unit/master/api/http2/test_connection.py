@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from bench.failover.wire import request
+from bench.kit.http2 import request_headers
 from master.api.http2 import frames
 from master.api.http2.connection import CONNECTION_WINDOW, Connection
 from master.api.http2.flusher import Flusher
@@ -117,7 +117,7 @@ def beginning():
 
 
 def headers(number, flags=frames.END_HEADERS, block=None):
-    block = request("host:1", METHOD) if block is None else block
+    block = request_headers("host:1", METHOD) if block is None else block
     return frame(frames.HEADERS, flags, number, block)
 
 
@@ -149,7 +149,7 @@ async def test_frames_may_be_cut_anywhere():
 
 
 async def test_padding_priorities_and_continuations_are_understood(peer):
-    block = request("host:1", METHOD)
+    block = request_headers("host:1", METHOD)
     first = bytes([2]) + bytes(5) + block[:4] + bytes(2)
     flags = frames.PADDED | frames.PRIORITIZED
     peer.say(headers(1, flags, first), frame(frames.CONTINUATION, 4, 1, block[4:]))

@@ -179,6 +179,3 @@ class Callers:
             raise BenchFailed("a pooled HTTP connection was closed")
         self.sent += 1
         caller.transport.write(request)
-
-
-__all__ = ["CALLERS", "PATH", "STREAM_ID", "Caller", "Callers", "Chunks", "EventStream", "head"]

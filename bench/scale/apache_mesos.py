@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from bench.processes import LOOPBACK, BenchFailed, Processes
-from bench.scale.peers import Load
+from bench.scale.workload import Load
 
 _WARM_S: Final = 40
 _MEASURE_S: Final = 30

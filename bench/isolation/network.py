@@ -14,11 +14,11 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
+from bench.isolation.launches import Parts, start_ours
 from bench.processes import ROOT, BenchFailed
 
-Parts: TypeAlias = dict[str, list[list[float]]]
 ISOLATION: Final = "cgroups,network"
 
 
@@ -41,7 +41,6 @@ def measure(root: str, runs: int, launches: int) -> Parts:
 def main() -> None:
     from pyroute2 import IPRoute
 
-    from bench.isolation.startup import start_ours
     from mesos_py.builders.containers import plain_container
 
     root, runs, launches = sys.argv[1:]

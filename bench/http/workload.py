@@ -1,4 +1,4 @@
-"""Emulated agents, and schedulers that do the same whatever they speak."""
+"""The HTTP workload: emulated agents and a scheduler that works on every transport."""
 
 from __future__ import annotations
 
@@ -7,16 +7,17 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from bench.http.forms import GrpcLine, HttpLine, Line, Shape, call_of
-from bench.scale.connection import Connection
-from bench.scale.peers import Agent, Wheel, World
+from bench.http.transports import GrpcLine, HttpLine, Line, Shape, call_of
+from bench.kit.http2 import connect
+from bench.kit.peers import Agent, World
 from mesos_py.base.address import Address
 from mesos_py.http.media import Media
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 
-# Tasks that are asked for at once in a RECONCILE.
+AGENTS_PER_CONNECTION: Final = 250
+# Number of tasks per RECONCILE call.
 ASKED_FOR: Final = 100
 _UNKNOWN: Final = "unknown-"
 _TASK_RESOURCES: Final = [
@@ -25,98 +26,85 @@ _TASK_RESOURCES: Final = [
 ]
 
 
-class Host(Agent):
-    """An agent whose tasks run until they are told to end."""
+class ManualAgent(Agent):
+    """An agent whose tasks run until `finish` is called."""
 
-    def __init__(self, world: World, number: int, wire: Connection) -> None:
-        super().__init__(world, Wheel(), number, wire)
-        # By task: its framework.
-        self.tasks: dict[str, str] = {}
+    def __init__(self, world: World, number: int, slots: int) -> None:
+        super().__init__(world, number, slots)
+        # Task ID -> framework ID
+        self._tasks: dict[str, str] = {}
 
     def info(self) -> pb.AgentInfo:
-        """With HTTP, which offers over HTTP tell of."""
-        made = super().info()
-        made.http_port = made.port
-        return made
+        info = super().info()
+        # With an HTTP port, offers include the agent's URL.
+        info.http_port = info.port
+        return info
 
-    def received(self, message: bytes) -> None:
-        for event in agent_pb2.Events.FromString(message).events:
-            match event.type:
-                case agent_pb2.Event.RUN_TASKS:
-                    order = event.run_tasks
-                    for task in order.tasks:
-                        self.tasks[task.task_id.value] = order.framework_info.id.value
-                        self._update(
-                            order.framework_info.id.value, task.task_id.value, TASK_RUNNING
-                        )
-                case agent_pb2.Event.ACKNOWLEDGE:
-                    self.acknowledged(event.acknowledge.task_id.value)
-                case agent_pb2.Event.PING:
-                    pong = agent_pb2.Call.Pong(sequence=event.ping.sequence)
-                    self._say(agent_pb2.Call(type=agent_pb2.Call.PONG, pong=pong))
-                case agent_pb2.Event.REGISTERED:
-                    self._id = event.registered.agent_id.value
-                    self._world.registered += 1
-                case agent_pb2.Event.SHUTDOWN_FRAMEWORK | agent_pb2.Event.RECONCILE:
-                    pass
-                case _:
-                    self._world.complain(f"an agent got {event}")
+    def on_launch(
+        self, framework: pb.FrameworkInfo, task: pb.TaskInfo, replies: list[agent_pb2.Call]
+    ) -> None:
+        self._tasks[task.task_id.value] = framework.id.value
+        self.send_update(framework.id.value, task.task_id.value, TASK_RUNNING)
 
-    def acknowledged(self, task_id: str) -> None:
-        """The master has the acknowledgement of the task's last update."""
+    def on_other(self, event: agent_pb2.Event) -> None:
+        if event.type not in (agent_pb2.Event.SHUTDOWN_FRAMEWORK, agent_pb2.Event.RECONCILE):
+            super().on_other(event)
 
-    @property
-    def agent_id(self) -> str:
-        return self._id
-
-    def end(self, task_id: str) -> None:
-        self._update(self.tasks.pop(task_id), task_id, TASK_FINISHED)
+    def finish(self, task_id: str) -> None:
+        self.send_update(self._tasks.pop(task_id), task_id, TASK_FINISHED)
 
 
-class Teller(Host):
-    """Tells of its tasks over and over while `telling` says so: once an update is acknowledged
-    comes the next one.  Then they end."""
+class RepeatingAgent(ManualAgent):
+    """An agent that resends TASK_RUNNING after each acknowledgement while `repeating()` is true.
+
+    Otherwise the acknowledged task finishes.
+    """
 
     def __init__(
-        self, world: World, number: int, wire: Connection, telling: Callable[[], bool]
+        self, world: World, number: int, slots: int, repeating: Callable[[], bool]
     ) -> None:
-        super().__init__(world, number, wire)
-        self._telling = telling
+        super().__init__(world, number, slots)
+        self._repeating = repeating
 
-    def acknowledged(self, task_id: str) -> None:
-        framework_id = self.tasks.get(task_id)
+    def on_acknowledge(self, event: agent_pb2.Event, replies: list[agent_pb2.Call]) -> None:
+        task_id = event.acknowledge.task_id.value
+        framework_id = self._tasks.get(task_id)
         if framework_id is None:
             return
-        if self._telling():
-            self._update(framework_id, task_id, TASK_RUNNING)
+        if self._repeating():
+            self.send_update(framework_id, task_id, TASK_RUNNING)
         else:
-            self.end(task_id)
+            self.finish(task_id)
 
 
 class Scheduler:
-    """Declines all offers at once while it has no tasks to launch; acknowledges updates."""
+    """A scheduler that acknowledges updates and declines offers unless `launching` is set.
+
+    Unlike `bench.kit.peers.Framework`, it works on v1 JSON dicts, so that it sends the same calls
+    over JSON, protobuf and gRPC, and to Apache Mesos.
+    """
 
     def __init__(self, name: str, tasks_per_offer: int, *, revives: bool = False) -> None:
-        """`revives`: after each decline, for masters that wait otherwise."""
+        """Set `revives` to send REVIVE after each decline, which makes Mesos allocate at once."""
         self.name = name
         self.launching = False
         self._per_offer = tasks_per_offer
         self._revives = revives
         self._line: Line | None = None
-        # What is to be sent once there is a line.
+        # Calls queued until the transport is open.
         self._early: list[Shape] = []
         self._task_numbers = itertools.count(1)
         self._asked_for = 0
         self.framework_id = ""
         self.offers = self.offer_events = self.updates = self.finished = self.launched = 0
-        # The longest record of each type, for who has to say the same.
+        # The longest record of each type, for the baseline server to replay.
         self.records: dict[str, bytes] = {}
-        self.complaints: list[str] = []
+        self.errors: list[str] = []
 
     async def subscribe(
         self, to: Address, media: Media | None, *, role: str = "*", suppressed: bool = False
     ) -> None:
-        """With a form of HTTP, or (None) over gRPC."""
+        """Subscribe over HTTP with the given media type, or over gRPC if it is None."""
         info = {"user": "nobody", "name": self.name, "failover_timeout": 600.0}
         info |= {"roles": [role], "capabilities": [{"type": "MULTI_ROLE"}]}
         asked: Shape = {"framework_info": info}
@@ -125,7 +113,7 @@ class Scheduler:
         await self.open(to, media, call_of({"type": "SUBSCRIBE", "subscribe": asked}, media))
 
     async def open(self, to: Address, media: Media | None, opening: bytes) -> None:
-        """Begin a stream by this body of a request."""
+        """Open an event stream with `opening` as the request body."""
         line: Line
         if media is None:
             line = await GrpcLine.open(to, opening, self.received)
@@ -140,15 +128,15 @@ class Scheduler:
             self._line.close()
 
     def trouble(self) -> str:
-        """What no sound run has, or nothing."""
-        return next(iter(self.complaints), "") or (self._line.trouble() if self._line else "")
+        """Return the first unexpected event or transport failure, or "" if there is none."""
+        return next(iter(self.errors), "") or (self._line.trouble() if self._line else "")
 
     def say(self, kind: str, **parts: Shape) -> None:
         """Send one call."""
         self._send([self._call(kind, **parts)])
 
     def reconcile(self) -> None:
-        """Ask for tasks that nobody has heard of: each is answered by an update."""
+        """Start reconciling unknown tasks in a loop; the master sends one update for each."""
         self._asked_for = ASKED_FOR
         tasks = [{"task_id": {"value": f"{_UNKNOWN}{n}"}} for n in range(ASKED_FOR)]
         self.say("RECONCILE", reconcile={"tasks": tasks})
@@ -169,7 +157,7 @@ class Scheduler:
             elif kind == "SUBSCRIBED":
                 self.framework_id = event["subscribed"]["framework_id"]["value"]
             elif kind not in ("HEARTBEAT", "RESCIND", "GUARANTEE"):
-                self.complaints.append(f"a scheduler got {event}")
+                self.errors.append(f"unexpected scheduler event: {event}")
             if len(record) > len(self.records.get(kind, b"")):
                 self.records[kind] = record
         if answers:
@@ -188,7 +176,7 @@ class Scheduler:
             answers.append(self._call("REVIVE"))
 
     def accept(self, offer: Shape) -> Shape:
-        """Launch on an offer as many tasks as each is to have."""
+        """Return an ACCEPT call that launches `tasks_per_offer` tasks on the offer."""
         tasks = []
         for _ in range(self._per_offer):
             task_id = f"{self.name}-{next(self._task_numbers)}"
@@ -206,7 +194,7 @@ class Scheduler:
         if status["state"] == "TASK_FINISHED":
             self.finished += 1
         elif status["state"] != "TASK_RUNNING" and not task_id.startswith(_UNKNOWN):
-            self.complaints.append(f"a task ended so: {status}")
+            self.errors.append(f"unexpected task status: {status}")
         if "uuid" in status:
             told = {name: status[name] for name in ("agent_id", "task_id", "uuid")}
             answers.append(self._call("ACKNOWLEDGE", acknowledge=told))
@@ -217,7 +205,7 @@ class Scheduler:
         self.updated(status)
 
     def updated(self, status: Shape) -> None:
-        """An update has come, and its acknowledgement is about to go."""
+        """Handle a status update before its acknowledgement is sent."""
 
     # ---- Calls -------------------------------------------------------------------
 
@@ -232,30 +220,16 @@ class Scheduler:
 
 
 def ready_made(first: bytes, record: bytes, at_once: int) -> bytes:
-    """What to ask the floor for; see floor.py."""
+    """Encode the request that makes the server in baseline.py replay these records."""
     asked: dict[str, Any] = {"at_once": at_once}
     asked["first"] = base64.b64encode(first).decode()
     asked["record"] = base64.b64encode(record).decode()
     return call_of(asked, Media.JSON)
 
 
-async def register(
-    world: World, master: Address, made: Callable[[int, Connection], Host]
-) -> list[Host]:
-    """All agents of the load, over connections that they share; none is registered yet."""
-    import asyncio
-
-    hosts = []
-    for number in range(world.load.agents):
-        if number % world.load.together == 0:
-            loop = asyncio.get_running_loop()
-            _, wire = await loop.create_connection(
-                lambda: Connection(str(master)), master.host, master.port
-            )
-        host = made(number, wire)
-        host.register()
-        hosts.append(host)
-    return hosts
-
-
-__all__ = ["ASKED_FOR", "Host", "Scheduler", "Teller", "ready_made", "register"]
+async def register(agents: Sequence[Agent], master: Address) -> None:
+    """Send the agents' registrations over shared connections, without awaiting the responses."""
+    for number, agent in enumerate(agents):
+        if number % AGENTS_PER_CONNECTION == 0:
+            connection = await connect(master)
+        agent.register(connection)

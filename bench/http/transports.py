@@ -12,10 +12,10 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol, TypeAlias
 
-from bench.http.wire import PATH, Callers, EventStream, head
+from bench.http.client import PATH, Callers, EventStream, head
+from bench.kit.http2 import Connection, connect
+from bench.kit.peers import Framework
 from bench.processes import BenchFailed
-from bench.scale.connection import Connection
-from bench.scale.peers import SCHEDULERS
 from mesos_py.base.address import Address
 from mesos_py.http import jsonpb
 from mesos_py.http.media import Media
@@ -138,13 +138,12 @@ class GrpcLine:
         self._wire = wire
         self._told = received
         self._ended = False
-        self._stream = wire.open(SCHEDULERS, self)
+        self._stream = wire.open(Framework.method, self)
 
     @classmethod
     async def open(cls, to: Address, opening: bytes, received: Received) -> GrpcLine:
         """Open the stream and send the serialized call `opening`."""
-        loop = asyncio.get_running_loop()
-        _, wire = await loop.create_connection(lambda: Connection(str(to)), to.host, to.port)
+        wire = await connect(to)
         line = cls(wire, received)
         call = sched.Call.FromString(opening)
         wire.send(line._stream, sched.Calls(calls=[call]).SerializeToString())
@@ -165,6 +164,3 @@ class GrpcLine:
 
     def close(self) -> None:
         self._wire.close()
-
-
-__all__ = ["FORMS", "GrpcLine", "HttpLine", "Line", "Shape", "brief", "call_of", "event_of"]

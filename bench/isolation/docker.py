@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from bench.isolation.networked import Parts
+from bench.isolation.launches import Parts, start_ours
 from bench.launch import ARGV
 from bench.processes import BenchFailed
 from mesos_py.builders.containers import docker_container
@@ -29,7 +29,7 @@ def lacks() -> str | None:
 
 def measure(root: str, runs: int, launches: int) -> tuple[Parts, list[list[float]]]:
     """Return the start times through an agent and by `docker run`, on the same dockerd."""
-    from bench.isolation.startup import start_ours
+
     from tests.kit.agent.dockerd import IMAGE, PrivateDockerd
 
     with tempfile.TemporaryDirectory(prefix="bench-") as directory:

@@ -89,6 +89,3 @@ def _numbers(panel: Any, at_s: list[float], samples: list[dict[str, Any]]) -> No
     panel.set_xlabel("s")
     panel.set_ylim(0)
     panel.legend(fontsize=7)
-
-
-__all__ = ["changes", "draw", "write_table"]

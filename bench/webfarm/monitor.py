@@ -89,6 +89,3 @@ def _free_port() -> int:
         probe.bind((LOOPBACK, 0))
         port: int = probe.getsockname()[1]
     return port
-
-
-__all__ = ["Sample", "Watch", "farm_argv"]

@@ -17,7 +17,7 @@ from pathlib import Path
 import click
 from aiohttp import web
 
-from bench.http.wire import STREAM_ID
+from bench.http.client import STREAM_ID
 from bench.processes import LOOPBACK
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.http.recordio import framed

@@ -1,0 +1,1 @@
+"""Emulated agents and frameworks, and the HTTP/2 client that the load generators share."""
