@@ -44,10 +44,10 @@ CHANGED: Final = 100
 REPEATS: Final = 50
 MEASURED_AGENTS: Final = 5_000
 PENDING: Final = 50_000
-NEEDS_EACH: Final = 1_000
+NEEDS_PER_FRAMEWORK: Final = 1_000
 # Maximum growth of the incremental cycle time when the cluster is four times as large.
-AIM_GROWTH: Final = 2.0
-AIM_PASS_MS: Final = 200.0
+TARGET_GROWTH: Final = 2.0
+TARGET_PASS_MS: Final = 200.0
 
 
 class Cluster:
@@ -61,7 +61,7 @@ class Cluster:
         self._numbers = itertools.count()
         self.holders: dict[str, list[Holder]] = {}
 
-    def agents(self, count: int) -> None:
+    def add_agents(self, count: int) -> None:
         for number in range(count):
             agent_id = f"agent-{number}"
             self.view.put_agent(agent_id, AGENT, {})
@@ -69,18 +69,18 @@ class Cluster:
             row = AgentRow(agent_id, Host(f"host-{number}", {}), AGENT)
             self.allocator.tell(AgentChanged(row))
 
-    def framework(self, name: str, role: str, needs: tuple[Need, ...] = ()) -> None:
+    def add_framework(self, name: str, role: str, needs: tuple[Need, ...] = ()) -> None:
         self.allocator.tell(FrameworkChanged(FrameworkRow(name, name, (role,), needs=needs)))
 
     def cycle(self) -> tuple[float, list[Grant]]:
         """Run one allocation cycle and return its CPU seconds and grants."""
         self.now_s += 0.01
         view: ClusterView = self.view
-        began_s = time.thread_time()
+        start_s = time.thread_time()
         grants = self.allocator.allocate(view, self.now_s)
-        return time.thread_time() - began_s, grants
+        return time.thread_time() - start_s, grants
 
-    def use(self, grants: list[Grant]) -> None:
+    def launch_tasks(self, grants: list[Grant]) -> None:
         for grant in grants:
             offer_id = f"offer-{next(self._numbers)}"
             self.view.offer(
@@ -100,12 +100,12 @@ class Cluster:
         seconds: list[float] = []
         count = 0
         while True:
-            took_s, grants = self.cycle()
+            elapsed_s, grants = self.cycle()
             if not grants:
                 return seconds, count
-            seconds.append(took_s)
+            seconds.append(elapsed_s)
             count += len(grants)
-            self.use(grants)
+            self.launch_tasks(grants)
 
     def end_task(self, agent_id: str) -> None:
         self.view.release(agent_id, self.holders[agent_id].pop(0))
@@ -119,16 +119,16 @@ def run(quick: bool) -> Result:
     details: dict[str, Any] = {}
     growths, longest_ms = [], 0.0
     for name in ALLOCATORS:
-        found = {size: measure(name, size, repeats) for size in sizes}
-        rows += _rows(name, found)
+        results = {size: measure(name, size, repeats) for size in sizes}
+        rows += _rows(name, results)
         memory = measure_memory(name, 50 if quick else MEASURED_AGENTS)
         what = f"{name}: memory per agent, tasks included"
         rows.append(Row(what, Spread.of([memory]), "bytes", digits=0))
-        details[name] = {str(size): each for size, each in found.items()}
-        first, last = found[sizes[0]], found[sizes[-1]]
-        growths += [_middle(last, key) / _middle(first, key) for key in ("one", "hundred")]
+        details[name] = {str(size): each for size, each in results.items()}
+        first, last = results[sizes[0]], results[sizes[-1]]
+        growths += [_median(last, key) / _median(first, key) for key in ("one", "hundred")]
         pending = measure_pending(name, PENDING // 100 if quick else PENDING, repeats)
-        rows += _rows_of_pending(name, pending)
+        rows += _pending_rows(name, pending)
         details[name]["pending"] = pending
         longest_ms = max(longest_ms, 1e3 * max(pending["passes"]))
     worst = max(growths)
@@ -137,30 +137,30 @@ def run(quick: bool) -> Result:
         title=f"allocation: cycle time with {FRAMEWORKS} frameworks in {ROLES} roles",
         rows=rows,
         aim=(
-            f"an incremental cycle takes at most {AIM_GROWTH:g} times as long on a cluster 4 "
+            f"an incremental cycle takes at most {TARGET_GROWTH:g} times as long on a cluster 4 "
             f"times the size; a pass over {PENDING} waiting tasks takes at most "
-            f"{AIM_PASS_MS:g} ms"
+            f"{TARGET_PASS_MS:g} ms"
         ),
         reached=f"largest growth {worst:.2f} times; longest pass {longest_ms:.0f} ms",
-        met=worst <= AIM_GROWTH and longest_ms <= AIM_PASS_MS,
+        met=worst <= TARGET_GROWTH and longest_ms <= TARGET_PASS_MS,
         parameters={"sizes": sizes, "frameworks": FRAMEWORKS, "roles": ROLES},
         details=details,
     )
 
 
 def measure(name: str, agents: int, repeats: int) -> dict[str, Any]:
-    cluster = _competing(name)
-    cluster.agents(agents)
+    cluster = _cluster_with_frameworks(name)
+    cluster.add_agents(agents)
     filling, grants = cluster.fill()
 
     def changed(count: int) -> float:
-        for place in range(count):
-            cluster.end_task(f"agent-{(place * 7919) % agents}")
-        took_s, found = cluster.cycle()
-        cluster.use(found)
+        for index in range(count):
+            cluster.end_task(f"agent-{(index * 7919) % agents}")
+        elapsed_s, results = cluster.cycle()
+        cluster.launch_tasks(results)
         # The allocator may have deferred some agents to later cycles.
         cluster.fill()
-        return took_s
+        return elapsed_s
 
     return {
         "none": [cluster.cycle()[0] for _ in range(repeats)],
@@ -171,25 +171,25 @@ def measure(name: str, agents: int, repeats: int) -> dict[str, Any]:
     }
 
 
-def _competing(name: str) -> Cluster:
+def _cluster_with_frameworks(name: str) -> Cluster:
     cluster = Cluster(name)
     for number in range(FRAMEWORKS):
-        cluster.framework(f"framework-{number}", f"role-{number % ROLES}")
+        cluster.add_framework(f"framework-{number}", f"role-{number % ROLES}")
     return cluster
 
 
 def measure_memory(name: str, agents: int) -> float:
     """Return the allocator and ledger memory in bytes per agent with two tasks."""
-    cluster = _competing(name)
+    cluster = _cluster_with_frameworks(name)
 
     def grow() -> None:
-        cluster.agents(agents)
+        cluster.add_agents(agents)
         cluster.fill()
 
-    return _grown(grow) / agents
+    return _allocated_bytes(grow) / agents
 
 
-def _grown(step: Callable[[], object]) -> int:
+def _allocated_bytes(step: Callable[[], object]) -> int:
     gc.collect()
     tracemalloc.start()
     try:
@@ -203,22 +203,22 @@ def _grown(step: Callable[[], object]) -> int:
 def measure_pending(name: str, tasks: int, repeats: int) -> dict[str, Any]:
     """Measure cycle time and memory with `tasks` waiting tasks and one two-CPU agent."""
     cluster = Cluster(name)
-    cluster.agents(1)
-    each = min(NEEDS_EACH, tasks)
+    cluster.add_agents(1)
+    each = min(NEEDS_PER_FRAMEWORK, tasks)
 
     def state() -> None:
         for number in range(tasks // each):
             needs = tuple(Need(f"role-{number}", TASK, name=f"task-{n}") for n in range(each))
-            cluster.framework(f"framework-{number}", f"role-{number}", needs)
+            cluster.add_framework(f"framework-{number}", f"role-{number}", needs)
 
-    memory = _grown(state) / tasks
+    memory = _allocated_bytes(state) / tasks
     passes, _ = cluster.fill()
 
     def ended() -> float:
         cluster.end_task("agent-0")
-        took_s, found = cluster.cycle()
-        cluster.use(found)
-        return took_s
+        elapsed_s, results = cluster.cycle()
+        cluster.launch_tasks(results)
+        return elapsed_s
 
     return {"passes": passes + _repeated(repeats, ended), "memory": memory}
 
@@ -228,13 +228,13 @@ def _repeated(times: int, step: Callable[[], float]) -> list[float]:
     return [step() for _ in range(times)]
 
 
-def _middle(found: dict[str, Any], key: str) -> float:
-    return percentile(found[key], 50)
+def _median(results: dict[str, Any], key: str) -> float:
+    return percentile(results[key], 50)
 
 
-def _rows(name: str, found: dict[int, dict[str, Any]]) -> list[Row]:
+def _rows(name: str, results: dict[int, dict[str, Any]]) -> list[Row]:
     rows = []
-    for size, each in found.items():
+    for size, each in results.items():
         for key, what in (
             ("one", f"{name}, {size} agents: 1 agent changed"),
             ("hundred", f"  {CHANGED} agents changed"),
@@ -250,9 +250,9 @@ def _rows(name: str, found: dict[int, dict[str, Any]]) -> list[Row]:
     return rows
 
 
-def _rows_of_pending(name: str, found: dict[str, Any]) -> list[Row]:
-    ms = [1e3 * value for value in found["passes"]]
+def _pending_rows(name: str, results: dict[str, Any]) -> list[Row]:
+    ms = [1e3 * value for value in results["passes"]]
     return [
         Row(f"{name}: pass with {PENDING} waiting tasks", Spread.of(ms), "ms", digits=1),
-        Row("  memory per waiting task", Spread.of([found["memory"]]), "bytes", digits=0),
+        Row("  memory per waiting task", Spread.of([results["memory"]]), "bytes", digits=0),
     ]

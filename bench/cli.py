@@ -100,39 +100,39 @@ def main(
 ) -> None:
     """Run the benchmarks NAMES (default: all) and compare them with their baselines."""
     # Unwind on SIGTERM so that child processes are stopped too.
-    signal.signal(signal.SIGTERM, _end)
+    signal.signal(signal.SIGTERM, _on_sigterm)
     console = Console()
     for name in names or BENCHES:
         module = importlib.import_module(BENCHES[name])
         run = cast("Callable[..., Result]", module.run)
-        given: tuple[object, ...] = (quick,)
+        args: tuple[object, ...] = (quick,)
         if name == "failover":
-            given = (quick, peer)
+            args = (quick, peer)
         elif name == "scale":
-            from bench.scale import SIZES, Choices
+            from bench.scale import SIZES, Options
 
             wanted = SIZES if sizes is None else tuple(map(int, sizes.split(",")))
-            given = (quick, Choices(wanted, front, peer, peer_load))
+            args = (quick, Options(wanted, front, peer, peer_load))
         elif name == "mapreduce":
             from bench import mapreduce
 
             text_mb = size_mb or mapreduce.SIZE_MB
-            given = (quick, mapreduce.Choices(text_mb, runs or mapreduce.RUNS, only))
+            args = (quick, mapreduce.Options(text_mb, runs or mapreduce.RUNS, only))
         elif name == "rdd":
             from bench.rdd import bench as rdd
 
             sizes_mb = (size_mb or rdd.SIZE_MB, shuffle_mb or rdd.SHUFFLE_MB)
-            given = (quick, rdd.Choices(*sizes_mb, runs or rdd.RUNS, pyspark, only))
+            args = (quick, rdd.Options(*sizes_mb, runs or rdd.RUNS, pyspark, only))
         elif name == "http":
             from bench import http
 
-            given = (quick, http.Choices(mesos))
+            args = (quick, http.Options(mesos))
         where = machine()
         if max(where["load_average_before"][0], 0) > 0.5 * (os.cpu_count() or 1):
             console.print("Warning: this machine is busy, which affects the results.")
         with console.status(f"measuring {name} ..."):
             try:
-                result = run(*given)
+                result = run(*args)
             except BenchFailed as error:
                 raise click.ClickException(f"{name}: {error}") from None
         show(result, console)
@@ -143,7 +143,7 @@ def main(
         console.print(f"{path} and .png", style="dim", highlight=False)
 
 
-def _end(*_: object) -> None:
+def _on_sigterm(*_: object) -> None:
     """Exit on the first SIGTERM and ignore later ones.
 
     `timeout` signals both the process and its group, and the second signal must not interrupt the

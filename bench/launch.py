@@ -24,7 +24,7 @@ ARGV: Final = ["/bin/true"]
 # Each task fills the agent, so no offer arrives while it runs.
 AGENT: Final = "cpus:1;mem:32"
 NEED: Final = Resources.parse(AGENT)
-WITHIN_S: Final = 120.0
+TIMEOUT_S: Final = 120.0
 
 
 @dataclass
@@ -52,18 +52,18 @@ def run(quick: bool) -> Result:
     with processes() as running:
         _, master = running.daemon("master")
         running.daemon("agent", "--master", master, "--resources", AGENT, "--tasks-on-exit=end")
-        found = asyncio.run(measure(master, runs, launches))
-    return result(found, launches)
+        results = asyncio.run(measure(master, runs, launches))
+    return result(results, launches)
 
 
 async def measure(
     master: str, runs: int, launches: int, container: ContainerInfo | None = None
 ) -> list[Run]:
     framework = FrameworkInfo(name="bench-launch")
-    found = []
+    results = []
     async with (
         SchedulerClient(framework, master, connect_timeout_s=10) as client,
-        asyncio.timeout(WITHIN_S),
+        asyncio.timeout(TIMEOUT_S),
     ):
         launcher = Launcher(client, container)
         for number in range(-1, runs):
@@ -72,15 +72,15 @@ async def measure(
                 one.floors.append(start_directly())
                 one.launches.append(await launcher.launch(f"task-{number}-{task}"))
             if number >= 0:  # discard the warm-up run
-                found.append(one)
-    return found
+                results.append(one)
+    return results
 
 
 def start_directly() -> float:
     """Spawn the command directly and return the milliseconds that `posix_spawn` took."""
-    began = time.perf_counter()
+    start_s = time.perf_counter()
     pid = os.posix_spawn(ARGV[0], ARGV, os.environ)
-    took = time.perf_counter() - began
+    took = time.perf_counter() - start_s
     os.waitpid(pid, 0)
     return took * 1e3
 
@@ -116,13 +116,13 @@ class Launcher:
             task.container.CopyFrom(self._container)
         one = Launch()
         # Status timestamps use the wall clock, which the agent shares with this process.
-        began, began_wall = time.perf_counter(), time.time()
+        start_s, began_wall = time.perf_counter(), time.time()
         self._client.launch_tasks(offer, task)
         while True:
             status = await self._event()
             if status is None or status.task_id.value != task_id:
                 continue
-            took, at_agent = time.perf_counter() - began, status.timestamp - began_wall
+            took, at_agent = time.perf_counter() - start_s, status.timestamp - began_wall
             if status.state == TASK_STARTING:
                 one.starting_at_agent = at_agent * 1e3
             elif status.state == TASK_RUNNING:
@@ -144,18 +144,20 @@ class Launcher:
         return event.update.status if event.type == Event.UPDATE else None
 
 
-def result(found: list[Run], launches: int) -> Result:
-    totals = [one.running for run in found for one in run.launches]
-    floors = [floor for run in found for floor in run.floors]
+def result(results: list[Run], launches: int) -> Result:
+    totals = [one.running for run in results for one in run.launches]
+    baselines = [floor for run in results for floor in run.floors]
     rows = []
     for percent in (50, 95, 99):
-        value = Spread.of([percentile([x.running for x in run.launches], percent) for run in found])
+        value = Spread.of(
+            [percentile([x.running for x in run.launches], percent) for run in results]
+        )
         rows.append(Row(f"accept to RUNNING, p{percent}", value, "ms", digits=2))
-        floor = Spread.of([percentile(run.floors, percent) for run in found])
+        floor = Spread.of([percentile(run.floors, percent) for run in results])
         rows.append(Row(f"direct posix_spawn, p{percent}", floor, "ms", True, digits=2))
-    rows += hops(found)
-    over = percentile(totals, 50) - percentile(floors, 50)
-    slow = percentile(totals, 99) - percentile(floors, 50)
+    rows += stage_rows(results)
+    over = percentile(totals, 50) - percentile(baselines, 50)
+    slow = percentile(totals, 99) - percentile(baselines, 50)
     return Result(
         name="launch",
         title="launch: from accept to RUNNING at the scheduler, one task at a time",
@@ -163,15 +165,15 @@ def result(found: list[Run], launches: int) -> Result:
         aim="within 10 ms of the baseline",
         reached=f"{over:.2f} ms above the baseline at p50, {slow:.2f} ms at p99",
         met=over <= 10,
-        parameters={"runs": len(found), "launches_per_run": launches, "command": ARGV},
+        parameters={"runs": len(results), "launches_per_run": launches, "command": ARGV},
         details={
-            "running_ms": [[one.running for one in run.launches] for run in found],
-            "floor_ms": [run.floors for run in found],
+            "running_ms": [[one.running for one in run.launches] for run in results],
+            "floor_ms": [run.floors for run in results],
         },
     )
 
 
-def hops(found: list[Run]) -> list[Row]:
+def stage_rows(results: list[Run]) -> list[Row]:
     """Build the rows for the median duration of each launch stage."""
     parts: dict[str, Callable[[Launch], float]] = {
         "  accept to STARTING on the agent": lambda x: x.starting_at_agent,
@@ -181,7 +183,7 @@ def hops(found: list[Run]) -> list[Row]:
     return [
         Row(
             name,
-            Spread.of([percentile([part(x) for x in run.launches], 50) for run in found]),
+            Spread.of([percentile([part(x) for x in run.launches], 50) for run in results]),
             "ms",
             note="median",
             digits=2,

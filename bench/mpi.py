@@ -19,8 +19,8 @@ from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread
 
-AIM_PERCENT: Final = 2.0
-LIMIT_S: Final = 900.0
+TARGET_PERCENT: Final = 2.0
+TIMEOUT_S: Final = 900.0
 # Debian's orted occasionally segfaults; such a run is repeated.
 _CRASHED: Final = "exited with status 139"
 _TRIES: Final = 4
@@ -76,24 +76,24 @@ class Runs:
         self._argv = argv
 
     def once(self, running: Processes, directory: Path) -> None:
-        said = directory / "hpccoutf.txt"
-        said.unlink(missing_ok=True)
+        output = directory / "hpccoutf.txt"
+        output.unlink(missing_ok=True)
         root = {"OMPI_ALLOW_RUN_AS_ROOT": "1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1"}
         for tries_left in reversed(range(_TRIES)):
-            began = time.monotonic()
+            start_s = time.monotonic()
             try:
-                running.finish(self.name, self._argv, LIMIT_S, root)
+                running.finish(self.name, self._argv, TIMEOUT_S, root)
                 break
             except BenchFailed as error:
                 if not tries_left or _CRASHED not in str(error):
                     raise
-        took_s = time.monotonic() - began
-        text = said.read_text()
-        found = _TIME.search(text)
-        if found is None or "Success=1" not in text:
+        elapsed_s = time.monotonic() - start_s
+        text = output.read_text()
+        matched = _TIME.search(text)
+        if matched is None or "Success=1" not in text:
             raise BenchFailed(f"hpcc failed ({self.name})")
-        self.whole_s.append(took_s)
-        self.solving_s.append(float(found[1]))
+        self.whole_s.append(elapsed_s)
+        self.solving_s.append(float(matched[1]))
 
 
 def run(quick: bool) -> Result:
@@ -137,9 +137,9 @@ def result(plain: Runs, ours: Runs, size: int, ranks: int) -> Result:
             Row("HPL time, mesos-py mpi run", Spread.of(ours.solving_s), "s", digits=2),
             Row("HPL time, mpirun", Spread.of(plain.solving_s), "s", True, digits=2),
         ],
-        aim=f"under {AIM_PERCENT:g} % overhead (published for another system: 50.9 s and 51.8 s)",
+        aim=f"under {TARGET_PERCENT:g} % overhead (published elsewhere: 50.9 s and 51.8 s)",
         reached=f"{percent:+.1f} % total time, {100 * (solving - 1):+.1f} % HPL time",
-        met=percent < AIM_PERCENT,
+        met=percent < TARGET_PERCENT,
         parameters={"size": size, "ranks": ranks, "rounds": len(plain.whole_s)},
         details={
             each.name: {"whole_s": each.whole_s, "solving_s": each.solving_s}

@@ -28,8 +28,8 @@ from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo
 
-AMOUNT: Final = Resources.parse("cpus:1;mem:128")
-WITHIN_S: Final = 120.0
+SLOT: Final = Resources.parse("cpus:1;mem:128")
+TIMEOUT_S: Final = 120.0
 # Pause between measurements, which lets the cluster become idle.
 PAUSE_S: Final = 0.03
 CASES: Final = ("new agent", "task ended", "declined by another")
@@ -49,10 +49,10 @@ class Agent:
     def __init__(self, channel: grpc.aio.Channel, number: int) -> None:
         self._call: Any = agent_pb2_grpc.AgentServiceStub(channel).Connect()
         self._info = pb.AgentInfo(
-            hostname=f"host-{number}", ip="127.0.0.1", port=number, resources=AMOUNT.to_proto()
+            hostname=f"host-{number}", ip="127.0.0.1", port=number, resources=SLOT.to_proto()
         )
         self._number = number
-        self._ordered: asyncio.Queue[agent_pb2.Event.RunTasks] = asyncio.Queue()
+        self._launches: asyncio.Queue[agent_pb2.Event.RunTasks] = asyncio.Queue()
         self._reader = asyncio.create_task(self._read())
 
     async def register(self) -> None:
@@ -63,7 +63,7 @@ class Agent:
 
     async def task(self) -> agent_pb2.Event.RunTasks:
         """Wait for the next launch request from the master."""
-        return await self._ordered.get()
+        return await self._launches.get()
 
     async def end(self, run: agent_pb2.Event.RunTasks) -> None:
         status = pb.TaskStatus(
@@ -89,7 +89,7 @@ class Agent:
         async for events in self._call:
             for event in events.events:
                 if event.type == agent_pb2.Event.RUN_TASKS:
-                    self._ordered.put_nowait(event.run_tasks)
+                    self._launches.put_nowait(event.run_tasks)
                 elif event.type == agent_pb2.Event.PING:
                     await self._write(agent_pb2.Call(type=agent_pb2.Call.PONG))
                 elif event.type == agent_pb2.Event.REGISTERED:
@@ -114,10 +114,10 @@ class Schedulers:
     ) -> tuple[float, SchedulerClient, pb.Offer]:
         """Run `step` and return the milliseconds to the next offer, its client and the offer."""
         await asyncio.sleep(PAUSE_S)
-        began = time.perf_counter()
+        start_s = time.perf_counter()
         await step()
         client, offer = await self._offers.get()
-        return (time.perf_counter() - began) * 1e3, client, offer
+        return (time.perf_counter() - start_s) * 1e3, client, offer
 
     async def close(self) -> None:
         for reader in self._readers:
@@ -130,8 +130,8 @@ def run(quick: bool) -> Result:
     with processes() as running:
         # On a busy machine, an expired offer would leave the round waiting forever.
         _, master = running.daemon("master", "--offer-timeout", "0")
-        found = asyncio.run(measure(master, runs, rounds))
-    return result(found, rounds)
+        results = asyncio.run(measure(master, runs, rounds))
+    return result(results, rounds)
 
 
 async def measure(master: str, runs: int, rounds: int) -> list[Run]:
@@ -143,18 +143,18 @@ async def measure(master: str, runs: int, rounds: int) -> list[Run]:
                 FrameworkInfo(name=f"bench-{name}"), master, connect_timeout_s=10
             )
             clients.append(await stack.enter_async_context(client))
-        await stack.enter_async_context(asyncio.timeout(WITHIN_S))
+        await stack.enter_async_context(asyncio.timeout(TIMEOUT_S))
         schedulers = Schedulers(clients)
         stack.push_async_callback(schedulers.close)
         numbers = itertools.count(1)
-        found = []
+        results = []
         for run_number in range(-1, runs):
             one = Run()
             for _ in range(3 if run_number < 0 else rounds):
                 await measure_round(one, channel, schedulers, next(numbers))
             if run_number >= 0:  # discard the warm-up run
-                found.append(one)
-    return found
+                results.append(one)
+    return results
 
 
 async def measure_round(
@@ -165,10 +165,10 @@ async def measure_round(
     agent = Agent(channel, number)
     took, client, offer = await schedulers.offer_after(agent.register)
     one.cases["new agent"].append(took)
-    task = command_task("bench", f"task-{number}", offer, "true", resources=AMOUNT)
+    task = command_task("bench", f"task-{number}", offer, "true", resources=SLOT)
     client.launch_tasks(offer, task)
-    ordered = await agent.task()
-    took, client, offer = await schedulers.offer_after(lambda: agent.end(ordered))
+    launch = await agent.task()
+    took, client, offer = await schedulers.offer_after(lambda: agent.end(launch))
     one.cases["task ended"].append(took)
 
     async def decline() -> None:
@@ -177,21 +177,21 @@ async def measure_round(
     took, _, _ = await schedulers.offer_after(decline)
     one.cases["declined by another"].append(took)
     await asyncio.sleep(PAUSE_S)
-    began = time.perf_counter()
+    start_s = time.perf_counter()
     await operator.Execute(operator_pb2.Call(type=operator_pb2.Call.GET_HEALTH))
-    one.floors.append((time.perf_counter() - began) * 1e3)
+    one.floors.append((time.perf_counter() - start_s) * 1e3)
     await agent.unregister()
 
 
-def result(found: list[Run], rounds: int) -> Result:
+def result(results: list[Run], rounds: int) -> Result:
     rows = []
     for case in CASES:
         for percent in (50, 99):
-            value = Spread.of([percentile(one.cases[case], percent) for one in found])
+            value = Spread.of([percentile(one.cases[case], percent) for one in results])
             rows.append(Row(f"{case}, p{percent}", value, "ms", digits=1))
-    floor = Spread.of([percentile(one.floors, 50) for one in found])
+    floor = Spread.of([percentile(one.floors, 50) for one in results])
     rows.append(Row("RPC round trip to the master, p50", floor, "ms", floor=True, digits=1))
-    worst = max(percentile([x for one in found for x in one.cases[case]], 99) for case in CASES)
+    worst = max(percentile([x for one in results for x in one.cases[case]], 99) for case in CASES)
     return Result(
         name="offer_latency",
         title="offer_latency: time to offer freed resources on an idle cluster",
@@ -199,6 +199,6 @@ def result(found: list[Run], rounds: int) -> Result:
         aim="under 50 ms",
         reached=f"{worst:.1f} ms at p99 in the slowest case, including the 10 ms allocation window",
         met=worst < 50,
-        parameters={"runs": len(found), "rounds_per_run": rounds},
-        details={"runs": [vars(one) for one in found]},
+        parameters={"runs": len(results), "rounds_per_run": rounds},
+        details={"runs": [vars(one) for one in results]},
     )

@@ -15,7 +15,7 @@ from typing import Final
 
 import grpc.aio
 
-from bench.offer_latency import AMOUNT, Agent
+from bench.offer_latency import SLOT, Agent
 from bench.processes import processes
 from bench.report import Result, Row
 from bench.stats import Spread
@@ -26,13 +26,13 @@ from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer
 
 FACTOR: Final = 5
-FIRST_S: Final = 2.0 / FACTOR
-MOST_S: Final = 30.0 / FACTOR
+FIRST_OFFER_TIMEOUT_S: Final = 2.0 / FACTOR
+OFFER_TIMEOUT_S: Final = 30.0 / FACTOR
 AGENTS: Final = 4
 TASK_S: Final = 0.05
 
 
-class Worker:
+class ResponsiveScheduler:
     """A scheduler that immediately launches one task on every offer."""
 
     def __init__(self, client: SchedulerClient) -> None:
@@ -51,7 +51,7 @@ class Worker:
 
     def _launch(self, offer: Offer) -> None:
         task_id = f"task-{next(self._numbers)}"
-        task = command_task("bench", task_id, offer, "true", resources=AMOUNT)
+        task = command_task("bench", task_id, offer, "true", resources=SLOT)
         self._client.launch_tasks(offer, task, filters=0)
         self.launched += 1
 
@@ -62,11 +62,11 @@ async def ignore(client: SchedulerClient) -> None:
         pass
 
 
-async def work_off(agent: Agent) -> None:
+async def run_tasks(agent: Agent) -> None:
     while True:
-        order = await agent.task()
+        launch = await agent.task()
         await asyncio.sleep(TASK_S)
-        await agent.end(order)
+        await agent.end(launch)
 
 
 @dataclass
@@ -82,48 +82,51 @@ class Run:
 def run(quick: bool) -> Result:
     runs, seconds = (1, 3.0) if quick else (3, 20.0)
     with processes() as running:
-        times = (f"--first-offer-timeout={FIRST_S}s", f"--offer-timeout={MOST_S}s")
+        times = (
+            f"--first-offer-timeout={FIRST_OFFER_TIMEOUT_S}s",
+            f"--offer-timeout={OFFER_TIMEOUT_S}s",
+        )
         _, master = running.daemon("master", *times)
-        found = asyncio.run(measure(master, runs, seconds))
-    return result(found, seconds)
+        results = asyncio.run(measure(master, runs, seconds))
+    return result(results, seconds)
 
 
 async def measure(master: str, runs: int, seconds: float) -> list[Run]:
     async with AsyncExitStack() as stack:
         channel: grpc.aio.Channel = await stack.enter_async_context(rpc.open_channel(master))
         agents = [Agent(channel, number) for number in range(1, AGENTS + 1)]
-        working = [asyncio.create_task(work_off(agent)) for agent in agents]
+        working = [asyncio.create_task(run_tasks(agent)) for agent in agents]
         for agent in agents:
             await agent.register()
-        found = []
+        results = []
         for number in range(-1, runs):
             one = await measure_run(master, seconds if number >= 0 else 1.0)
             if number >= 0:  # discard the warm-up run
-                found.append(one)
+                results.append(one)
         for each in working:
             each.cancel()
         await asyncio.gather(*working, return_exceptions=True)
         for agent in agents:
             await agent.unregister()
-    return found
+    return results
 
 
 async def measure_run(master: str, seconds: float) -> Run:
     rescinded = 0
     rates = []
-    for company in ("", "silent", "prompt"):
+    for competitor in ("", "silent", "prompt"):
         async with AsyncExitStack() as stack:
-            first = Worker(await _client(stack, master, "prompt"))
+            first = ResponsiveScheduler(await _client(stack, master, "prompt"))
             workers, readers = [first], [first.reader]
-            if company == "silent":
-                silent = await _client(stack, master, company)
+            if competitor == "silent":
+                silent = await _client(stack, master, competitor)
                 readers.append(asyncio.create_task(ignore(silent)))
-            elif company == "prompt":
-                workers.append(Worker(await _client(stack, master, company)))
+            elif competitor == "prompt":
+                workers.append(ResponsiveScheduler(await _client(stack, master, competitor)))
                 readers.append(workers[1].reader)
             await asyncio.sleep(seconds)
             rates.append(sum(worker.launched for worker in workers) / seconds)
-            if company != "silent":
+            if competitor != "silent":
                 rescinded += sum(worker.rescinded for worker in workers)
             for reader in readers:
                 reader.cancel()
@@ -137,29 +140,29 @@ async def _client(stack: AsyncExitStack, master: str, name: str) -> SchedulerCli
     return await stack.enter_async_context(client)
 
 
-def result(found: list[Run], seconds: float) -> Result:
-    kept = Spread.of([100 * one.beside_silent / one.alone for one in found])
-    rescinded = sum(one.rescinded for one in found)
+def result(results: list[Run], seconds: float) -> Result:
+    retained = Spread.of([100 * one.beside_silent / one.alone for one in results])
+    rescinded = sum(one.rescinded for one in results)
     return Result(
         name="offer_timeouts",
         title=f"offer_timeouts: effect of an unresponsive framework (timeouts divided by {FACTOR})",
         rows=[
-            Row("alone", Spread.of([one.alone for one in found]), "tasks/s", floor=True),
+            Row("alone", Spread.of([one.alone for one in results]), "tasks/s", floor=True),
             Row(
                 "with an unresponsive framework",
-                Spread.of([one.beside_silent for one in found]),
+                Spread.of([one.beside_silent for one in results]),
                 "tasks/s",
             ),
             Row(
                 "two responsive frameworks",
-                Spread.of([one.beside_prompt for one in found]),
+                Spread.of([one.beside_prompt for one in results]),
                 "tasks/s",
             ),
-            Row("rate retained with an unresponsive framework", kept, "%"),
+            Row("rate retained with an unresponsive framework", retained, "%"),
         ],
         aim="95 % of the rate retained; no offers rescinded between responsive frameworks",
-        reached=f"{kept.median:.1f} % retained; {rescinded} offers rescinded",
-        met=kept.median >= 95 and rescinded == 0,
-        parameters={"runs": len(found), "seconds": seconds, "agents": AGENTS, "factor": FACTOR},
-        details={"runs": [vars(one) for one in found]},
+        reached=f"{retained.median:.1f} % retained; {rescinded} offers rescinded",
+        met=retained.median >= 95 and rescinded == 0,
+        parameters={"runs": len(results), "seconds": seconds, "agents": AGENTS, "factor": FACTOR},
+        details={"runs": [vars(one) for one in results]},
     )

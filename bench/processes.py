@@ -20,9 +20,9 @@ import psutil
 
 ROOT: Final = Path(__file__).parents[1]
 LOOPBACK: Final = "127.0.0.1"
-READY_WITHIN_S: Final = 120.0
-END_WITHIN_S: Final = 60.0
-LOOK_EVERY_S: Final = 0.005
+READY_TIMEOUT_S: Final = 120.0
+STOP_TIMEOUT_S: Final = 60.0
+POLL_S: Final = 0.005
 _PR_SET_PDEATHSIG: Final = 1
 _libc: Final = ctypes.CDLL(None)
 M = TypeVar("M")
@@ -41,7 +41,7 @@ def cpu_seconds(pids: Sequence[int]) -> float:
     return used
 
 
-def end_with_parent() -> None:
+def exit_with_parent() -> None:
     """Request SIGTERM when the parent dies; use as `preexec_fn` in a single-threaded parent."""
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
 
@@ -53,11 +53,11 @@ class Processes:
         self.directory = directory
         self._running: list[tuple[str, subprocess.Popen[bytes]]] = []
         # Resources that must outlive the processes.
-        self._beneath = contextlib.ExitStack()
+        self._exit_stack = contextlib.ExitStack()
 
     def enter(self, manager: contextlib.AbstractContextManager[M]) -> M:
         """Enter a context manager now and exit it after all processes have stopped."""
-        return self._beneath.enter_context(manager)
+        return self._exit_stack.enter_context(manager)
 
     def start(
         self, name: str, argv: Sequence[str], env: Mapping[str, str] | None = None
@@ -71,7 +71,7 @@ class Processes:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                preexec_fn=end_with_parent,  # noqa: PLW1509 (no threads here)
+                preexec_fn=exit_with_parent,  # noqa: PLW1509 (no threads here)
             )
         self._running.append((name, process))
         return process
@@ -96,43 +96,43 @@ class Processes:
         path: Path,
         process: subprocess.Popen[bytes],
         name: str,
-        within_s: float = READY_WITHIN_S,
+        timeout_s: float = READY_TIMEOUT_S,
     ) -> str:
         """Wait for the process to create `path` and return the file's content."""
-        until = time.monotonic() + within_s
+        until = time.monotonic() + timeout_s
         while not path.exists():
             if process.poll() is not None or time.monotonic() > until:
-                raise BenchFailed(f"{name} did not become ready:\n{self.log_end(name)}")
-            time.sleep(LOOK_EVERY_S)
+                raise BenchFailed(f"{name} did not become ready:\n{self.log_tail(name)}")
+            time.sleep(POLL_S)
         return path.read_text().strip()
 
-    def run(self, name: str, argv: Sequence[str], within_s: float) -> Any:
+    def run(self, name: str, argv: Sequence[str], timeout_s: float) -> Any:
         """Run a process to completion and return the JSON that it wrote to `--out`."""
         out = self.directory / f"{name}.json"
         out.unlink(missing_ok=True)
-        self.finish(name, [*argv, "--out", str(out)], within_s)
+        self.finish(name, [*argv, "--out", str(out)], timeout_s)
         return json.loads(out.read_text())
 
     def finish(
         self,
         name: str,
         argv: Sequence[str],
-        within_s: float,
+        timeout_s: float,
         env: Mapping[str, str] | None = None,
     ) -> None:
         """Run a process to completion; raise BenchFailed if it fails or times out."""
         process = self.start(name, argv, env)
         try:
-            process.wait(within_s)
+            process.wait(timeout_s)
         except subprocess.TimeoutExpired:
             raise BenchFailed(
-                f"{name} timed out after {within_s:g} s:\n{self.log_end(name)}"
+                f"{name} timed out after {timeout_s:g} s:\n{self.log_tail(name)}"
             ) from None
         if process.returncode:
-            raise BenchFailed(f"{name} exited with {process.returncode}:\n{self.log_end(name)}")
+            raise BenchFailed(f"{name} exited with {process.returncode}:\n{self.log_tail(name)}")
         self._running.remove((name, process))
 
-    def log_end(self, name: str) -> str:
+    def log_tail(self, name: str) -> str:
         lines = (self.directory / f"{name}.log").read_text(errors="replace").splitlines()
         return "\n".join(lines[-15:])
 
@@ -140,7 +140,7 @@ class Processes:
         """Stop a process with SIGTERM, escalating to SIGKILL after a timeout."""
         process.terminate()
         try:
-            process.wait(END_WITHIN_S)
+            process.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
@@ -153,7 +153,7 @@ class Processes:
         self._running = [(n, p) for n, p in self._running if p is not process]
 
     def stop_all(self) -> None:
-        with self._beneath:
+        with self._exit_stack:
             for _, process in reversed(self._running.copy()):
                 self.stop(process)
 

@@ -41,15 +41,15 @@ def measure(master: str, tasks: int, cpus: float) -> Sample:
     argv += ["-q", "-n", str(tasks), "--cpus", str(cpus), "--mem", "1", "echo hi"]
     peak_kb = 0
     with tempfile.TemporaryFile("w+") as out:
-        began = time.perf_counter()
+        start_s = time.perf_counter()
         with subprocess.Popen(argv, stdout=out) as process:
             # ru_maxrss would include this process's memory from before the exec.
             while process.poll() is None:
                 status = Path(f"/proc/{process.pid}/status").read_text()
-                if found := re.search(r"VmHWM:\s+(\d+)", status):
-                    peak_kb = int(found[1])
+                if matched := re.search(r"VmHWM:\s+(\d+)", status):
+                    peak_kb = int(matched[1])
                 time.sleep(_SAMPLE_S)
-        seconds = time.perf_counter() - began
+        seconds = time.perf_counter() - start_s
         out.seek(0)
         lines = sorted(out)
     if process.returncode or lines != sorted(f"echo.{n} | hi\n" for n in range(tasks)):

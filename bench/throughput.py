@@ -30,7 +30,7 @@ SLOTS: Final = 200
 CPUS: Final = 0.01
 NEED: Final = Resources.of(cpus=CPUS, mem=1)
 AGENT: Final = f"cpus:{SLOTS * CPUS:g};mem:{SLOTS}"
-WITHIN_S: Final = 900.0
+TIMEOUT_S: Final = 900.0
 
 
 @dataclass
@@ -46,7 +46,7 @@ class Run:
 
 
 def run(quick: bool) -> Result:
-    runs, tasks, directly = (2, 50, 50) if quick else (5, 2000, 1000)
+    runs, tasks, baseline_count = (2, 50, 50) if quick else (5, 2000, 1000)
     with processes() as running:
         master, address = running.daemon("master")
         flags = ["--master", address, "--resources", AGENT, "--tasks-on-exit=end"]
@@ -58,7 +58,7 @@ def run(quick: bool) -> Result:
             "warden": wardens,
             "scheduler": [os.getpid()],
         }
-        found = asyncio.run(measure(address, pids, runs, tasks, directly))
+        results = asyncio.run(measure(address, pids, runs, tasks, baseline_count))
         # Alternate, so that both see the same state of the agent's work directory.
         rounds = []
         for _ in range(1 if quick else 3):
@@ -66,9 +66,9 @@ def run(quick: bool) -> Result:
             sdk_rate = asyncio.run(sdk_rate_of(address, large))
             samples = [run_command.measure(address, count, CPUS) for count in (small, large)]
             rounds.append(run_command.Round(sdk_rate, *samples))
-    made = result(found)
-    run_command.add_to(made, rounds)
-    return made
+    output = result(results)
+    run_command.add_to(output, rounds)
+    return output
 
 
 async def sdk_rate_of(master: str, tasks: int) -> float:
@@ -76,51 +76,51 @@ async def sdk_rate_of(master: str, tasks: int) -> float:
     framework = FrameworkInfo(name="bench-throughput")
     async with (
         SchedulerClient(framework, master, connect_timeout_s=10) as client,
-        asyncio.timeout(WITHIN_S),
+        asyncio.timeout(TIMEOUT_S),
     ):
-        return tasks / await Crowd(client).run_all(tasks)
+        return tasks / await SaturatingScheduler(client).run_all(tasks)
 
 
 async def measure(
-    master: str, pids: dict[str, list[int]], runs: int, tasks: int, directly: int
+    master: str, pids: dict[str, list[int]], runs: int, tasks: int, baseline_count: int
 ) -> list[Run]:
     framework = FrameworkInfo(name="bench-throughput")
-    found = []
+    results = []
     async with (
         SchedulerClient(framework, master, connect_timeout_s=10) as client,
-        asyncio.timeout(WITHIN_S),
+        asyncio.timeout(TIMEOUT_S),
     ):
-        crowd = Crowd(client)
-        await crowd.run_all(tasks // 5)  # warm-up
+        scheduler = SaturatingScheduler(client)
+        await scheduler.run_all(tasks // 5)  # warm-up
         for _ in range(runs):
-            floor, floor_cpu_s = loop_of_posix_spawn(directly)
-            compared = loop_of_subprocess(directly // 5)
+            floor, floor_cpu_s = loop_of_posix_spawn(baseline_count)
+            compared = loop_of_subprocess(baseline_count // 5)
             before = {name: cpu_seconds(of) for name, of in pids.items()}
-            seconds = await crowd.run_all(tasks)
+            seconds = await scheduler.run_all(tasks)
             used = {name: cpu_seconds(of) - before[name] for name, of in pids.items()}
-            found.append(Run(tasks, seconds, used, floor, floor_cpu_s, compared))
-    return found
+            results.append(Run(tasks, seconds, used, floor, floor_cpu_s, compared))
+    return results
 
 
 def loop_of_posix_spawn(count: int) -> tuple[float, float]:
     """Spawn processes in a loop; return the rate and the total CPU seconds per process."""
     before = os.times()
-    began = time.perf_counter()
+    start_s = time.perf_counter()
     for _ in range(count):
         os.waitpid(os.posix_spawn(ARGV[0], ARGV, os.environ), 0)
-    seconds = time.perf_counter() - began
+    seconds = time.perf_counter() - start_s
     used = sum(os.times()[:4]) - sum(before[:4])
     return count / seconds, used / count
 
 
 def loop_of_subprocess(count: int) -> float:
-    began = time.perf_counter()
+    start_s = time.perf_counter()
     for _ in range(count):
         subprocess.run(ARGV, check=True)
-    return count / (time.perf_counter() - began)
+    return count / (time.perf_counter() - start_s)
 
 
-class Crowd:
+class SaturatingScheduler:
     """A scheduler that keeps the agent full."""
 
     def __init__(self, client: SchedulerClient) -> None:
@@ -133,10 +133,10 @@ class Crowd:
         """Run `tasks` tasks and return the seconds from the first accept to the last finish."""
         waiting = [f"task-{next(self._numbers)}" for _ in range(tasks)]
         left = tasks
-        began = 0.0
+        start_s = 0.0
         while True:
             if self._offers and waiting:
-                began = began or time.perf_counter()
+                start_s = start_s or time.perf_counter()
                 self._place(waiting)
             event = await anext(self._events)
             if event.type == Event.OFFERS:
@@ -154,7 +154,7 @@ class Crowd:
                     raise BenchFailed(f"a task ended with {status}")
                 left -= 1
                 if not left:
-                    return time.perf_counter() - began
+                    return time.perf_counter() - start_s
 
     def _place(self, waiting: list[str]) -> None:
         """Fill the held offers with tasks, removing them from `waiting`."""
@@ -166,11 +166,11 @@ class Crowd:
         self._offers = []
 
 
-def result(found: list[Run]) -> Result:
-    rate = Spread.of([one.tasks / one.seconds for one in found])
-    floor = Spread.of([one.floor for one in found])
-    compared = Spread.of([one.with_subprocess for one in found])
-    ratio = Spread.of([one.tasks / one.seconds / one.floor for one in found])
+def result(results: list[Run]) -> Result:
+    rate = Spread.of([one.tasks / one.seconds for one in results])
+    floor = Spread.of([one.floor for one in results])
+    compared = Spread.of([one.with_subprocess for one in results])
+    ratio = Spread.of([one.tasks / one.seconds / one.floor for one in results])
     return Result(
         name="throughput",
         title="throughput: tasks of `true` through one agent",
@@ -179,21 +179,21 @@ def result(found: list[Run]) -> Result:
             Row("plain loop of posix_spawn and wait", floor, "1/s", floor=True, digits=0),
             Row("for comparison: loop of subprocess.run", compared, "1/s", digits=0),
             Row("fraction of the baseline", ratio, "", digits=2),
-            *cpu_rows(found),
+            *cpu_rows(results),
         ],
         aim="at least a third of the baseline",
         reached=f"{ratio.median:.2f} of the baseline",
         met=ratio.median >= 1 / 3,
-        parameters={"tasks_per_run": found[0].tasks, "in_flight": SLOTS, "command": ARGV},
-        details={"runs": [vars(one) for one in found]},
+        parameters={"tasks_per_run": results[0].tasks, "in_flight": SLOTS, "command": ARGV},
+        details={"runs": [vars(one) for one in results]},
     )
 
 
-def cpu_rows(found: list[Run]) -> Iterator[Row]:
-    for name in found[0].cpu_s:
-        per_task = Spread.of([one.cpu_s[name] / one.tasks * 1e6 for one in found])
+def cpu_rows(results: list[Run]) -> Iterator[Row]:
+    for name in results[0].cpu_s:
+        per_task = Spread.of([one.cpu_s[name] / one.tasks * 1e6 for one in results])
         note = "excluding child processes" if name == "warden" else ""
         yield Row(f"CPU per task, {name}", per_task, "µs", digits=0, note=note)
-    direct = Spread.of([one.floor_cpu_s * 1e6 for one in found])
+    direct = Spread.of([one.floor_cpu_s * 1e6 for one in results])
     note = "including child processes"
     yield Row("CPU per process, plain loop", direct, "µs", floor=True, digits=0, note=note)

@@ -22,8 +22,8 @@ AGENTS: Final = 2
 RESOURCES: Final = "cpus:2;mem:1024"
 IDLE_S: Final = 3.0
 POLL_S: Final = 0.5
-LIMIT_S: Final = 60.0
-_LOOK_S: Final = 0.02
+TIMEOUT_S: Final = 60.0
+_WAIT_INTERVAL_S: Final = 0.02
 JOB: Final = "#!/bin/sh\ndate +%s.%N > {mark}.new && mv {mark}.new {mark}\n"
 
 
@@ -40,23 +40,23 @@ class Batch:
         running.wait_for(self.home / "status.json", self.process, "torque")
         self._env = {**os.environ, "SLURM_CONF": str(self.home / "slurm.conf")}
 
-    def starts(self, number: int) -> float:
+    def time_job_start(self, number: int) -> float:
         """Submit a job and return the wall-clock seconds until it starts."""
         mark = self._running.directory / f"mark-{number}"
         script = self._running.directory / f"job-{number}.sh"
         script.write_text(JOB.format(mark=mark))
-        began = time.time()
+        start_s = time.time()
         argv = ["qsub", "-o", "/dev/null", "-e", "/dev/null", str(script)]
-        subprocess.run(argv, env=self._env, check=True, capture_output=True, timeout=LIMIT_S)
+        subprocess.run(argv, env=self._env, check=True, capture_output=True, timeout=TIMEOUT_S)
         _until(mark.exists, "the job did not start")
-        return float(mark.read_text()) - began
+        return float(mark.read_text()) - start_s
 
-    def goes(self) -> float:
+    def time_scale_down(self) -> float:
         """Wait until all nodes are released and return the elapsed seconds."""
-        began = time.monotonic()
-        book = self.home / "wrapper.json"
-        _until(lambda: '"nodes": []' in book.read_text(), "nodes were not released")
-        return time.monotonic() - began
+        start_s = time.monotonic()
+        state_file = self.home / "wrapper.json"
+        _until(lambda: '"nodes": []' in state_file.read_text(), "nodes were not released")
+        return time.monotonic() - start_s
 
 
 def run(quick: bool) -> Result:
@@ -65,9 +65,9 @@ def run(quick: bool) -> Result:
     with processes() as running, _batch(running) as batch:
         # Round 0 is a warm-up.
         for number in range(1 if quick else 0, rounds + 1):
-            first = batch.starts(2 * number)
-            second = batch.starts(2 * number + 1)
-            gone = batch.goes()
+            first = batch.time_job_start(2 * number)
+            second = batch.time_job_start(2 * number + 1)
+            gone = batch.time_scale_down()
             if number:
                 cold.append(first)
                 warm.append(second)
@@ -87,7 +87,7 @@ def _batch(running: Processes) -> Iterator[Batch]:
     finally:
         # The batch server outlives the wrapper, so stop it before its files are deleted.
         argv = [*_mesos_py("down"), "--force", "--state-dir", str(batch.home)]
-        subprocess.run(argv, check=False, capture_output=True, timeout=LIMIT_S)
+        subprocess.run(argv, check=False, capture_output=True, timeout=TIMEOUT_S)
 
 
 def result(cold: list[float], warm: list[float], back: list[float]) -> Result:
@@ -116,8 +116,8 @@ def _mesos_py(command: str) -> list[str]:
 
 
 def _until(done: Callable[[], bool], what: str) -> None:
-    until_s = time.monotonic() + LIMIT_S
+    deadline_s = time.monotonic() + TIMEOUT_S
     while not done():
-        if time.monotonic() > until_s:
-            raise BenchFailed(f"{what} within {LIMIT_S:.0f} s")
-        time.sleep(_LOOK_S)
+        if time.monotonic() > deadline_s:
+            raise BenchFailed(f"{what} within {TIMEOUT_S:.0f} s")
+        time.sleep(_WAIT_INTERVAL_S)

@@ -33,7 +33,7 @@ from mesos_py import (
 )
 
 # States caused by the cluster rather than the command; they do not use up a retry.
-NOT_ITS_FAULT = frozenset(
+CLUSTER_FAILURES = frozenset(
     {
         mesos_py.TASK_LOST,
         mesos_py.TASK_DROPPED,
@@ -78,7 +78,7 @@ class Batch(mesos_py.Scheduler):
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
-        self._state_needs(driver)
+        self._report_demand(driver)
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
         # Reconciliation reports state changes missed while disconnected.
@@ -89,7 +89,7 @@ class Batch(mesos_py.Scheduler):
         self.waiting = deque(left)
         for offer, jobs in placed:
             driver.launch_tasks(offer, [self._task(job, offer) for job in jobs])
-        self._state_needs(driver)
+        self._report_demand(driver)
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         job = self.running.get(status.task_id.value)
@@ -97,9 +97,9 @@ class Batch(mesos_py.Scheduler):
             return  # an earlier attempt or a duplicate update
         if status.state == mesos_py.TASK_RUNNING and job.started_s is None:
             job.started_s = time.monotonic()
-            self._watch_limit(driver, job)
+            self._start_timer(driver, job)
         if mesos_py.is_terminal(status.state):
-            self._ended(driver, job, status)
+            self._on_terminal(driver, job, status)
 
     # ---- Jobs ----------------------------------------------------------------
 
@@ -120,19 +120,19 @@ class Batch(mesos_py.Scheduler):
             env={"BATCH_JOB": str(job.number), "BATCH_ATTEMPT": str(job.attempts)},
         )
 
-    def _watch_limit(self, driver: SchedulerDriver, job: Job) -> None:
+    def _start_timer(self, driver: SchedulerDriver, job: Job) -> None:
         if self.limit_s is None:
             return
 
-        def too_late(task_id: str) -> None:
+        def on_timeout(task_id: str) -> None:
             # This runs on the timer thread. Driver calls are thread-safe; job fields are not.
             driver.kill_task(task_id, grace_s=1)
 
-        timer = threading.Timer(self.limit_s, too_late, [job.task_id])
+        timer = threading.Timer(self.limit_s, on_timeout, [job.task_id])
         timer.daemon = True
         timer.start()
 
-    def _ended(self, driver: SchedulerDriver, job: Job, status: TaskStatus) -> None:
+    def _on_terminal(self, driver: SchedulerDriver, job: Job, status: TaskStatus) -> None:
         del self.running[job.task_id]
         if job.started_s is not None:
             job.seconds = time.monotonic() - job.started_s
@@ -143,23 +143,23 @@ class Batch(mesos_py.Scheduler):
         )
         job.ended = "TIMED OUT" if job.timed_out else mesos_py.short_name(status.state)
         job.message = status.message
-        if status.state != mesos_py.TASK_FINISHED and self._may_try_again(job, status):
+        if status.state != mesos_py.TASK_FINISHED and self._should_retry(job, status):
             self.waiting.append(job)
             # Offers were declined or suppressed while the queue was empty.
             driver.set_needs_offers(True)
-        self._state_needs(driver)
+        self._report_demand(driver)
         if not self.waiting and not self.running:
             driver.stop()
 
-    def _may_try_again(self, job: Job, status: TaskStatus) -> bool:
-        if status.state in NOT_ITS_FAULT or mesos_py.is_preempted(status):
+    def _should_retry(self, job: Job, status: TaskStatus) -> bool:
+        if status.state in CLUSTER_FAILURES or mesos_py.is_preempted(status):
             return True
         if status.state == mesos_py.TASK_ERROR:
             return False  # the task is invalid, so a retry would fail too
         job.failures += 1
         return job.failures <= self.retries
 
-    def _state_needs(self, driver: SchedulerDriver) -> None:
+    def _report_demand(self, driver: SchedulerDriver) -> None:
         """Report waiting jobs for `mesos-py explain`, and suppress offers if there are none."""
         driver.state_waiting([("batch job", self.need, len(self.waiting))] if self.waiting else [])
         if not self.waiting:

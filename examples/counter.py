@@ -56,7 +56,7 @@ while :; do
 done
 """
 # States of an operation that had no effect and never will.
-UNDONE = frozenset(
+NOT_APPLIED = frozenset(
     {
         types_pb2.OPERATION_ERROR,
         types_pb2.OPERATION_DROPPED,
@@ -68,7 +68,7 @@ MAX_FAILURES = 10
 
 
 @dataclass
-class Notes:
+class State:
     """The scheduler state that survives restarts, stored as a JSON file."""
 
     file: Path
@@ -79,7 +79,7 @@ class Notes:
     made: bool = False
 
     @classmethod
-    def read(cls, file: Path) -> Notes:
+    def read(cls, file: Path) -> State:
         if file.exists():
             return cls(file, **json.loads(file.read_text()))
         return cls(file, f"counter-{uuid.uuid4()}")
@@ -99,8 +99,8 @@ class Notes:
 class Counter(mesos_py.Scheduler):
     """A scheduler that keeps one task running on its volume, or deletes both if `remove`."""
 
-    def __init__(self, notes: Notes, role: str, remove: bool) -> None:
-        self.notes = notes
+    def __init__(self, saved: State, role: str, remove: bool) -> None:
+        self.state = saved
         self.role = role
         self.remove = remove
         # None until reconciliation reports whether the task is running.
@@ -110,34 +110,34 @@ class Counter(mesos_py.Scheduler):
 
     @property
     def task_id(self) -> str:
-        return f"counter-{self.notes.attempt}"
+        return f"counter-{self.state.attempt}"
 
     # --- Scheduler callbacks ---------------------------------------------------------------------
 
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
-        if not self.notes.agent_id:
-            self._look_for_a_place(driver)
-        self._ask(driver)
+        if not self.state.agent_id:
+            self._reset_placement(driver)
+        self._reconcile(driver)
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        self._ask(driver)
+        self._reconcile(driver)
 
-    def _ask(self, driver: SchedulerDriver) -> None:
+    def _reconcile(self, driver: SchedulerDriver) -> None:
         """Reconcile the task and volume creation, whose updates may have been lost."""
-        if not self.notes.agent_id:
+        if not self.state.agent_id:
             return
-        driver.reconcile_tasks([(self.task_id, self.notes.agent_id)])
-        if not self.notes.made:
-            driver.reconcile_operations([(f"make-{self.notes.attempt}", self.notes.agent_id)])
+        driver.reconcile_tasks([(self.task_id, self.state.agent_id)])
+        if not self.state.made:
+            driver.reconcile_operations([(f"make-{self.state.attempt}", self.state.agent_id)])
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         if self.running is None:
             # Repeat the request: a new leader cannot respond until the agent re-registers.
-            self._ask(driver)
+            self._reconcile(driver)
         for offer in offers:
-            operations = [] if self.running is not False else self._use(offer)
+            operations = [] if self.running is not False else self._operations_for(offer)
             if operations:
                 driver.accept_offers(offer, operations)
             else:
@@ -146,7 +146,7 @@ class Counter(mesos_py.Scheduler):
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         if status.task_id.value != self.task_id:
             return  # an earlier attempt
-        self._say(f"{self.task_id}: {mesos_py.short_name(status.state)} {status.message}")
+        self._log(f"{self.task_id}: {mesos_py.short_name(status.state)} {status.message}")
         ended = mesos_py.is_terminal(status.state) or status.state == mesos_py.TASK_UNKNOWN
         self.running = not ended
         driver.set_needs_offers(ended)
@@ -154,32 +154,32 @@ class Counter(mesos_py.Scheduler):
             driver.kill_task(self.task_id, grace_s=0)
         if status.state == mesos_py.TASK_GONE_BY_OPERATOR:
             # The agent is permanently gone, and the volume with it.
-            self._look_for_a_place(driver)
+            self._reset_placement(driver)
 
     def operation_update(self, driver: SchedulerDriver, status: OperationStatus) -> None:
         name, done = status.operation_id.value, status.state == types_pb2.OPERATION_FINISHED
         if name == f"remove-{self.failures}":
             if done:
                 self._removed(driver)
-            elif status.state in UNDONE:
+            elif status.state in NOT_APPLIED:
                 self._failed(driver, status)
-        elif name == f"make-{self.notes.attempt}" and not self.notes.made:
+        elif name == f"make-{self.state.attempt}" and not self.state.made:
             if done:
-                self.notes.write(made=True)
-            elif status.state in UNDONE:
+                self.state.write(made=True)
+            elif status.state in NOT_APPLIED:
                 self._failed(driver, status)
-                self._look_for_a_place(driver)
+                self._reset_placement(driver)
 
     def _failed(self, driver: SchedulerDriver, status: OperationStatus) -> None:
         """Retry a failed operation on a new offer; the usual cause is a rescinded offer."""
         self.failures += 1
-        self._say(f"{status.operation_id.value}: failed: {status.message}")
+        self._log(f"{status.operation_id.value}: failed: {status.message}")
         if self.failures == MAX_FAILURES:
             raise MesosPyError(f"{status.operation_id.value}: failed: {status.message}")
         driver.set_needs_offers(True)
 
-    def _look_for_a_place(self, driver: SchedulerDriver) -> None:
-        self.notes.write(agent_id="", made=False)
+    def _reset_placement(self, driver: SchedulerDriver) -> None:
+        self.state.write(agent_id="", made=False)
         self.running = False
         driver.set_needs_offers(True)
         if self.remove:
@@ -187,56 +187,56 @@ class Counter(mesos_py.Scheduler):
 
     # --- Offer handling --------------------------------------------------------------------------
 
-    def _use(self, offer: Offer) -> list[Offer.Operation]:
+    def _operations_for(self, offer: Offer) -> list[Offer.Operation]:
         """Return the operations to apply to an offer, or an empty list to decline it."""
         room = Room(offer)
-        if not self.notes.agent_id:
-            return self._make(offer) if room.take(NEED + DISK) else []
-        if offer.agent_id.value != self.notes.agent_id:
+        if not self.state.agent_id:
+            return self._provision(offer) if room.take(NEED + DISK) else []
+        if offer.agent_id.value != self.state.agent_id:
             return []
         volume = mesos_py.volumes_in(room.left, self.role).get(VOLUME)
-        place = mesos_py.reserved_in(room.left, self.role, labels=LABELS)
+        reserved = mesos_py.reserved_in(room.left, self.role, labels=LABELS)
         if self.remove:
-            return self._give_back(volume, place)
+            return self._release(volume, reserved)
         if volume is None:
             return []
-        self.notes.write(attempt=self.notes.attempt + 1, made=True)
-        return [self._launch(offer, place + volume)]
+        self.state.write(attempt=self.state.attempt + 1, made=True)
+        return [self._launch(offer, reserved + volume)]
 
-    def _give_back(self, volume: Resources | None, place: Resources) -> list[Offer.Operation]:
+    def _release(self, volume: Resources | None, reserved: Resources) -> list[Offer.Operation]:
         operations = []
         if volume is not None:
             operations = [mesos_py.destroy_volume(volume)]
-            place = place + mesos_py.disk_of_volume(volume)
-        if place:
+            reserved = reserved + mesos_py.disk_of_volume(volume)
+        if reserved:
             name = f"remove-{self.failures}"
-            operations.append(mesos_py.unreserve(place, operation_id=name))
+            operations.append(mesos_py.unreserve(reserved, operation_id=name))
         return operations
 
-    def _make(self, offer: Offer) -> list[Offer.Operation]:
-        self.notes.write(agent_id=offer.agent_id.value, attempt=self.notes.attempt + 1)
-        place = mesos_py.reserved_for(NEED, self.role, labels=LABELS)
+    def _provision(self, offer: Offer) -> list[Offer.Operation]:
+        self.state.write(agent_id=offer.agent_id.value, attempt=self.state.attempt + 1)
+        reserved = mesos_py.reserved_for(NEED, self.role, labels=LABELS)
         disk = mesos_py.reserved_for(DISK, self.role, labels=LABELS)
-        made = f"make-{self.notes.attempt}"
+        made = f"make-{self.state.attempt}"
         return [
             mesos_py.reserve(NEED + DISK, self.role, labels=LABELS),
             mesos_py.create_volume(disk, VOLUME, "data", operation_id=made),
-            self._launch(offer, place + mesos_py.volume_on(disk, VOLUME, "data")),
+            self._launch(offer, reserved + mesos_py.volume_on(disk, VOLUME, "data")),
         ]
 
     def _launch(self, offer: Offer, resources: Resources) -> Offer.Operation:
         self.running = True
-        self._say(f"{self.task_id}: launched on {offer.hostname}")
+        self._log(f"{self.task_id}: launched on {offer.hostname}")
         task = mesos_py.command_task("counter", self.task_id, offer, COMMAND, resources=resources)
         return mesos_py.launch(task)
 
     def _removed(self, driver: SchedulerDriver) -> None:
-        self.notes.file.unlink(missing_ok=True)
-        self._say("removed")
+        self.state.file.unlink(missing_ok=True)
+        self._log("removed")
         driver.stop()
 
-    def _say(self, what: str) -> None:
-        print(what.strip(), flush=True)
+    def _log(self, message: str) -> None:
+        print(message.strip(), flush=True)
 
 
 @click.command()
@@ -249,15 +249,15 @@ class Counter(mesos_py.Scheduler):
 def main(master: str, state: Path, role: str, remove: bool) -> None:
     """Run a counter that survives task, agent and scheduler failures."""
     try:
-        notes = Notes.read(state)
-        notes.write()
+        saved = State.read(state)
+        saved.write()
     except (OSError, ValueError, TypeError) as error:
         raise click.ClickException(f"--state {state}: {error}") from error
     framework = FrameworkInfo(name="counter", roles=[role])
-    framework.id.value = notes.framework_id
+    framework.id.value = saved.framework_id
     # Distinguish tasks on an unreachable agent from tasks that are gone.
     framework.capabilities.add(type=FrameworkInfo.Capability.PARTITION_AWARE)
-    driver = SchedulerDriver(Counter(notes, role, remove), framework, master)
+    driver = SchedulerDriver(Counter(saved, role, remove), framework, master)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: driver.stop(failover=True))
     try:

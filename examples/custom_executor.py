@@ -74,8 +74,8 @@ class PrimeExecutor(Executor):
         if count is None:
             end = mesos_py.task_status(task, mesos_py.TASK_KILLED)
         else:
-            answer = json.dumps({"below": limit, "primes": count}).encode()
-            end = mesos_py.task_status(task, mesos_py.TASK_FINISHED, data=answer)
+            response = json.dumps({"below": limit, "primes": count}).encode()
+            end = mesos_py.task_status(task, mesos_py.TASK_FINISHED, data=response)
         self.done += 1
         driver.send_status(end)
 

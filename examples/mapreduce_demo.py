@@ -38,7 +38,7 @@ def total(word: str, counts: Iterable[int]) -> Iterator[tuple[str, int]]:
     yield word, sum(counts)
 
 
-def counted_here(files: Iterable[Path]) -> Counter[str]:
+def count_locally(files: Iterable[Path]) -> Counter[str]:
     """Count the words in this process, to verify the job's output."""
     found: Counter[str] = Counter()
     for file in files:
@@ -65,7 +65,7 @@ def main() -> None:
     files = sorted(file for file in library.glob("*.py") if not file.name.startswith("_"))
     with tempfile.TemporaryDirectory() as directory:
         output = Path(directory, "counts")
-        begun_s = time.monotonic()
+        start_s = time.monotonic()
         done = mapreduce.run(
             mapper=words,
             combiner=total,
@@ -82,7 +82,7 @@ def main() -> None:
                 "mapreduce.reduce.memory.mb": "64",
             },
         )
-        seconds = time.monotonic() - begun_s
+        seconds = time.monotonic() - start_s
         found = read(output)
     table = Table(title=f"Most frequent words in {len(files)} files", title_justify="left")
     table.add_column("word")
@@ -90,7 +90,7 @@ def main() -> None:
     for word, count in sorted(found.items(), key=lambda item: (-item[1], item[0]))[:SHOWN]:
         table.add_row(word, f"{count:,}")
     console.print(table)
-    same = found == counted_here(files)
+    same = found == count_locally(files)
     console.print(
         f"{done.maps.total} maps and {done.reduces.total} reduces took {seconds:.1f} s; "
         f"{len(found):,} words, {'matching' if same else 'DIFFERENT from'} a local count"

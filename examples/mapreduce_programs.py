@@ -128,10 +128,10 @@ def main() -> int:
     )
     parser.add_argument("--files", type=int, default=20, help="maximum number of input files")
     parser.add_argument("directory", nargs="?", default=sysconfig.get_path("stdlib"))
-    given = parser.parse_args()
-    found = sorted(Path(given.directory).absolute().glob("*.py"))
-    files = [file for file in found if file.name[0] not in "_."][: given.files]
-    where = {"local": given.local} if given.local else {}
+    args = parser.parse_args()
+    found = sorted(Path(args.directory).absolute().glob("*.py"))
+    files = [file for file in found if file.name[0] not in "_."][: args.files]
+    where = {"local": args.local} if args.local else {}
     different = 0
     with tempfile.TemporaryDirectory() as scratch:
         # Agents may run tasks as other users.

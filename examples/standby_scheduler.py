@@ -37,7 +37,7 @@ from mesos_py import (
 )
 
 # The task does not exist and never will, so its job can be relaunched under a new ID.
-NOT_THERE = frozenset(
+RELAUNCH_STATES = frozenset(
     {
         mesos_py.TASK_DROPPED,
         mesos_py.TASK_LOST,
@@ -47,7 +47,7 @@ NOT_THERE = frozenset(
     }
 )
 NEED = Resources.of(cpus=0.1, mem=32)
-ANSWER_S = 10.0
+ZOOKEEPER_TIMEOUT_S = 10.0
 
 
 class Deposed(RuntimeError):
@@ -84,12 +84,12 @@ class Store:
 
     def __init__(self, client: KazooClient, path: str) -> None:
         self._client = client
-        self._framework, self._reign, self._jobs = (
+        self._framework, self._term_path, self._jobs = (
             f"{path}/{name}" for name in ("framework", "reign", "jobs")
         )
         self._client.ensure_path(self._jobs)
-        self._client.ensure_path(self._reign)
-        self.reign = -1
+        self._client.ensure_path(self._term_path)
+        self.term = -1
 
     def framework_id(self) -> str:
         try:
@@ -98,18 +98,18 @@ class Store:
             pass
         return str(self._client.get(self._framework)[0].decode())
 
-    def begin_reign(self, name: str) -> None:
+    def begin_term(self, name: str) -> None:
         """Start a new term, which fences off writes by all other instances."""
-        self.reign = self._client.set(self._reign, name.encode()).version
+        self.term = self._client.set(self._term_path, name.encode()).version
 
     def add(self, commands: Sequence[str]) -> None:
         """Store a job for each command that does not have one yet."""
         known = {job.number for job in self.jobs()}
         for number, command in enumerate(commands, start=1):
             if number not in known:
-                step = self._step()
-                step.create(self._node(number), _packed(Job(number, command)))
-                self._commit(step)
+                transaction = self._transaction()
+                transaction.create(self._node(number), _serialize(Job(number, command)))
+                self._commit(transaction)
 
     def jobs(self) -> list[Job]:
         found = []
@@ -119,9 +119,9 @@ class Store:
         return found
 
     def write(self, job: Job) -> None:
-        step = self._step()
-        step.set_data(self._node(job.number), _packed(job), job.version)
-        job.version = self._commit(step)[-1].version
+        transaction = self._transaction()
+        transaction.set_data(self._node(job.number), _serialize(job), job.version)
+        job.version = self._commit(transaction)[-1].version
 
     def finished(self) -> bool:
         jobs = self.jobs()
@@ -130,27 +130,27 @@ class Store:
     def _node(self, number: int) -> str:
         return f"{self._jobs}/{number:04}"
 
-    def _step(self) -> TransactionRequest:
-        step = self._client.transaction()
-        step.check(self._reign, self.reign)
-        return step
+    def _transaction(self) -> TransactionRequest:
+        transaction = self._client.transaction()
+        transaction.check(self._term_path, self.term)
+        return transaction
 
-    def _commit(self, step: TransactionRequest) -> list[Any]:
+    def _commit(self, transaction: TransactionRequest) -> list[Any]:
         # After a timeout or connection error the outcome is unknown. Let the error stop this
         # instance; the next one reads the actual state.
-        results: list[Any] = step.commit_async().get(timeout=ANSWER_S)
+        results: list[Any] = transaction.commit_async().get(timeout=ZOOKEEPER_TIMEOUT_S)
         if any(isinstance(result, Exception) for result in results):
-            raise Deposed(f"term {self.reign} is over: {results}")
+            raise Deposed(f"term {self.term} is over: {results}")
         return results
 
 
-def _packed(job: Job) -> bytes:
+def _serialize(job: Job) -> bytes:
     values = asdict(job)
     del values["version"]
     return json.dumps(values).encode()
 
 
-class Jobs(mesos_py.Scheduler):
+class JobScheduler(mesos_py.Scheduler):
     """A scheduler that runs the jobs while active and holds no state while on standby."""
 
     def __init__(self, store: Store, commands: Sequence[str], name: str) -> None:
@@ -160,7 +160,7 @@ class Jobs(mesos_py.Scheduler):
         self.active = False
         self.jobs: dict[str, Job] = {}
         # Launched tasks with no status update since the takeover.
-        self.unheard: set[str] = set()
+        self.unreconciled: set[str] = set()
 
     # --- Takeover and standby --------------------------------------------------------------------
 
@@ -174,33 +174,33 @@ class Jobs(mesos_py.Scheduler):
         self._take_over(driver)
 
     def standby(self, driver: SchedulerDriver, ahead: int) -> None:
-        self._forget()
-        self._say(f"standing by, {ahead} ahead")
+        self._deactivate()
+        self._log(f"standing by, {ahead} ahead")
 
     def disconnected(self, driver: SchedulerDriver) -> None:
-        self._forget()
-        self._say("disconnected")
+        self._deactivate()
+        self._log("disconnected")
 
     def _take_over(self, driver: SchedulerDriver) -> None:
         with self._unless_deposed():
-            self.store.begin_reign(self.name)
+            self.store.begin_term(self.name)
             self.store.add(self.commands)
-            self._begin(driver, self.store.jobs())
+            self._activate(driver, self.store.jobs())
 
-    def _begin(self, driver: SchedulerDriver, found: list[Job]) -> None:
+    def _activate(self, driver: SchedulerDriver, found: list[Job]) -> None:
         self.active = True
         self.jobs = {job.task_id: job for job in found}
-        self.unheard = {job.task_id for job in found if job.state == "launched"}
+        self.unreconciled = {job.task_id for job in found if job.state == "launched"}
         states = [job.state for job in found]
         counts = ", ".join(f"{states.count(s)} {s}" for s in ("waiting", "launched", "done"))
-        self._say(f"active: {len(found)} jobs: {counts}")
-        self._ask(driver)
+        self._log(f"active: {len(found)} jobs: {counts}")
+        self._reconcile(driver)
         self._stop_when_done(driver)
 
-    def _forget(self) -> None:
+    def _deactivate(self) -> None:
         self.active = False
         self.jobs = {}
-        self.unheard = set()
+        self.unreconciled = set()
 
     @contextmanager
     def _unless_deposed(self) -> Iterator[None]:
@@ -211,8 +211,8 @@ class Jobs(mesos_py.Scheduler):
         try:
             yield
         except Deposed as error:
-            self._forget()
-            self._say(str(error))
+            self._deactivate()
+            self._log(str(error))
 
     # --- Offers and status updates ---------------------------------------------------------------
 
@@ -220,7 +220,7 @@ class Jobs(mesos_py.Scheduler):
         if not self.active:
             return  # the offers are no longer valid
         with self._unless_deposed():
-            self._use(driver, offers)
+            self._launch_jobs(driver, offers)
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         # Acknowledge only after persisting the update, so that it is otherwise resent to the next
@@ -228,64 +228,64 @@ class Jobs(mesos_py.Scheduler):
         if not self.active:
             return
         with self._unless_deposed():
-            self._note(driver, status)
+            self._record_status(driver, status)
             driver.acknowledge(status)
             self._stop_when_done(driver)
 
-    def _use(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
-        if self.unheard:
+    def _launch_jobs(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
+        if self.unreconciled:
             # Launch nothing until reconciliation shows which jobs are running.
-            self._ask(driver)
+            self._reconcile(driver)
             for offer in offers:
                 driver.decline_offers(offer, filters=1.0)
             return
         waiting = [job for job in self.jobs.values() if job.state == "waiting"]
         placed, _ = mesos_py.match_offers(offers, waiting, lambda _: NEED)
         for offer, jobs in placed:
-            driver.launch_tasks(offer, [self._intend(job, offer) for job in jobs])
+            driver.launch_tasks(offer, [self._prepare_launch(job, offer) for job in jobs])
 
-    def _note(self, driver: SchedulerDriver, status: TaskStatus) -> None:
+    def _record_status(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         job = self.jobs.get(status.task_id.value)
         if job is None or job.state != "launched":
             return
         name = mesos_py.short_name(status.state)
-        self._say(f"job {job.number}: {name}")
-        if status.state in NOT_THERE:
+        self._log(f"job {job.number}: {name}")
+        if status.state in RELAUNCH_STATES:
             job.state = "waiting"
             self.store.write(job)
         elif mesos_py.is_terminal(status.state):
             job.state, job.result = "done", name
             self.store.write(job)
-        if job.task_id in self.unheard:
-            self.unheard.remove(job.task_id)
-            if not self.unheard:
+        if job.task_id in self.unreconciled:
+            self.unreconciled.remove(job.task_id)
+            if not self.unreconciled:
                 driver.set_needs_offers(True)  # also clears the decline filters
 
-    def _intend(self, job: Job, offer: Offer) -> mesos_py.TaskInfo:
+    def _prepare_launch(self, job: Job, offer: Offer) -> mesos_py.TaskInfo:
         """Persist the job as launched, then return the task to launch."""
         del self.jobs[job.task_id]
         job.attempt += 1
         job.state, job.agent_id = "launched", offer.agent_id.value
         self.jobs[job.task_id] = job
         self.store.write(job)
-        self._say(f"job {job.number}: launch as {job.task_id}")
+        self._log(f"job {job.number}: launch as {job.task_id}")
         return mesos_py.command_task(
             job.command[:60], job.task_id, offer, job.command, resources=NEED
         )
 
-    def _ask(self, driver: SchedulerDriver) -> None:
-        asked = [(task_id, self.jobs[task_id].agent_id) for task_id in sorted(self.unheard)]
-        if asked:  # an empty list would reconcile all tasks
-            self._say(f"reconciling {', '.join(task_id for task_id, _ in asked)}")
-            driver.reconcile_tasks(asked)
+    def _reconcile(self, driver: SchedulerDriver) -> None:
+        tasks = [(task_id, self.jobs[task_id].agent_id) for task_id in sorted(self.unreconciled)]
+        if tasks:  # an empty list would reconcile all tasks
+            self._log(f"reconciling {', '.join(task_id for task_id, _ in tasks)}")
+            driver.reconcile_tasks(tasks)
 
     def _stop_when_done(self, driver: SchedulerDriver) -> None:
         if self.jobs and all(job.state == "done" for job in self.jobs.values()):
-            self._say("all done")
+            self._log("all done")
             driver.stop()
 
-    def _say(self, what: str) -> None:
-        print(f"{self.name}: term {self.store.reign}: {what}", flush=True)
+    def _log(self, message: str) -> None:
+        print(f"{self.name}: term {self.store.term}: {message}", flush=True)
 
 
 def run(store: Store, commands: Sequence[str], master: str, name: str) -> None:
@@ -294,7 +294,7 @@ def run(store: Store, commands: Sequence[str], master: str, name: str) -> None:
     # Distinguish tasks on an unreachable agent from tasks that are gone.
     framework.capabilities.add(type=FrameworkInfo.Capability.PARTITION_AWARE)
     driver = SchedulerDriver(
-        Jobs(store, commands, name),
+        JobScheduler(store, commands, name),
         framework,
         master,
         standby=True,
@@ -323,7 +323,7 @@ def main(jobs: Path, master: str, state: str, name: str) -> None:
     commands = [line.strip() for line in jobs.read_text().splitlines() if line.strip()]
     hosts, _, path = state.partition("/")
     client = KazooClient(hosts=hosts)
-    client.start(timeout=ANSWER_S)
+    client.start(timeout=ZOOKEEPER_TIMEOUT_S)
     try:
         store = Store(client, f"/{path}")
         try:

@@ -39,7 +39,7 @@ from mesos_py import (
 )
 from mesos_py.operator import OperatorClient
 
-EACH = Resources.of(cpus=0.5, mem=64)
+TASK_RESOURCES = Resources.of(cpus=0.5, mem=64)
 PACKAGES_SHOWN = 12
 
 Counts = tuple[int, int, int]
@@ -55,7 +55,7 @@ class Census(mesos_py.Scheduler):
         self.ends: queue.SimpleQueue[TaskStatus | str] = queue.SimpleQueue()
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
-        placed, _ = mesos_py.match_offers(offers, list(self.waiting), lambda _: EACH)
+        placed, _ = mesos_py.match_offers(offers, list(self.waiting), lambda _: TASK_RESOURCES)
         for offer, task_ids in placed:
             driver.launch_tasks(offer, [self._task(task_id, offer) for task_id in task_ids])
         driver.set_needs_offers(bool(self.waiting))
@@ -64,7 +64,7 @@ class Census(mesos_py.Scheduler):
         files = self.launched[task_id] = self.waiting.pop(task_id)
         self.agents[task_id] = offer.agent_id.value
         argv = [sys.executable, census_count.__file__, *files]
-        return mesos_py.command_task(task_id, task_id, offer, argv, resources=EACH)
+        return mesos_py.command_task(task_id, task_id, offer, argv, resources=TASK_RESOURCES)
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         task_id = status.task_id.value
@@ -93,7 +93,7 @@ def library_files() -> dict[str, str]:
     return found
 
 
-def dealt(files: Iterable[str], tasks: int) -> list[list[str]]:
+def split_by_size(files: Iterable[str], tasks: int) -> list[list[str]]:
     """Split the files into at most `tasks` lists of roughly equal total size."""
     by_size = sorted(files, key=lambda file: (-Path(file).stat().st_size, file))
     lists: list[list[str]] = [[] for _ in range(tasks)]
@@ -105,7 +105,9 @@ def dealt(files: Iterable[str], tasks: int) -> list[list[str]]:
     return [each for each in lists if each]
 
 
-def take(census: Census, master: str, console: Console, patience_s: float) -> dict[str, Counts]:
+def run_census(
+    census: Census, master: str, console: Console, timeout_s: float
+) -> dict[str, Counts]:
     """Run the framework until all tasks finish and return the counts for each file."""
     counted: dict[str, Counts] = {}
     total = len(census.waiting)
@@ -113,7 +115,7 @@ def take(census: Census, master: str, console: Console, patience_s: float) -> di
     driver = SchedulerDriver(
         census, framework, master, connect_timeout_s=10, election_timeout_s=120
     )
-    driver.state_waiting([("count", EACH, total)])
+    driver.state_waiting([("count", TASK_RESOURCES, total)])
     bar = Progress(
         TextColumn("counting"), BarColumn(), MofNCompleteColumn(), console=console, transient=True
     )
@@ -124,7 +126,7 @@ def take(census: Census, master: str, console: Console, patience_s: float) -> di
             with bar:
                 row = bar.add_task("", total=total)
                 for number in range(1, total + 1):
-                    end = next_end(census, operator, driver, patience_s)
+                    end = next_terminal_status(census, operator, driver, timeout_s)
                     counted.update(result_of(end, driver, operator))
                     bar.update(row, completed=number)
                     if not console.is_terminal and (number % 20 == 0 or number == total):
@@ -135,18 +137,18 @@ def take(census: Census, master: str, console: Console, patience_s: float) -> di
     return counted
 
 
-def next_end(
-    census: Census, operator: OperatorClient, driver: SchedulerDriver, patience_s: float
+def next_terminal_status(
+    census: Census, operator: OperatorClient, driver: SchedulerDriver, timeout_s: float
 ) -> TaskStatus:
     """Wait for the next terminal update; on timeout, fail with the master's explanation."""
     try:
-        end = census.ends.get(timeout=patience_s)
+        end = census.ends.get(timeout=timeout_s)
     except queue.Empty:
         findings = [
             text for each in operator.explain(driver.framework_id) for text in each.findings
         ]
         raise click.ClickException(
-            f"no task finished within {patience_s:.0f} s: {'; '.join(findings)}"
+            f"no task finished within {timeout_s:.0f} s: {'; '.join(findings)}"
         ) from None
     if isinstance(end, str):
         raise click.ClickException(f"framework error: {end}")
@@ -227,7 +229,7 @@ def main(master: str, tasks: int, patience: float) -> None:
     """Count the lines, bytes and definitions of the standard library on a cluster."""
     console = Console(width=None if sys.stdout.isatty() else 80)
     package_of = library_files()
-    chunks = dealt(package_of, tasks)
+    chunks = split_by_size(package_of, tasks)
     files = {f"count-{number:03d}": each for number, each in enumerate(chunks)}
     census = Census(chunks)
     console.print(
@@ -235,7 +237,7 @@ def main(master: str, tasks: int, patience: float) -> None:
     )
     started = time.monotonic()
     try:
-        counted = take(census, master, console, patience)
+        counted = run_census(census, master, console, patience)
     except MesosPyError as error:
         raise click.ClickException(str(error)) from error
     seconds = time.monotonic() - started

@@ -1,6 +1,6 @@
 """Failover time of Apache Mesos, for comparison.
 
-A user-supplied script runs the cluster (see `PeerCluster`). The framework is a raw v1 HTTP client
+A user-supplied script runs the cluster (see `MesosCluster`). The framework is a raw v1 HTTP client
 that polls all masters, so the result excludes any client library's detection delay.
 """
 
@@ -24,11 +24,11 @@ from tests.kit.zookeeper import Ensemble
 AGENTS: Final = 2
 _MASTERS: Final = 3
 _SCHEDULER: Final = "/api/v1/scheduler"
-_TRY_EVERY_S: Final = 0.02
-_WITHIN_S: Final = 60.0
+_RETRY_S: Final = 0.02
+_TIMEOUT_S: Final = 60.0
 
 
-class PeerCluster:
+class MesosCluster:
     """Three Mesos masters and two agents, run by an external script.
 
     The script is called as `PROGRAM --zk URL --masters N --zk-session S --agents N --port P
@@ -47,23 +47,23 @@ class PeerCluster:
             argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
         running.enter(closing(self))
-        self._masters = json.loads(self._answer())["masters"]
+        self._masters = json.loads(self._read_line())["masters"]
 
     def close(self) -> None:
         self._process.send_signal(signal.SIGTERM)
         self._process.communicate(timeout=30)
 
-    def _answer(self) -> str:
+    def _read_line(self) -> str:
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
         if not line:
             raise BenchFailed("the --peer script exited unexpectedly")
         return line
 
-    def offers(self, framework_id: str | None) -> tuple[float, str, int]:
+    def wait_for_offer(self, framework_id: str | None) -> tuple[float, str, int]:
         """Subscribe and wait for an offer; return (offer time, framework ID, leader index)."""
-        until_s = time.monotonic() + _WITHIN_S
-        while time.monotonic() < until_s:
+        deadline_s = time.monotonic() + _TIMEOUT_S
+        while time.monotonic() < deadline_s:
             for number, master in enumerate(self._masters):
                 try:
                     with closing(_subscribe(master["endpoint"], framework_id)) as response:
@@ -77,41 +77,41 @@ class PeerCluster:
                                 return time.monotonic(), framework_id, number
                 except (OSError, http.client.HTTPException):
                     continue
-            time.sleep(_TRY_EVERY_S)
-        raise BenchFailed(f"Apache Mesos sent no offer within {_WITHIN_S:g} s")
+            time.sleep(_RETRY_S)
+        raise BenchFailed(f"Apache Mesos sent no offer within {_TIMEOUT_S:g} s")
 
     def kill(self, number: int) -> float:
         """Kill a master with SIGKILL and return the time of the kill."""
         killed_s = time.monotonic()
-        self._order(f"kill master {number}")
+        self._send_command(f"kill master {number}")
         return killed_s
 
     def restore(self, number: int) -> None:
-        self._order(f"start master {number}")
+        self._send_command(f"start master {number}")
 
-    def _order(self, line: str) -> None:
+    def _send_command(self, line: str) -> None:
         assert self._process.stdin is not None
         self._process.stdin.write(line + "\n")
         self._process.stdin.flush()
-        self._answer()
+        self._read_line()
 
 
-def measure_peer(
+def measure_mesos(
     program: Path, running: Processes, session_s: float, rounds: int, rest_s: float
 ) -> list[float]:
     """Return the seconds from each leader kill to the next leader's first offer."""
-    cluster = PeerCluster(program, running, session_s)
+    cluster = MesosCluster(program, running, session_s)
     framework_id: str | None = None
-    found = []
+    results = []
     for _ in range(rounds):
-        _, framework_id, leader = cluster.offers(framework_id)
+        _, framework_id, leader = cluster.wait_for_offer(framework_id)
         time.sleep(rest_s)
         killed_s = cluster.kill(leader)
-        offered_s, framework_id, _ = cluster.offers(framework_id)
-        found.append(offered_s - killed_s)
+        offered_s, framework_id, _ = cluster.wait_for_offer(framework_id)
+        results.append(offered_s - killed_s)
         cluster.restore(leader)
         time.sleep(session_s + rest_s)
-    return found
+    return results
 
 
 def _subscribe(endpoint: str, framework_id: str | None) -> http.client.HTTPResponse:
@@ -119,7 +119,7 @@ def _subscribe(endpoint: str, framework_id: str | None) -> http.client.HTTPRespo
     call: dict[str, Any] = {"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}
     if framework_id is not None:
         info["id"] = call["framework_id"] = {"value": framework_id}
-    connection = http.client.HTTPConnection(endpoint, timeout=_WITHIN_S)
+    connection = http.client.HTTPConnection(endpoint, timeout=_TIMEOUT_S)
     headers = {"Content-Type": "application/json", "Accept": "application/json"}
     connection.request("POST", _SCHEDULER, json.dumps(call), headers)
     return connection.getresponse()

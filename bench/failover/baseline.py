@@ -25,7 +25,7 @@ MASTER = pb.MasterInfo(
 )
 
 
-class Bare:
+class BaselineServer:
     """Agent and scheduler services that only send the registration response."""
 
     async def Connect(self, _: Any, context: grpc.aio.ServicerContext[Any, Any]) -> None:
@@ -38,7 +38,7 @@ class Bare:
         )
         event = agent_pb2.Event(type=agent_pb2.Event.REGISTERED, registered=registered)
         await context.write(agent_pb2.Events(events=[event], epoch=1))
-        await _until_it_ends(context)
+        await _drain(context)
 
     async def Subscribe(self, _: Any, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         calls = await context.read()
@@ -50,10 +50,10 @@ class Bare:
         )
         event = scheduler_pb2.Event(type=scheduler_pb2.Event.SUBSCRIBED, subscribed=subscribed)
         await context.write(scheduler_pb2.Events(events=[event]))
-        await _until_it_ends(context)
+        await _drain(context)
 
 
-async def _until_it_ends(context: grpc.aio.ServicerContext[Any, Any]) -> None:
+async def _drain(context: grpc.aio.ServicerContext[Any, Any]) -> None:
     while await context.read() is not grpc.aio.EOF:
         pass
 
@@ -61,7 +61,7 @@ async def _until_it_ends(context: grpc.aio.ServicerContext[Any, Any]) -> None:
 async def serve(port: int, port_file: Path) -> None:
     server = rpc.new_server()
     port = rpc.bind(server, LOOPBACK, port)
-    bare: Any = Bare()
+    bare: Any = BaselineServer()
     scheduler_pb2_grpc.add_SchedulerServiceServicer_to_server(bare, server)
     agent_pb2_grpc.add_AgentServiceServicer_to_server(bare, server)
     await server.start()

@@ -23,7 +23,7 @@ def available() -> bool:
     return all(shutil.which(name) or Path(name).exists() for name in NEEDS)
 
 
-class Elected(Servers):
+class ZooKeeperMasters(Servers):
     """Masters that replace a killed leader when its ZooKeeper session expires."""
 
     def __init__(self, session_s: float = SESSION_S) -> None:

@@ -10,10 +10,10 @@ from typing import Final
 from mesos_py.base.address import Address, parse_address
 from mesos_py.election import Detector
 
-LOOK_S: Final = 0.005
+POLL_S: Final = 0.005
 
 
-class ToldDetector(Detector):
+class FileDetector(Detector):
     """A detector that polls a file for the leader's address and ignores connection failures."""
 
     def __init__(self, path: Path) -> None:
@@ -38,7 +38,7 @@ class ToldDetector(Detector):
                 self._changed.set()
                 self._changed = asyncio.Event()
                 yield self._leader
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def _read(self) -> Address:
         return parse_address(self._path.read_text().strip(), "leader")

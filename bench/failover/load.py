@@ -18,14 +18,14 @@ from typing import Any
 
 import click
 
-from bench.failover.file_detector import ToldDetector
+from bench.failover.file_detector import FileDetector
 from bench.failover.workload import (
     SEED,
-    Count,
     FailoverAgent,
     FailoverFramework,
     FailoverWorld,
     Load,
+    PeerGroup,
     follow_leader,
 )
 from bench.processes import BenchFailed
@@ -34,8 +34,8 @@ from mesos_py.base.atomic_files import write_atomically
 from mesos_py.election import parse_master
 from mesos_py.election.zookeeper.url import is_zookeeper
 
-LOOK_S = 0.02
-COME_EVERY_S = 0.05
+POLL_S = 0.02
+BATCH_INTERVAL_S = 0.05
 FILES_PER_PEER = 1
 SPARE_FILES = 200
 
@@ -52,59 +52,64 @@ def main(master: str, load: str, bare: bool, directory: Path) -> None:
     # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
-    asyncio.run(Generator(master, Load(**json.loads(load)), bare, directory).play())
+    asyncio.run(LoadGenerator(master, Load(**json.loads(load)), bare, directory).run())
 
 
-class Generator:
+class LoadGenerator:
     def __init__(self, master: str, load: Load, bare: bool, directory: Path) -> None:
         needed = FILES_PER_PEER * (load.agents + load.frameworks) + SPARE_FILES
-        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if most < needed:
-            raise BenchFailed(f"the workload needs {needed} open files, but the limit is {most}")
-        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, most))
+        _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if hard_limit < needed:
+            raise BenchFailed(
+                f"the workload needs {needed} open files, but the limit is {hard_limit}"
+            )
+        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard_limit))
         self._load = load
         self._bare = bare
         self._directory = directory
         self._detector = (
-            parse_master(master) if is_zookeeper(master) else ToldDetector(Path(master))
+            parse_master(master) if is_zookeeper(master) else FileDetector(Path(master))
         )
-        self._found_s = 0.0
+        self._leader_detected_s = 0.0
         self._world = FailoverWorld(
-            self._detector, Count(load.agents), Count(load.frameworks), rng=random.Random(SEED)
+            self._detector,
+            PeerGroup(load.agents),
+            PeerGroup(load.frameworks),
+            rng=random.Random(SEED),
         )
 
-    async def play(self) -> None:
+    async def run(self) -> None:
         load, world = self._load, self._world
-        hosts = [FailoverAgent(world, number, load.slots) for number in range(load.agents)]
+        agents = [FailoverAgent(world, number, load.slots) for number in range(load.agents)]
         schedulers = [
             FailoverFramework(world, number, load.roles, load.idle)
             for number in range(load.frameworks)
         ]
         if self._bare:
-            _hold_tasks(hosts, schedulers, load.slots)
-        links = [scheduler.link for scheduler in schedulers] + [host.link for host in hosts]
+            _preload_tasks(agents, schedulers, load.slots)
+        links = [scheduler.link for scheduler in schedulers] + [agent.link for agent in agents]
         tasks = []
         for number, link in enumerate(links):
             tasks.append(asyncio.create_task(link.run()))
             if number % load.come_together == 0:
-                await asyncio.sleep(COME_EVERY_S)
-        tasks.append(asyncio.create_task(follow_leader(self._detector, links, self._found)))
+                await asyncio.sleep(BATCH_INTERVAL_S)
+        tasks.append(asyncio.create_task(follow_leader(self._detector, links, self._on_leader)))
         try:
             for number in range(load.rounds):
-                await self._wait_for("steady state", self._steady, load.steady_within_s)
+                await self._wait_for("steady state", self._is_steady, load.steady_within_s)
                 await asyncio.sleep(load.rest_s)
-                self._write(f"steady-{number}", await self._before())
+                self._write(f"steady-{number}", await self._snapshot())
                 self._write(f"round-{number}", await self._round(number))
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _before(self) -> dict[str, Any]:
+    async def _snapshot(self) -> dict[str, Any]:
         leader = await self._detector.leader()
         return {"running": self._world.running, "leader": str(leader)}
 
-    def _steady(self) -> bool:
+    def _is_steady(self) -> bool:
         load, world = self._load, self._world
         wanted = 0 if self._bare or load.idle else load.busy * load.agents * load.slots
         return world.all_connected and world.running >= wanted
@@ -117,13 +122,13 @@ class Generator:
         await self._wait_for("the leader to be killed", killed.exists, load.steady_within_s)
         cpu_s = time.process_time()
         killed_s = json.loads(killed.read_text())["killed_s"]
-        await self._wait_for("offers to resume", self._flowing, load.back_within_s)
+        await self._wait_for("offers to resume", self._offers_resumed, load.back_within_s)
         ends = [c.all_connected_s or 0.0 for c in (world.agents, world.frameworks)]
-        back = [moment - killed_s for moment in world.agents.registered_s]
+        back = [at_s - killed_s for at_s in world.agents.registered_s]
         return {
             "killed_s": killed_s,
             "leader": str(await self._detector.leader()),
-            "named_s": self._found_s - killed_s,
+            "named_s": self._leader_detected_s - killed_s,
             "agents_s": ends[0] - killed_s,
             "frameworks_s": ends[1] - killed_s,
             "half_of_agents_s": percentile(back, 50),
@@ -137,21 +142,21 @@ class Generator:
             "generator_cpu_s": time.process_time() - cpu_s,
         }
 
-    def _flowing(self) -> bool:
+    def _offers_resumed(self) -> bool:
         # The baseline server sends no offers.
         return self._world.all_reconnected and (self._bare or self._world.resumed_s is not None)
 
-    def _found(self) -> None:
-        self._found_s = time.monotonic()
+    def _on_leader(self) -> None:
+        self._leader_detected_s = time.monotonic()
 
-    async def _wait_for(self, what: str, condition: Any, within_s: float) -> None:
-        until_s = time.monotonic() + within_s
+    async def _wait_for(self, what: str, condition: Any, timeout_s: float) -> None:
+        deadline_s = time.monotonic() + timeout_s
         while not condition():
-            if time.monotonic() > until_s:
+            if time.monotonic() > deadline_s:
                 raise BenchFailed(
-                    f"timed out after {within_s:g} s waiting for {what}; {self._summary()}"
+                    f"timed out after {timeout_s:g} s waiting for {what}; {self._summary()}"
                 )
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def _summary(self) -> str:
         world = self._world
@@ -165,16 +170,16 @@ class Generator:
         write_atomically(self._directory / name, json.dumps(content))
 
 
-def _hold_tasks(
-    hosts: list[FailoverAgent], schedulers: list[FailoverFramework], slots: int
+def _preload_tasks(
+    agents: list[FailoverAgent], schedulers: list[FailoverFramework], slots: int
 ) -> None:
     for number, scheduler in enumerate(schedulers):
         scheduler.id = f"5f0c2d4e-8a51-4c56-9d3e-2b7a90c1e4f6-{number:04}"
-    for number, host in enumerate(hosts):
-        host.id = f"5f0c2d4e-8a51-4c56-9d3e-2b7a90c1e4f6-S{number}"
+    for number, agent in enumerate(agents):
+        agent.id = f"5f0c2d4e-8a51-4c56-9d3e-2b7a90c1e4f6-S{number}"
         for slot in range(slots):
             owner = schedulers[(number * slots + slot) % len(schedulers)]
-            host.add_running_task(owner)
+            agent.add_running_task(owner)
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from bench.failover.workload import Load
 from bench.processes import LOOPBACK, Processes, cpu_seconds
 from mesos_py.base.atomic_files import write_atomically
 
-MODULES: Final = "bench.failover"
+PACKAGE: Final = "bench.failover"
 
 
 class Servers(ABC):
@@ -43,7 +43,7 @@ class Servers(ABC):
         """Restart the killed server as a standby."""
 
 
-class Pair(Servers):
+class MasterPair(Servers):
     """Two servers whose leader is announced through a file, without an election.
 
     Detection is immediate, so only re-registration is measured.
@@ -54,53 +54,53 @@ class Pair(Servers):
         self._names = itertools.count(1)
         self._ports = ["0", "0"]
         self._processes: list[subprocess.Popen[bytes]] = []
-        self._leading = 0
-        self._began_with_s = 0.0
+        self._leader_index = 0
+        self._cpu_at_kill_s = 0.0
 
     def start(self, running: Processes) -> str:
         self._running = running
-        self._told = running.directory / "leader"
-        self._processes = [self._serve(place) for place in range(2)]
-        self._tell()
-        return str(self._told)
+        self._leader_file = running.directory / "leader"
+        self._processes = [self._serve(index) for index in range(2)]
+        self._announce_leader()
+        return str(self._leader_file)
 
     def kill(self, leader: str) -> float:
-        killed = self._processes[self._leading]
-        self._leading = 1 - self._leading
-        self._began_with_s = cpu_seconds([self._processes[self._leading].pid])
+        killed = self._processes[self._leader_index]
+        self._leader_index = 1 - self._leader_index
+        self._cpu_at_kill_s = cpu_seconds([self._processes[self._leader_index].pid])
         killed_s = time.monotonic()
         self._running.kill(killed)
-        self._tell()
+        self._announce_leader()
         return killed_s
 
     def leader_cpu_s(self, leader: str) -> float:
-        return cpu_seconds([self._processes[self._leading].pid]) - self._began_with_s
+        return cpu_seconds([self._processes[self._leader_index].pid]) - self._cpu_at_kill_s
 
     def restore(self) -> None:
-        place = 1 - self._leading
-        self._processes[place] = self._serve(place)
+        index = 1 - self._leader_index
+        self._processes[index] = self._serve(index)
 
-    def _tell(self) -> None:
-        write_atomically(self._told, f"{LOOPBACK}:{self._ports[self._leading]}")
+    def _announce_leader(self) -> None:
+        write_atomically(self._leader_file, f"{LOOPBACK}:{self._ports[self._leader_index]}")
 
-    def _serve(self, place: int) -> subprocess.Popen[bytes]:
-        process, port = self._started(next(self._names), self._ports[place])
-        self._ports[place] = port
+    def _serve(self, index: int) -> subprocess.Popen[bytes]:
+        process, port = self._spawn(next(self._names), self._ports[index])
+        self._ports[index] = port
         return process
 
-    def _started(self, number: int, port: str) -> tuple[subprocess.Popen[bytes], str]:
+    def _spawn(self, number: int, port: str) -> tuple[subprocess.Popen[bytes], str]:
         name = f"master-{number}"
         process, address = self._running.daemon(name, "--port", port, prefix=self._prefix)
         return process, address.rpartition(":")[2]
 
 
-class BarePair(Pair):
+class BaselinePair(MasterPair):
     bare = True
 
-    def _started(self, number: int, port: str) -> tuple[subprocess.Popen[bytes], str]:
+    def _spawn(self, number: int, port: str) -> tuple[subprocess.Popen[bytes], str]:
         name = f"bare-{number}"
         port_file = self._running.directory / f"{name}.port"
-        argv = [sys.executable, "-m", f"{MODULES}.baseline", "--port", port]
+        argv = [sys.executable, "-m", f"{PACKAGE}.baseline", "--port", port]
         process = self._running.start(name, [*argv, "--port-file", str(port_file)])
         return process, self._running.wait_for(port_file, process, name)
 
@@ -108,20 +108,20 @@ class BarePair(Pair):
 def measure(running: Processes, servers: Servers, load: Load) -> list[dict[str, Any]]:
     """Run all failover rounds and return the measurements of each."""
     master = servers.start(running)
-    argv = [sys.executable, "-m", f"{MODULES}.load", "--master", master]
+    argv = [sys.executable, "-m", f"{PACKAGE}.load", "--master", master]
     argv += ["--load", json.dumps(asdict(load)), "--directory", str(running.directory)]
     generator = running.start("load", [*argv, "--bare"] if servers.bare else argv)
     rounds = []
     for number in range(load.rounds):
         steady = running.directory / f"steady-{number}"
-        within_s = load.steady_within_s + load.rest_s + 10
-        before = json.loads(running.wait_for(steady, generator, "load", within_s))
+        timeout_s = load.steady_within_s + load.rest_s + 10
+        before = json.loads(running.wait_for(steady, generator, "load", timeout_s))
         busy = psutil.getloadavg()[0]
         killed = {"killed_s": servers.kill(before["leader"])}
         write_atomically(running.directory / f"killed-{number}", json.dumps(killed))
         seen = running.directory / f"round-{number}"
-        found = json.loads(running.wait_for(seen, generator, "load", load.back_within_s + 10))
-        used_s = servers.leader_cpu_s(found["leader"])
-        rounds.append({**found, "server_cpu_s": used_s, "load_average": busy})
+        results = json.loads(running.wait_for(seen, generator, "load", load.back_within_s + 10))
+        used_s = servers.leader_cpu_s(results["leader"])
+        rounds.append({**results, "server_cpu_s": used_s, "load_average": busy})
         servers.restore()
     return rounds

@@ -57,7 +57,7 @@ class Load:
 
 
 @dataclass
-class Count:
+class PeerGroup:
     """The registration progress of all agents or all frameworks."""
 
     total: int
@@ -72,8 +72,8 @@ class FailoverWorld(World):
     """The shared leader detector and the measurements of the current round."""
 
     detector: Detector
-    agents: Count
-    frameworks: Count
+    agents: PeerGroup
+    frameworks: PeerGroup
     first_offer_s: float | None = None
     # Time of the first offer after all peers re-registered.
     resumed_s: float | None = None
@@ -100,7 +100,7 @@ class FailoverWorld(World):
             len(group.registered_s) >= group.total for group in (self.agents, self.frameworks)
         )
 
-    def record_registration(self, group: Count) -> None:
+    def record_registration(self, group: PeerGroup) -> None:
         now_s = time.monotonic()
         group.connected += 1
         group.registered_s.append(now_s)
@@ -123,7 +123,7 @@ class Link:
     """The reconnection loop that keeps one peer registered with the current leader."""
 
     def __init__(
-        self, world: FailoverWorld, peer: Agent | Framework, group: Count, backoff_s: float
+        self, world: FailoverWorld, peer: Agent | Framework, group: PeerGroup, backoff_s: float
     ) -> None:
         self._world = world
         self._peer = peer

@@ -15,18 +15,18 @@ from typing import Any, Final
 
 import psutil
 
-from bench.http.dashboard import Polled
-from bench.http.load import Rates
-from bench.http.transports import FORMS
+from bench.http.dashboard import DashboardLoad
+from bench.http.load import RateLoad
+from bench.http.transports import TRANSPORTS
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread, percentile
 from mesos_py.base.address import Address, parse_address
 
 # Maximum relative increase in p99 offer latency while dashboards poll.
-AIM: Final = 0.2
-QUICK_RATES: Final = Rates(agents=10, slots=2, rounds=1, warm_s=0.05, window_s=0.2)
-QUICK_POLLED: Final = Polled(
+TARGET_INCREASE: Final = 0.2
+QUICK_RATES: Final = RateLoad(agents=10, slots=2, rounds=1, warm_s=0.05, window_s=0.2)
+QUICK_POLLED: Final = DashboardLoad(
     agents=5,
     tasks_per_agent=4,
     clients=2,
@@ -37,7 +37,7 @@ QUICK_POLLED: Final = Polled(
     window_s=0.5,
     settle_s=0.1,
 )
-_ASKED_S: Final = 30.0
+_REQUEST_TIMEOUT_S: Final = 30.0
 # Row label of each phase.
 _PHASES: Final = {
     "offers": "offers",
@@ -47,7 +47,7 @@ _PHASES: Final = {
 
 
 @dataclass(frozen=True)
-class Choices:
+class Options:
     """Command-line options of the HTTP benchmark.
 
     `mesos` is the host:port of a local Apache Mesos master to compare with. It must never have had
@@ -57,19 +57,19 @@ class Choices:
     mesos: str | None = None
 
 
-def run(quick: bool, choices: Choices | None = None) -> Result:
-    chosen = choices if choices is not None else Choices()
-    rates, polled = (QUICK_RATES, QUICK_POLLED) if quick else (Rates(), Polled())
+def run(quick: bool, overrides: Options | None = None) -> Result:
+    options = overrides if overrides is not None else Options()
+    rates, polled = (QUICK_RATES, QUICK_POLLED) if quick else (RateLoad(), DashboardLoad())
     with processes() as running:
-        found = measure_rates(running, rates, chosen.mesos)
+        results = measure_rates(running, rates, options.mesos)
     with processes() as running:
-        beside = measure_polled(running, polled)
-    return result(rates, found, polled, beside)
+        dashboards = measure_polled(running, polled)
+    return result(rates, results, polled, dashboards)
 
 
-def measure_rates(running: Processes, rates: Rates, mesos: str | None) -> list[Any]:
+def measure_rates(running: Processes, rates: RateLoad, mesos: str | None) -> list[Any]:
     """Return one `load.Window`, as a dict, per round, server, transport and phase."""
-    argv = _master(running, "bench.http.load")
+    argv = _start_master(running, "bench.http.load")
     port_file = running.directory / "floor.port"
     floor = running.start(
         "floor", [sys.executable, "-m", "bench.http.baseline", "--port-file", str(port_file)]
@@ -77,20 +77,20 @@ def measure_rates(running: Processes, rates: Rates, mesos: str | None) -> list[A
     port = running.wait_for(port_file, floor, "floor")
     argv += ["--floor", f"{LOOPBACK}:{port}", "--floor-pid", str(floor.pid)]
     if mesos is not None:
-        pid = _listening(parse_address(mesos, "--mesos"))
-        _require_alone(mesos)
+        pid = _listening_pid(parse_address(mesos, "--mesos"))
+        _require_no_agents(mesos)
         argv += ["--mesos", mesos, "--mesos-pid", str(pid)]
-    found: list[Any] = running.run("load", [*argv, "--rates", json.dumps(asdict(rates))], 600)
-    return found
+    results: list[Any] = running.run("load", [*argv, "--rates", json.dumps(asdict(rates))], 600)
+    return results
 
 
-def measure_polled(running: Processes, polled: Polled) -> Any:
+def measure_polled(running: Processes, polled: DashboardLoad) -> Any:
     """Return offer latencies with and without dashboards, and the dashboards' statistics."""
-    argv = _master(running, "bench.http.dashboard")
+    argv = _start_master(running, "bench.http.dashboard")
     return running.run("dashboard", [*argv, "--polled", json.dumps(asdict(polled))], 600)
 
 
-def _master(running: Processes, module: str) -> list[str]:
+def _start_master(running: Processes, module: str) -> list[str]:
     """Start a master and return the command that runs `module` against it."""
     port_file = running.directory / "http.port"
     # On a busy machine, expiring offers would drop work from the closed loop.
@@ -101,7 +101,7 @@ def _master(running: Processes, module: str) -> list[str]:
     return [*argv, "--pid", str(process.pid)]
 
 
-def _listening(address: Address) -> int:
+def _listening_pid(address: Address) -> int:
     """Return the PID of the local process that listens on the address's port."""
     for each in psutil.net_connections("tcp"):
         listens = each.status == psutil.CONN_LISTEN and each.pid is not None
@@ -110,14 +110,16 @@ def _listening(address: Address) -> int:
     raise BenchFailed(f"no local process listens on port {address.port}")
 
 
-def _require_alone(mesos: str) -> None:
+def _require_no_agents(mesos: str) -> None:
     """Raise BenchFailed if the Mesos master knows any agents, which would distort the run."""
     try:
-        with urllib.request.urlopen(f"http://{mesos}/metrics/snapshot", timeout=_ASKED_S) as answer:
-            numbers = json.load(answer)
+        with urllib.request.urlopen(
+            f"http://{mesos}/metrics/snapshot", timeout=_REQUEST_TIMEOUT_S
+        ) as response:
+            metrics = json.load(response)
     except (OSError, ValueError) as error:
         raise BenchFailed(f"--mesos: {mesos!r}: {error}") from None
-    agents = sum(numbers.get(f"master/slaves_{which}", 0) for which in ("active", "inactive"))
+    agents = sum(metrics.get(f"master/slaves_{which}", 0) for which in ("active", "inactive"))
     if agents:
         raise BenchFailed(f"--mesos: {mesos!r}: already has {agents:g} agents; use a fresh master")
 
@@ -125,8 +127,8 @@ def _require_alone(mesos: str) -> None:
 # --- Results -------------------------------------------------------------------------------------
 
 
-def result(rates: Rates, found: list[Any], polled: Polled, beside: Any) -> Result:
-    without, with_ = (_delays(beside["windows"], on) for on in (False, True))
+def result(rates: RateLoad, results: list[Any], polled: DashboardLoad, dashboards: Any) -> Result:
+    without, with_ = (_delays(dashboards["windows"], on) for on in (False, True))
     before_ms, after_ms = percentile(without, 99), percentile(with_, 99)
     change = after_ms / before_ms - 1
     notes = [
@@ -141,40 +143,40 @@ def result(rates: Rates, found: list[Any], polled: Polled, beside: Any) -> Resul
             f"http: {rates.agents} emulated agents; {polled.clients} dashboards with "
             f"{polled.agents * polled.tasks_per_agent} tasks"
         ),
-        rows=[*rate_rows(found), *polled_rows(beside)],
-        aim=f"dashboards increase p99 offer latency by less than {AIM:.0%}",
+        rows=[*rate_rows(results), *polled_rows(dashboards)],
+        aim=f"dashboards increase p99 offer latency by less than {TARGET_INCREASE:.0%}",
         reached=f"99th percentile {before_ms:.1f} ms without dashboards, {after_ms:.1f} ms with"
         f" ({change:+.0%})",
-        met=change < AIM,
+        met=change < TARGET_INCREASE,
         parameters={"rates": asdict(rates), "polled": asdict(polled)},
-        details={"rates": found, "polled": beside},
+        details={"rates": results, "polled": dashboards},
         notes=notes,
     )
 
 
-def rate_rows(found: Sequence[Any]) -> list[Row]:
+def rate_rows(results: Sequence[Any]) -> list[Row]:
     """Build the rows for event rate and CPU cost, by phase and transport."""
     windows: dict[tuple[str, str, str], list[Any]] = {}
-    for each in found:
+    for each in results:
         if each["events"]:
             windows.setdefault((each["phase"], each["form"], each["server"]), []).append(each)
     rows = []
     for phase, what in _PHASES.items():
-        for form in FORMS:
+        for form in TRANSPORTS:
             ours, floor, mesos = (
                 windows.get((phase, form, server), []) for server in ("master", "floor", "mesos")
             )
             if not ours:
                 continue
-            rows += _own_rows(f"{what}, {form}", ours)
-            rows += _beside("bare aiohttp, the same bytes", ours, floor, floor=True)
-            if FORMS[form] is not None:
-                rows += _ratio("gRPC", ours, windows.get((phase, "gRPC", "master"), []))
+            rows += _master_rows(f"{what}, {form}", ours)
+            rows += _comparison_rows("bare aiohttp, the same bytes", ours, floor, floor=True)
+            if TRANSPORTS[form] is not None:
+                rows += _ratio_rows("gRPC", ours, windows.get((phase, "gRPC", "master"), []))
             rows += _mesos_rows(ours, mesos)
     return rows
 
 
-def _own_rows(what: str, windows: Sequence[Any]) -> list[Row]:
+def _master_rows(what: str, windows: Sequence[Any]) -> list[Row]:
     size = f"{windows[-1]['record_bytes']} bytes per record"
     return [
         Row(what, Spread.of(list(map(_rate, windows))), "1/s", digits=0, note=size),
@@ -187,23 +189,25 @@ def _mesos_rows(ours: Sequence[Any], mesos: Sequence[Any]) -> list[Row]:
         return []
     note = f"{mesos[-1]['record_events']:.0f} events per record"
     rate = Row("  Apache Mesos", Spread.of(list(map(_rate, mesos))), "1/s", digits=0, note=note)
-    return [rate, *_beside("Mesos CPU per event", ours, mesos)]
+    return [rate, *_comparison_rows("Mesos CPU per event", ours, mesos)]
 
 
-def _beside(what: str, ours: Sequence[Any], other: Sequence[Any], floor: bool = False) -> list[Row]:
+def _comparison_rows(
+    what: str, ours: Sequence[Any], other: Sequence[Any], floor: bool = False
+) -> list[Row]:
     """Build the rows for another server's CPU per event and the master's ratio to it."""
     if not other:
         return []
     cost = Spread.of(list(map(_cpu_us, other)))
-    return [Row(f"  {what}", cost, "µs", floor=floor), *_ratio("the row above", ours, other)]
+    return [Row(f"  {what}", cost, "µs", floor=floor), *_ratio_rows("the row above", ours, other)]
 
 
-def _ratio(what: str, ours: Sequence[Any], other: Sequence[Any]) -> list[Row]:
+def _ratio_rows(what: str, ours: Sequence[Any], other: Sequence[Any]) -> list[Row]:
     """Build the row for the ratio of CPU per event, pairing windows of the same round."""
     if not other:
         return []
     pairs = zip(ours, other, strict=False)
-    ratios = [_cpu_us(mine) / max(_cpu_us(its), 0.1) for mine, its in pairs]
+    ratios = [_cpu_us(mine) / max(_cpu_us(theirs), 0.1) for mine, theirs in pairs]
     return [Row(f"  CPU relative to {what}", Spread.of(ratios), "x", digits=2)]
 
 
@@ -215,12 +219,12 @@ def _cpu_us(window: Any) -> float:
     return float(window["cpu_s"] / window["events"] * 1e6)
 
 
-def polled_rows(beside: Any) -> list[Row]:
+def polled_rows(dashboards: Any) -> list[Row]:
     """Build the rows for offer latency with and without dashboards."""
     rows = []
     for percent in (50, 99):
         for on in (False, True):
-            windows = [each["took_ms"] for each in beside["windows"] if each["on"] == on]
+            windows = [each["took_ms"] for each in dashboards["windows"] if each["on"] == on]
             spread = Spread.of([percentile(each, percent) for each in windows if each])
             what = (
                 f"offer latency with dashboards, p{percent}" if on else f"offer latency, p{percent}"
@@ -228,12 +232,14 @@ def polled_rows(beside: Any) -> list[Row]:
             rows.append(Row(what, spread, "ms", floor=not on))
     for on in (False, True):
         shares = [
-            100 * each["cpu_s"] / each["seconds"] for each in beside["windows"] if each["on"] == on
+            100 * each["cpu_s"] / each["seconds"]
+            for each in dashboards["windows"]
+            if each["on"] == on
         ]
         what = "master CPU with dashboards" if on else "master CPU without dashboards"
         rows.append(Row(what, Spread.of(shares), "%", digits=0))
-    pages = beside["pages"]
-    seconds = sum(each["seconds"] for each in beside["windows"] if each["on"])
+    pages = dashboards["pages"]
+    seconds = sum(each["seconds"] for each in dashboards["windows"] if each["on"])
     note = f"{pages['answers'] / seconds:.0f} responses per second, {pages['refused']} refused"
     spread = Spread(pages["p50_ms"], pages["p50_ms"], pages["p99_ms"], 1)
     rows.append(Row("page latency, p50 and p99", spread, "ms", note=note))

@@ -28,46 +28,46 @@ class _Stream:
 
     def __init__(self) -> None:
         self.due = 0
-        self.some = asyncio.Event()
+        self.wakeup = asyncio.Event()
 
 
-class Floor:
+class BaselineServer:
     def __init__(self) -> None:
         self._streams: dict[str, _Stream] = {}
         self._numbers = itertools.count(1)
 
-    async def answer(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         body = await request.read()
         known = self._streams.get(request.headers.get(STREAM_ID, ""))
         if known is None:
             return await self._stream(request, json.loads(body))
         known.due += 1
-        known.some.set()
+        known.wakeup.set()
         return web.Response(status=202)
 
-    async def _stream(self, request: web.BaseRequest, asked: dict[str, str]) -> web.StreamResponse:
+    async def _stream(self, request: web.BaseRequest, params: dict[str, str]) -> web.StreamResponse:
         number = str(next(self._numbers))
         stream = self._streams[number] = _Stream()
-        stream.due = int(asked["at_once"])
-        record = framed(base64.b64decode(asked["record"]))
-        answer = web.StreamResponse(headers={STREAM_ID: number})
-        answer.enable_chunked_encoding()
-        await answer.prepare(request)
-        await answer.write(framed(base64.b64decode(asked["first"])))
+        stream.due = int(params["at_once"])
+        record = framed(base64.b64decode(params["record"]))
+        response = web.StreamResponse(headers={STREAM_ID: number})
+        response.enable_chunked_encoding()
+        await response.prepare(request)
+        await response.write(framed(base64.b64decode(params["first"])))
         try:
             while True:
                 due, stream.due = stream.due, 0
                 for _ in range(due):
-                    await answer.write(record)
-                stream.some.clear()
+                    await response.write(record)
+                stream.wakeup.clear()
                 if not stream.due:
-                    await stream.some.wait()
+                    await stream.wakeup.wait()
         finally:
             del self._streams[number]
 
 
 async def serve(port_file: Path) -> None:
-    runner = web.ServerRunner(web.Server(Floor().answer, handler_cancellation=True))
+    runner = web.ServerRunner(web.Server(BaselineServer().handle, handler_cancellation=True))
     await runner.setup()
     site = web.TCPSite(runner, LOOPBACK, 0, shutdown_timeout=0.5)
     await site.start()

@@ -20,21 +20,21 @@ from typing import IO, Any, Final
 
 import click
 
-from bench.http.load import until
+from bench.http.load import wait_until
 from bench.http.workload import ManualAgent, Scheduler, register
 from bench.kit.peers import World
-from bench.processes import BenchFailed, cpu_seconds, end_with_parent
+from bench.processes import BenchFailed, cpu_seconds, exit_with_parent
 from mesos_py.base.address import Address, parse_address
 from mesos_py.http.media import Media
 
 _SEED: Final = 7
 _PROBE: Final = "probe"
-_LAUNCH: Final = "fill"
-_POLLERS_END_WITHIN_S: Final = 30.0
+_FILLER: Final = "fill"
+_POLLERS_EXIT_TIMEOUT_S: Final = 30.0
 
 
 @dataclass(frozen=True)
-class Polled:
+class DashboardLoad:
     """Workload parameters of the dashboard measurement."""
 
     agents: int = 200
@@ -56,31 +56,31 @@ class Polled:
 class Probe(Scheduler):
     """A scheduler that runs a short task on every offer and times the following offer."""
 
-    def __init__(self, hosts: list[ManualAgent], task_s: tuple[float, float]) -> None:
+    def __init__(self, agents: list[ManualAgent], task_s: tuple[float, float]) -> None:
         super().__init__(_PROBE, 1)
-        self._hosts = hosts
+        self._agents = agents
         self._task_s = task_s
-        self._chance = random.Random(_SEED)
+        self._rng = random.Random(_SEED)
         self.launching = True
         self.ended_s: dict[str, float] = {}
-        self.took_ms: list[float] = []
+        self.latencies_ms: list[float] = []
 
     def accept(self, offer: dict[str, Any]) -> dict[str, Any]:
         ended_s = self.ended_s.pop(offer["agent_id"]["value"], None)
         if ended_s is not None:
-            self.took_ms.append((time.monotonic() - ended_s) * 1e3)
+            self.latencies_ms.append((time.monotonic() - ended_s) * 1e3)
         return super().accept(offer)
 
-    def updated(self, status: dict[str, Any]) -> None:
+    def on_update(self, status: dict[str, Any]) -> None:
         if status["state"] == "TASK_RUNNING":
             agent_id, task_id = status["agent_id"]["value"], status["task_id"]["value"]
-            after_s = self._chance.uniform(*self._task_s)
+            after_s = self._rng.uniform(*self._task_s)
             asyncio.get_running_loop().call_later(after_s, self._end, agent_id, task_id)
 
     def _end(self, agent_id: str, task_id: str) -> None:
-        host = next(each for each in self._hosts if each.id == agent_id)
+        agent = next(each for each in self._agents if each.id == agent_id)
         self.ended_s[agent_id] = time.monotonic()
-        host.finish(task_id)
+        agent.finish(task_id)
 
 
 @click.command()
@@ -93,38 +93,38 @@ def main(grpc: str, http: str, pid: int, polled: str, out: Path) -> None:
     """Measure offer latency with and without dashboards."""
     gc.freeze()
     gc.disable()
-    played = _Played(
+    generator = _LoadGenerator(
         parse_address(grpc, "--grpc"),
         parse_address(http, "--http"),
         pid,
-        Polled(**json.loads(polled)),
+        DashboardLoad(**json.loads(polled)),
     )
-    out.write_text(json.dumps(asyncio.run(played.play())))
+    out.write_text(json.dumps(asyncio.run(generator.run())))
 
 
-class _Played:
-    def __init__(self, grpc: Address, http: Address, pid: int, polled: Polled) -> None:
+class _LoadGenerator:
+    def __init__(self, grpc: Address, http: Address, pid: int, polled: DashboardLoad) -> None:
         self._grpc, self._http, self._pid = grpc, http, pid
         self._polled = polled
         self._windows: list[dict[str, Any]] = []
 
-    async def play(self) -> dict[str, Any]:
+    async def run(self) -> dict[str, Any]:
         polled = self._polled
         fill = await self._fill()
         world = World()
-        hosts = await self._register_agents(world, polled.agents, polled.probes, slots=1)
-        probe = Probe(hosts, polled.task_s)
+        agents = await self._register_agents(world, polled.agents, polled.probes, slots=1)
+        probe = Probe(agents, polled.task_s)
         await probe.subscribe(self._http, Media.JSON, role=_PROBE)
-        await until(lambda: probe.updates >= 3 * polled.probes, probe.trouble)
+        await wait_until(lambda: probe.updates >= 3 * polled.probes, probe.error)
         pollers = self._pollers()
         assert pollers.stdin is not None
         for _ in range(polled.rounds):
             for on in (False, True):
                 await self._window(probe, pollers.stdin, on)
-        told, _ = pollers.communicate(timeout=_POLLERS_END_WITHIN_S)
-        if trouble := probe.trouble() or fill.trouble() or next(iter(world.errors), ""):
-            raise BenchFailed(trouble)
-        return {"windows": self._windows, "pages": json.loads(told)}
+        payload, _ = pollers.communicate(timeout=_POLLERS_EXIT_TIMEOUT_S)
+        if error := probe.error() or fill.error() or next(iter(world.errors), ""):
+            raise BenchFailed(error)
+        return {"windows": self._windows, "pages": json.loads(payload)}
 
     def _pollers(self) -> subprocess.Popen[bytes]:
         polled = self._polled
@@ -135,7 +135,7 @@ class _Played:
             argv,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            preexec_fn=end_with_parent,  # noqa: PLW1509 (no threads here)
+            preexec_fn=exit_with_parent,  # noqa: PLW1509 (no threads here)
         )
 
     async def _fill(self) -> Scheduler:
@@ -143,35 +143,37 @@ class _Played:
         polled = self._polled
         slots = polled.tasks_per_agent
         await self._register_agents(World(), 0, polled.agents, slots)
-        fill = Scheduler(_LAUNCH, slots)
+        fill = Scheduler(_FILLER, slots)
         fill.launching = True
-        await fill.subscribe(self._http, Media.JSON, role=_LAUNCH)
+        await fill.subscribe(self._http, Media.JSON, role=_FILLER)
         tasks = polled.agents * slots
-        await until(lambda: fill.launched == tasks, fill.trouble)
-        fill.say("SUPPRESS")
-        await until(lambda: fill.updates == tasks, fill.trouble)
+        await wait_until(lambda: fill.launched == tasks, fill.error)
+        fill.send_call("SUPPRESS")
+        await wait_until(lambda: fill.updates == tasks, fill.error)
         return fill
 
     async def _register_agents(
         self, world: World, first: int, count: int, slots: int
     ) -> list[ManualAgent]:
-        hosts = [ManualAgent(world, first + number, slots) for number in range(count)]
-        await register(hosts, self._grpc)
-        await until(lambda: world.registered == len(hosts), lambda: next(iter(world.errors), ""))
-        return hosts
+        agents = [ManualAgent(world, first + number, slots) for number in range(count)]
+        await register(agents, self._grpc)
+        await wait_until(
+            lambda: world.registered == len(agents), lambda: next(iter(world.errors), "")
+        )
+        return agents
 
     async def _window(self, probe: Probe, pollers: IO[bytes], on: bool) -> None:
         polled = self._polled
         pollers.write(b"on\n" if on else b"off\n")
         pollers.flush()
         await asyncio.sleep(polled.settle_s)
-        probe.took_ms = []
-        cpu_s, began_s = cpu_seconds([self._pid]), time.monotonic()
+        probe.latencies_ms = []
+        cpu_s, start_s = cpu_seconds([self._pid]), time.monotonic()
         await asyncio.sleep(polled.window_s)
-        await until(lambda: bool(probe.took_ms), probe.trouble)
+        await wait_until(lambda: bool(probe.latencies_ms), probe.error)
         # Swap the list so that later samples are not added to this window.
-        took_ms, probe.took_ms = probe.took_ms, []
-        window = {"on": on, "seconds": time.monotonic() - began_s, "took_ms": took_ms}
+        latencies_ms, probe.latencies_ms = probe.latencies_ms, []
+        window = {"on": on, "seconds": time.monotonic() - start_s, "took_ms": latencies_ms}
         self._windows.append({**window, "cpu_s": cpu_seconds([self._pid]) - cpu_s})
 
 

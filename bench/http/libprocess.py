@@ -36,12 +36,12 @@ _VARINT, _FIXED64, _BYTES = 0, 1, 2
 
 
 def _varint(number: int) -> bytes:
-    made = bytearray()
+    encoded = bytearray()
     while number > 0x7F:
-        made.append(number & 0x7F | 0x80)
+        encoded.append(number & 0x7F | 0x80)
         number >>= 7
-    made.append(number)
-    return bytes(made)
+    encoded.append(number)
+    return bytes(encoded)
 
 
 def field(number: int, data: bytes) -> bytes:
@@ -57,18 +57,18 @@ def fields(data: bytes) -> dict[int, bytes]:
 def _fields(data: bytes) -> Iterator[tuple[int, bytes]]:
     at = 0
     while at < len(data):
-        key, at = _number(data, at)
+        key, at = _read_varint(data, at)
         if key & 7 == _BYTES:
-            size, at = _number(data, at)
+            size, at = _read_varint(data, at)
             yield key >> 3, data[at : at + size]
             at += size
         elif key & 7 == _VARINT:
-            _, at = _number(data, at)
+            _, at = _read_varint(data, at)
         else:
             at += 8 if key & 7 == _FIXED64 else 4
 
 
-def _number(data: bytes, at: int) -> tuple[int, int]:
+def _read_varint(data: bytes, at: int) -> tuple[int, int]:
     """Decode the varint at `at` and return its value and end offset."""
     number = shift = 0
     while True:
@@ -85,31 +85,31 @@ def _id_in(data: bytes, number: int) -> str:
     return fields(fields(data)[number])[1].decode()
 
 
-class Messages:
+class MessageParser:
     """An incremental libprocess parser that yields (recipient, name, sender, body)."""
 
     def __init__(self) -> None:
-        self._rest = b""
+        self._buffer = b""
 
     def feed(self, data: bytes) -> Iterator[tuple[bytes, bytes, bytes, bytes]]:
-        self._rest += data
+        self._buffer += data
         at = 0
-        while (end := self._rest.find(_END, at)) >= 0:
-            head, after = self._rest[at : end + 2], end + len(_END)
+        while (end := self._buffer.find(_END, at)) >= 0:
+            head, after = self._buffer[at : end + 2], end + len(_END)
             body = b""
             if b"chunked" in head:
-                line = self._rest.find(b"\r\n", after)
+                line = self._buffer.find(b"\r\n", after)
                 if line < 0:
                     break
-                size = int(self._rest[after:line], 16)
+                size = int(self._buffer[after:line], 16)
                 after = line + 2 + size + len(b"\r\n0\r\n\r\n")
-                if len(self._rest) < after:
+                if len(self._buffer) < after:
                     break
-                body = self._rest[line + 2 : line + 2 + size]
+                body = self._buffer[line + 2 : line + 2 + size]
             at = after
-            if (found := _HEAD.match(head)) is not None:
-                yield found[1], found[2], found[3], body
-        self._rest = self._rest[at:]
+            if (matched := _HEAD.match(head)) is not None:
+                yield matched[1], matched[2], matched[3], body
+        self._buffer = self._buffer[at:]
 
 
 # ---- Agents --------------------------------------------------------------------------------
@@ -119,13 +119,13 @@ class MesosAgents:
     """All emulated agents of one Mesos master; they behave like `RepeatingAgent`."""
 
     def __init__(
-        self, world: World, count: int, slots: int, master: Address, telling: Callable[[], bool]
+        self, world: World, count: int, slots: int, master: Address, repeating: Callable[[], bool]
     ) -> None:
         self._world = world
         self._count = count
         self._slots = slots
         self._master = master
-        self._telling = telling
+        self._repeating = repeating
         self._to_master: asyncio.WriteTransport | None = None
         self._port = 0
         self._ids: dict[int, str] = {}
@@ -135,7 +135,7 @@ class MesosAgents:
     async def register(self) -> None:
         """Listen for the master, connect to it and send all registrations."""
         loop = asyncio.get_running_loop()
-        server = await loop.create_server(lambda: Incoming(self), LOOPBACK, 0)
+        server = await loop.create_server(lambda: IncomingConnection(self), LOOPBACK, 0)
         host, port = self._master.host, self._master.port
         transport, _ = await loop.create_connection(asyncio.Protocol, host, port)
         self.begin(transport, server.sockets[0].getsockname()[1])
@@ -156,8 +156,8 @@ class MesosAgents:
                 pb.Attribute(name="rack", type=pb.Value.TEXT, text=pb.Value.Text(value="r1"))
             ],
         )
-        made = field(1, binary.dumps(info)) + field(2, _VERSION)
-        return made + b"".join(field(4, bytes([1 << 3, each])) for each in _CAPABILITIES)
+        encoded = field(1, binary.dumps(info)) + field(2, _VERSION)
+        return encoded + b"".join(field(4, bytes([1 << 3, each])) for each in _CAPABILITIES)
 
     def received(self, process: bytes, name: bytes, sender: bytes, body: bytes) -> None:
         """Handle a message from the master, ignoring those not addressed to an agent."""
@@ -180,7 +180,7 @@ class MesosAgents:
                 task_id = _id_in(body, 3)
                 if (number, task_id) in self._tasks:
                     self._update(
-                        number, task_id, TASK_RUNNING if self._telling() else TASK_FINISHED
+                        number, task_id, TASK_RUNNING if self._repeating() else TASK_FINISHED
                     )
 
     def _update(self, number: int, task_id: str, state: TaskState.ValueType) -> None:
@@ -198,8 +198,8 @@ class MesosAgents:
         update = field(1, pb.FrameworkID(value=framework_id).SerializeToString())
         update += field(3, agent_id.SerializeToString()) + field(4, binary.dumps(status))
         update += bytes([5 << 3 | _FIXED64]) + struct.pack("<d", now_s) + field(6, uuid)
-        told = field(1, update) + field(2, self._name(number))
-        self._send(number, b"master", "StatusUpdateMessage", told)
+        payload = field(1, update) + field(2, self._name(number))
+        self._send(number, b"master", "StatusUpdateMessage", payload)
 
     def _send(self, number: int, to: bytes, name: str, body: bytes) -> None:
         """Send a message from agent `number` to the libprocess actor `to` on the master."""
@@ -214,12 +214,12 @@ class MesosAgents:
         return f"slave({number})@{LOOPBACK}:{self._port}".encode()
 
 
-class Incoming(asyncio.Protocol):
+class IncomingConnection(asyncio.Protocol):
     """The connection on which the master sends messages to all agents."""
 
     def __init__(self, agents: MesosAgents) -> None:
         self._agents = agents
-        self._messages = Messages()
+        self._messages = MessageParser()
 
     def data_received(self, data: bytes) -> None:
         for message in self._messages.feed(data):

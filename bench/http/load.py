@@ -19,19 +19,19 @@ import click
 import psutil
 
 from bench.http.libprocess import MesosAgents
-from bench.http.transports import FORMS
-from bench.http.workload import RepeatingAgent, Scheduler, ready_made, register
+from bench.http.transports import TRANSPORTS
+from bench.http.workload import RepeatingAgent, Scheduler, baseline_request, register
 from bench.kit.peers import World
 from bench.processes import BenchFailed, cpu_seconds
 from mesos_py.base.address import Address, parse_address
 from mesos_py.http.media import Media
 
-LOOK_S: Final = 0.02
-WITHIN_S: Final = 60.0
+POLL_S: Final = 0.02
+TIMEOUT_S: Final = 60.0
 
 
 @dataclass(frozen=True)
-class Rates:
+class RateLoad:
     """Workload parameters of the event rate measurement."""
 
     agents: int = 200
@@ -50,7 +50,7 @@ class Server:
 
 
 @dataclass(frozen=True)
-class Measured:
+class Window:
     """The event count and CPU times of one measurement window."""
 
     server: str
@@ -96,82 +96,84 @@ def main(
     servers["floor"] = Server(parse_address(floor, "--floor"), floor_pid)
     if mesos is not None and mesos_pid is not None:
         servers["mesos"] = Server(parse_address(mesos, "--mesos"), mesos_pid)
-    played = _Played(servers, Rates(**json.loads(rates)))
-    asyncio.run(played.play())
-    out.write_text(json.dumps([asdict(each) for each in played.found]))
+    generator = _LoadGenerator(servers, RateLoad(**json.loads(rates)))
+    asyncio.run(generator.run())
+    out.write_text(json.dumps([asdict(each) for each in generator.windows]))
 
 
-class _Played:
-    def __init__(self, servers: dict[str, Server], rates: Rates) -> None:
+class _LoadGenerator:
+    def __init__(self, servers: dict[str, Server], rates: RateLoad) -> None:
         self._servers = servers
         self._rates = rates
-        self._telling = True
+        self._repeating = True
         self._world = World()
-        self._own = psutil.Process().pid
-        self.found: list[Measured] = []
+        self._own_pid = psutil.Process().pid
+        self.windows: list[Window] = []
 
-    async def play(self) -> None:
+    async def run(self) -> None:
         count, slots = self._rates.agents, self._rates.slots
         agents = [
-            RepeatingAgent(self._world, n, slots, lambda: self._telling) for n in range(count)
+            RepeatingAgent(self._world, n, slots, lambda: self._repeating) for n in range(count)
         ]
         await register(agents, self._servers["grpc"].address)
-        await self._registered(self._world)
+        await self._wait_registered(self._world)
         if "mesos" in self._servers:
             world = World()
             mesos = self._servers["mesos"].address
-            await MesosAgents(world, count, slots, mesos, lambda: self._telling).register()
-            await self._registered(world)
+            await MesosAgents(world, count, slots, mesos, lambda: self._repeating).register()
+            await self._wait_registered(world)
         for number in range(self._rates.rounds):
-            for name, media in FORMS.items():
-                records = await self._master("master", f"{name} {number}", name, media)
+            for name, media in TRANSPORTS.items():
+                records = await self._measure_master("master", f"{name} {number}", name, media)
                 if media is not None:
-                    await self._floor(name, media, records)
+                    await self._measure_baseline(name, media, records)
                     if "mesos" in self._servers:
-                        await self._master("mesos", f"{name} {number}", name, media)
+                        await self._measure_master("mesos", f"{name} {number}", name, media)
 
-    async def _registered(self, world: World) -> None:
-        await until(lambda: world.registered == self._rates.agents, self._trouble)
+    async def _wait_registered(self, world: World) -> None:
+        await wait_until(lambda: world.registered == self._rates.agents, self._error)
 
-    async def _master(
-        self, whose: str, own_name: str, form: str, media: Media | None
+    async def _measure_master(
+        self, server_name: str, scheduler_name: str, form: str, media: Media | None
     ) -> dict[str, bytes]:
-        """Run all phases against `whose` ("master" or "mesos") and return sample records."""
-        server = self._servers["mesos" if whose == "mesos" else "http" if media else "grpc"]
+        """Run all phases against `server_name` ("master" or "mesos") and return sample records."""
+        server = self._servers["mesos" if server_name == "mesos" else "http" if media else "grpc"]
         tasks = self._rates.agents * self._rates.slots
-        scheduler = Scheduler(own_name, self._rates.slots, revives=whose == "mesos")
+        scheduler = Scheduler(scheduler_name, self._rates.slots, revives=server_name == "mesos")
         await scheduler.subscribe(server.address, media)
-        await self._window(whose, form, "offers", scheduler, server)
+        await self._window(server_name, form, "offers", scheduler, server)
         scheduler.launching = True
         await self._until(lambda: scheduler.launched == tasks, scheduler)
-        scheduler.say("SUPPRESS")
-        await self._window(whose, form, "updates", scheduler, server)
-        self._telling = False
+        scheduler.send_call("SUPPRESS")
+        await self._window(server_name, form, "updates", scheduler, server)
+        self._repeating = False
         await self._until(lambda: scheduler.finished == tasks, scheduler)
-        self._telling = True
+        self._repeating = True
         if "mesos" in self._servers:
             # Offers are still suppressed during this phase.
-            await self._reconciled(whose, form, scheduler, server)
-        scheduler.say("TEARDOWN")
+            await self._measure_reconcile(server_name, form, scheduler, server)
+        scheduler.send_call("TEARDOWN")
         # The master confirms the teardown by closing the stream.
-        await until(lambda: bool(scheduler.trouble()), lambda: "")
+        await wait_until(lambda: bool(scheduler.error()), lambda: "")
         scheduler.close()
         return scheduler.records
 
-    async def _floor(self, form: str, media: Media, records: dict[str, bytes]) -> None:
+    async def _measure_baseline(self, form: str, media: Media, records: dict[str, bytes]) -> None:
         server = self._servers["floor"]
         tasks = self._rates.agents * self._rates.slots
         for phase, kind, at_once in (("offers", "OFFERS", 1), ("updates", "UPDATE", tasks)):
             scheduler = Scheduler("floor", self._rates.slots)
-            opening = ready_made(records["SUBSCRIBED"], records[kind], at_once)
-            await scheduler.open(server.address, media, opening)
+            first_call = baseline_request(records["SUBSCRIBED"], records[kind], at_once)
+            await scheduler.open(server.address, media, first_call)
             await self._window("floor", form, phase, scheduler, server)
             scheduler.close()
 
-    async def _reconciled(self, name: str, form: str, scheduler: Scheduler, server: Server) -> None:
+    async def _measure_reconcile(
+        self, name: str, form: str, scheduler: Scheduler, server: Server
+    ) -> None:
         scheduler.reconcile()
         await self._window(name, form, "answers", scheduler, server)
-        scheduler.stop_asking()
+        scheduler.stop_reconciling()
 
     async def _window(
         self, name: str, form: str, phase: str, scheduler: Scheduler, server: Server
@@ -184,46 +186,46 @@ class _Played:
         await self._until(lambda: count() > before, scheduler)
         await asyncio.sleep(rates.warm_s)
         events, messages = count(), scheduler.offer_events
-        cpu_s, own_s = cpu_seconds([server.pid]), cpu_seconds([self._own])
-        began_s = time.monotonic()
+        cpu_s, own_s = cpu_seconds([server.pid]), cpu_seconds([self._own_pid])
+        start_s = time.monotonic()
         await asyncio.sleep(rates.window_s)
         await self._until(lambda: count() > events, scheduler)
-        seconds = time.monotonic() - began_s
+        seconds = time.monotonic() - start_s
         record = scheduler.records["OFFERS" if phase == "offers" else "UPDATE"]
         events = count() - events
         each = events / max(1, scheduler.offer_events - messages) if phase == "offers" else 1.0
-        self.found.append(
-            Measured(
+        self.windows.append(
+            Window(
                 name,
                 form,
                 phase,
                 events,
                 seconds,
                 cpu_seconds([server.pid]) - cpu_s,
-                cpu_seconds([self._own]) - own_s,
+                cpu_seconds([self._own_pid]) - own_s,
                 len(record),
                 each,
             )
         )
-        if trouble := scheduler.trouble() or self._trouble():
-            raise BenchFailed(f"{name}, {form}, {phase}: {trouble}")
+        if error := scheduler.error() or self._error():
+            raise BenchFailed(f"{name}, {form}, {phase}: {error}")
 
     async def _until(self, condition: Callable[[], bool], scheduler: Scheduler) -> None:
-        await until(condition, lambda: scheduler.trouble() or self._trouble())
+        await wait_until(condition, lambda: scheduler.error() or self._error())
 
-    def _trouble(self) -> str:
+    def _error(self) -> str:
         return next(iter(self._world.errors), "")
 
 
-async def until(condition: Callable[[], bool], trouble: Callable[[], str]) -> None:
-    until_s = time.monotonic() + WITHIN_S
+async def wait_until(condition: Callable[[], bool], error: Callable[[], str]) -> None:
+    deadline_s = time.monotonic() + TIMEOUT_S
     while not condition():
-        found = trouble()
-        if not found and time.monotonic() > until_s:
-            found = f"timed out after {WITHIN_S:g} s"
-        if found:
-            raise BenchFailed(found)
-        await asyncio.sleep(LOOK_S)
+        results = error()
+        if not results and time.monotonic() > deadline_s:
+            results = f"timed out after {TIMEOUT_S:g} s"
+        if results:
+            raise BenchFailed(results)
+        await asyncio.sleep(POLL_S)
 
 
 if __name__ == "__main__":

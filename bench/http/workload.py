@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from bench.http.transports import GrpcLine, HttpLine, Line, Shape, call_of
+from bench.http.transports import GrpcTransport, HttpTransport, JsonObject, Transport, encode_call
 from bench.kit.http2 import connect
 from bench.kit.peers import Agent, World
 from mesos_py.base.address import Address
@@ -18,7 +18,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 AGENTS_PER_CONNECTION: Final = 250
 # Number of tasks per RECONCILE call.
-ASKED_FOR: Final = 100
+RECONCILE_BATCH: Final = 100
 _UNKNOWN: Final = "unknown-"
 _TASK_RESOURCES: Final = [
     {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1.0}},
@@ -90,11 +90,11 @@ class Scheduler:
         self.launching = False
         self._per_offer = tasks_per_offer
         self._revives = revives
-        self._line: Line | None = None
+        self._transport: Transport | None = None
         # Calls queued until the transport is open.
-        self._early: list[Shape] = []
+        self._pending: list[JsonObject] = []
         self._task_numbers = itertools.count(1)
-        self._asked_for = 0
+        self._unreconciled = 0
         self.framework_id = ""
         self.offers = self.offer_events = self.updates = self.finished = self.launched = 0
         # The longest record of each type, for the baseline server to replay.
@@ -102,80 +102,82 @@ class Scheduler:
         self.errors: list[str] = []
 
     async def subscribe(
-        self, to: Address, media: Media | None, *, role: str = "*", suppressed: bool = False
+        self, address: Address, media: Media | None, *, role: str = "*", suppressed: bool = False
     ) -> None:
         """Subscribe over HTTP with the given media type, or over gRPC if it is None."""
         info = {"user": "nobody", "name": self.name, "failover_timeout": 600.0}
         info |= {"roles": [role], "capabilities": [{"type": "MULTI_ROLE"}]}
-        asked: Shape = {"framework_info": info}
+        params: JsonObject = {"framework_info": info}
         if suppressed:
-            asked["suppressed_roles"] = [role]
-        await self.open(to, media, call_of({"type": "SUBSCRIBE", "subscribe": asked}, media))
+            params["suppressed_roles"] = [role]
+        await self.open(
+            address, media, encode_call({"type": "SUBSCRIBE", "subscribe": params}, media)
+        )
 
-    async def open(self, to: Address, media: Media | None, opening: bytes) -> None:
-        """Open an event stream with `opening` as the request body."""
-        line: Line
+    async def open(self, address: Address, media: Media | None, first_call: bytes) -> None:
+        """Open an event stream with `first_call` as the request body."""
+        transport: Transport
         if media is None:
-            line = await GrpcLine.open(to, opening, self.received)
+            transport = await GrpcTransport.open(address, first_call, self.received)
         else:
-            line = await HttpLine.open(to, media, opening, self.received)
-        self._line = line
-        line.send(self._early)
-        self._early = []
+            transport = await HttpTransport.open(address, media, first_call, self.received)
+        self._transport = transport
+        transport.send(self._pending)
+        self._pending = []
 
     def close(self) -> None:
-        if self._line is not None:
-            self._line.close()
+        if self._transport is not None:
+            self._transport.close()
 
-    def trouble(self) -> str:
+    def error(self) -> str:
         """Return the first unexpected event or transport failure, or "" if there is none."""
-        return next(iter(self.errors), "") or (self._line.trouble() if self._line else "")
+        return next(iter(self.errors), "") or (self._transport.error() if self._transport else "")
 
-    def say(self, kind: str, **parts: Shape) -> None:
+    def send_call(self, kind: str, **parts: JsonObject) -> None:
         """Send one call."""
         self._send([self._call(kind, **parts)])
 
     def reconcile(self) -> None:
         """Start reconciling unknown tasks in a loop; the master sends one update for each."""
-        self._asked_for = ASKED_FOR
-        tasks = [{"task_id": {"value": f"{_UNKNOWN}{n}"}} for n in range(ASKED_FOR)]
-        self.say("RECONCILE", reconcile={"tasks": tasks})
+        self._unreconciled = RECONCILE_BATCH
+        tasks = [{"task_id": {"value": f"{_UNKNOWN}{n}"}} for n in range(RECONCILE_BATCH)]
+        self.send_call("RECONCILE", reconcile={"tasks": tasks})
 
-    def stop_asking(self) -> None:
-        self._asked_for = 0
+    def stop_reconciling(self) -> None:
+        self._unreconciled = 0
 
     # ---- Events ------------------------------------------------------------------
 
-    def received(self, record: bytes, events: Sequence[Shape]) -> None:
-        answers: list[Shape] = []
+    def received(self, record: bytes, events: Sequence[JsonObject]) -> None:
+        replies: list[JsonObject] = []
         for event in events:
             kind = event["type"]
             if kind == "UPDATE":
-                self._updated(event["update"]["status"], answers)
+                self._handle_update(event["update"]["status"], replies)
             elif kind == "OFFERS":
-                self._offered(event["offers"]["offers"], answers)
+                self._on_offers(event["offers"]["offers"], replies)
             elif kind == "SUBSCRIBED":
                 self.framework_id = event["subscribed"]["framework_id"]["value"]
             elif kind not in ("HEARTBEAT", "RESCIND", "GUARANTEE"):
                 self.errors.append(f"unexpected scheduler event: {event}")
             if len(record) > len(self.records.get(kind, b"")):
                 self.records[kind] = record
-        if answers:
-            self._send(answers)
+        if replies:
+            self._send(replies)
 
-    def _offered(self, offers: list[Shape], answers: list[Shape]) -> None:
+    def _on_offers(self, offers: list[JsonObject], replies: list[JsonObject]) -> None:
         self.offers += len(offers)
         self.offer_events += 1
         if self.launching:
-            answers += [self.accept(offer) for offer in offers]
+            replies += [self.accept(offer) for offer in offers]
             return
         ids = [offer["id"] for offer in offers]
         filters = {"refuse_seconds": 0.0}
-        answers.append(self._call("DECLINE", decline={"offer_ids": ids, "filters": filters}))
+        replies.append(self._call("DECLINE", decline={"offer_ids": ids, "filters": filters}))
         if self._revives:
-            answers.append(self._call("REVIVE"))
+            replies.append(self._call("REVIVE"))
 
-    def accept(self, offer: Shape) -> Shape:
+    def accept(self, offer: JsonObject) -> JsonObject:
         """Return an ACCEPT call that launches `tasks_per_offer` tasks on the offer."""
         tasks = []
         for _ in range(self._per_offer):
@@ -185,10 +187,10 @@ class Scheduler:
             tasks.append({**task, "resources": _TASK_RESOURCES, "command": command})
         self.launched += len(tasks)
         operation = {"type": "LAUNCH", "launch": {"task_infos": tasks}}
-        accept: Shape = {"offer_ids": [offer["id"]], "operations": [operation]}
+        accept: JsonObject = {"offer_ids": [offer["id"]], "operations": [operation]}
         return self._call("ACCEPT", accept=accept)
 
-    def _updated(self, status: Shape, answers: list[Shape]) -> None:
+    def _handle_update(self, status: JsonObject, replies: list[JsonObject]) -> None:
         self.updates += 1
         task_id = status["task_id"]["value"]
         if status["state"] == "TASK_FINISHED":
@@ -196,35 +198,35 @@ class Scheduler:
         elif status["state"] != "TASK_RUNNING" and not task_id.startswith(_UNKNOWN):
             self.errors.append(f"unexpected task status: {status}")
         if "uuid" in status:
-            told = {name: status[name] for name in ("agent_id", "task_id", "uuid")}
-            answers.append(self._call("ACKNOWLEDGE", acknowledge=told))
-        elif self._asked_for:
-            self._asked_for -= 1
-            if not self._asked_for:
+            payload = {name: status[name] for name in ("agent_id", "task_id", "uuid")}
+            replies.append(self._call("ACKNOWLEDGE", acknowledge=payload))
+        elif self._unreconciled:
+            self._unreconciled -= 1
+            if not self._unreconciled:
                 self.reconcile()
-        self.updated(status)
+        self.on_update(status)
 
-    def updated(self, status: Shape) -> None:
+    def on_update(self, status: JsonObject) -> None:
         """Handle a status update before its acknowledgement is sent."""
 
     # ---- Calls -------------------------------------------------------------------
 
-    def _call(self, kind: str, **parts: Shape) -> Shape:
+    def _call(self, kind: str, **parts: JsonObject) -> JsonObject:
         return {"framework_id": {"value": self.framework_id}, "type": kind, **parts}
 
-    def _send(self, calls: Sequence[Shape]) -> None:
-        if self._line is None:
-            self._early += calls
+    def _send(self, calls: Sequence[JsonObject]) -> None:
+        if self._transport is None:
+            self._pending += calls
         else:
-            self._line.send(calls)
+            self._transport.send(calls)
 
 
-def ready_made(first: bytes, record: bytes, at_once: int) -> bytes:
+def baseline_request(first: bytes, record: bytes, at_once: int) -> bytes:
     """Encode the request that makes the server in baseline.py replay these records."""
-    asked: dict[str, Any] = {"at_once": at_once}
-    asked["first"] = base64.b64encode(first).decode()
-    asked["record"] = base64.b64encode(record).decode()
-    return call_of(asked, Media.JSON)
+    params: dict[str, Any] = {"at_once": at_once}
+    params["first"] = base64.b64encode(first).decode()
+    params["record"] = base64.b64encode(record).decode()
+    return encode_call(params, Media.JSON)
 
 
 async def register(agents: Sequence[Agent], master: Address) -> None:

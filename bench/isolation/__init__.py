@@ -15,33 +15,46 @@ from bench.stats import Spread
 
 def run(quick: bool) -> Result:
     with bench_root() as root:
-        spinning = 16 if quick else latency.SPINNING
+        hog_processes = 16 if quick else latency.HOG_PROCESSES
         runs, seconds = (1, 1.0) if quick else (5, 10.0)
-        found = latency.measure(root, runs, seconds, spinning)
+        results = latency.measure(root, runs, seconds, hog_processes)
         starts = startup.measure(root, runs=1 if quick else 5, launches=5 if quick else 100)
-        kept = memory.measure(root, tasks=20 if quick else 200)
-    grown = {
-        name: [100 * (value / found.alone - 1) for value in values]
-        for name, values in found.by.items()
+        memory_bytes = memory.measure(root, tasks=20 if quick else 200)
+    slowdown = {
+        name: [100 * (value / results.alone - 1) for value in values]
+        for name, values in results.samples.items()
     }
-    spreads = {name: Spread.of(values) for name, values in grown.items()}
+    spreads = {name: Spread.of(values) for name, values in slowdown.items()}
     with_groups, without = spreads["cgroups"].median, spreads["posix"].median
     own_core = spreads[latency.OWN_CORE].median
     return Result(
         name="isolation",
-        title=f"isolation: latency next to {spinning} busy processes; container overhead",
+        title=f"isolation: latency next to {hog_processes} busy processes; container overhead",
         rows=[
-            Row("request, hog under cgroups", Spread.of(found.by["cgroups"]), "ms", digits=2),
+            Row(
+                "request, hog under cgroups", Spread.of(results.samples["cgroups"]), "ms", digits=2
+            ),
             Row(
                 "request, hog under cgroups, dedicated core",
-                Spread.of(found.by[latency.OWN_CORE]),
+                Spread.of(results.samples[latency.OWN_CORE]),
                 "ms",
                 digits=2,
             ),
-            Row("request, no hog, cgroups", Spread.of(found.by["no hog"]), "ms", True, digits=2),
-            Row("request, hog without isolation", Spread.of(found.by["posix"]), "ms", digits=2),
+            Row(
+                "request, no hog, cgroups",
+                Spread.of(results.samples["no hog"]),
+                "ms",
+                True,
+                digits=2,
+            ),
+            Row(
+                "request, hog without isolation",
+                Spread.of(results.samples["posix"]),
+                "ms",
+                digits=2,
+            ),
             *startup.rows(starts),
-            *memory.rows(kept),
+            *memory.rows(memory_bytes),
         ],
         aim="the hog adds at most 30 % latency under cgroups (550 % without isolation)",
         reached=(
@@ -49,7 +62,11 @@ def run(quick: bool) -> Result:
             f"{without:+.0f} % without isolation"
         ),
         met=min(with_groups, own_core) <= 30,
-        parameters={"spinning": spinning, "page_bytes": latency.PAGE_BYTES},
-        details={"request_ms": found.by, "start_ms": starts.by, "memory_bytes": kept},
+        parameters={"spinning": hog_processes, "page_bytes": latency.PAGE_BYTES},
+        details={
+            "request_ms": results.samples,
+            "start_ms": starts.samples,
+            "memory_bytes": memory_bytes,
+        },
         notes=[*latency.NOTES, *starts.notes],
     )

@@ -10,16 +10,16 @@ import time
 from pathlib import Path
 from typing import Final
 
-from bench.isolation.launches import Parts, start_ours
+from bench.isolation.launches import StageTimes, measure_launches
 from bench.launch import ARGV
 from bench.processes import BenchFailed
 from mesos_py.builders.containers import docker_container
 
-FLOOR: Final = "docker run"
+BASELINE: Final = "docker run"
 _TOOLS: Final = ("docker", "dockerd", "busybox", "ip", "nsenter", "unshare")
 
 
-def lacks() -> str | None:
+def skip_reason() -> str | None:
     """Return the reason this measurement cannot run here, or None if it can."""
     if os.geteuid() != 0:
         return "needs root"
@@ -27,7 +27,7 @@ def lacks() -> str | None:
     return f"needs {', '.join(missing)}" if missing else None
 
 
-def measure(root: str, runs: int, launches: int) -> tuple[Parts, list[list[float]]]:
+def measure(root: str, runs: int, launches: int) -> tuple[StageTimes, list[list[float]]]:
     """Return the start times through an agent and by `docker run`, on the same dockerd."""
 
     from tests.kit.agent.dockerd import IMAGE, PrivateDockerd
@@ -35,19 +35,19 @@ def measure(root: str, runs: int, launches: int) -> tuple[Parts, list[list[float
     with tempfile.TemporaryDirectory(prefix="bench-") as directory:
         with PrivateDockerd(Path(directory, "dockerd")) as dockerd:
             container = docker_container(IMAGE, network="none")
-            ours = start_ours(root, "posix", runs, launches, container, dockerd.flags)
+            ours = measure_launches(root, "posix", runs, launches, container, dockerd.flags)
             argv = ["docker", "-H", f"unix://{dockerd.socket}", "run", "--rm", "--init"]
             argv += ["--network", "none", IMAGE, *ARGV]
-            floors = [[_run(argv) for _ in range(launches)] for _ in range(runs)]
-    return ours, floors
+            baselines = [[_run(argv) for _ in range(launches)] for _ in range(runs)]
+    return ours, baselines
 
 
 def _run(argv: list[str]) -> float:
     """Run a command and return its duration in milliseconds."""
-    began = time.perf_counter()
+    start_s = time.perf_counter()
     done = subprocess.run(
         argv, check=False, capture_output=True, text=True, stdin=subprocess.DEVNULL
     )
     if done.returncode:
         raise BenchFailed(f"{' '.join(argv)}: {done.stderr}")
-    return (time.perf_counter() - began) * 1e3
+    return (time.perf_counter() - start_s) * 1e3

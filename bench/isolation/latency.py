@@ -19,12 +19,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from bench.isolation.tasks import Tasks
+from bench.isolation.tasks import TaskRunner
 from bench.processes import LOOPBACK, BenchFailed, Processes, processes
 
-NEEDS: Final = ("apache2", "httperf", "chrt", "setsid")
+REQUIRED_TOOLS: Final = ("apache2", "httperf", "chrt", "setsid")
 MODULES: Final = Path("/usr/lib/apache2/modules")
-SPINNING: Final = 256
+HOG_PROCESSES: Final = 256
 OWN_CORE: Final = "own core"
 # Requests per nominal second of a run. Without isolation a request can take seconds, so fewer are
 # sent.
@@ -33,7 +33,7 @@ REQUESTS_UNISOLATED_PER_S: Final = 0.5
 PAGE_BYTES: Final = 500_000
 SIZE: Final = "cpus:1;mem:512"
 AGENT: Final = "cpus:2;mem:2048"
-READY_WITHIN_S: Final = 60.0
+READY_TIMEOUT_S: Final = 60.0
 # Each process starts its own session, like a daemon, so that sched_autogroup does not schedule them
 # as one group.
 HOG: Final = (
@@ -71,45 +71,47 @@ class Latencies:
     "posix".
     """
 
-    by: dict[str, list[float]] = field(default_factory=dict)
+    samples: dict[str, list[float]] = field(default_factory=dict)
 
     @property
     def alone(self) -> float:
-        return statistics.median(self.by["no hog"])
+        return statistics.median(self.samples["no hog"])
 
 
-def measure(root: str, runs: int, seconds: float, spinning: int) -> Latencies:
-    missing = [name for name in NEEDS if shutil.which(name) is None]
+def measure(root: str, runs: int, seconds: float, hog_processes: int) -> Latencies:
+    missing = [name for name in REQUIRED_TOOLS if shutil.which(name) is None]
     if missing:
         raise BenchFailed(f"needs {', '.join(missing)}")
-    found = Latencies()
+    results = Latencies()
     for kind in ("cgroups", OWN_CORE, "posix"):
         isolation = "cgroups" if kind == OWN_CORE else kind
         with processes() as running:
-            port = _site(running.directory)
+            port = _write_site(running.directory)
             _, master = running.daemon("master")
             flags = ["--master", master, "--resources", AGENT, "--isolation", isolation]
             running.daemon("agent", *flags, "--tasks-on-exit=end", "--cgroups-root", root)
-            hog = HOG.replace("{spinning}", str(spinning))
+            hog = HOG.replace("{spinning}", str(hog_processes))
             asyncio.run(
-                _beside(running, master, port, kind, hog, found, runs=runs, seconds=seconds)
+                _measure_with_hog(
+                    running, master, port, kind, hog, results, runs=runs, seconds=seconds
+                )
             )
-    return found
+    return results
 
 
-async def _beside(
+async def _measure_with_hog(
     running: Processes,
     master: str,
     port: int,
     kind: str,
     command: str,
-    found: Latencies,
+    results: Latencies,
     *,
     runs: int,
     seconds: float,
 ) -> None:
     web = ["apache2", "-DFOREGROUND", "-f", str(running.directory / "httpd.conf")]
-    async with Tasks(master) as tasks:
+    async with TaskRunner(master) as tasks:
         labels = {"whole_cores": "true"} if kind == OWN_CORE else {}
         await tasks.start(SIZE, ("web", web), **labels)
         await asyncio.to_thread(_wait_for, port)
@@ -118,19 +120,19 @@ async def _beside(
         for number in range(runs):
             if kind == "cgroups":
                 alone = await asyncio.to_thread(_requests, port, count)
-                found.by.setdefault("no hog", []).append(alone)
+                results.samples.setdefault("no hog", []).append(alone)
             hog = f"hog-{number}"
             await tasks.start(SIZE, (hog, command))
             await asyncio.sleep(0.5)  # let all hog processes start
             if kind == "posix":
                 count = max(3, int(REQUESTS_UNISOLATED_PER_S * seconds))
-            beside = await asyncio.to_thread(_requests, port, count)
-            found.by.setdefault(kind, []).append(beside)
+            with_hog = await asyncio.to_thread(_requests, port, count)
+            results.samples.setdefault(kind, []).append(with_hog)
             await tasks.kill(hog)
         await tasks.kill("web")
 
 
-def _site(directory: Path) -> int:
+def _write_site(directory: Path) -> int:
     """Write the server's configuration and page, and return its port."""
     pages = directory / "pages"
     pages.mkdir(mode=0o755)
@@ -146,8 +148,8 @@ def _site(directory: Path) -> int:
 
 
 def _wait_for(port: int) -> None:
-    until_s = time.monotonic() + READY_WITHIN_S
-    while time.monotonic() < until_s:
+    deadline_s = time.monotonic() + READY_TIMEOUT_S
+    while time.monotonic() < deadline_s:
         try:
             socket.create_connection((LOOPBACK, port), 1).close()
         except OSError:

@@ -6,7 +6,7 @@ import asyncio
 
 import psutil
 
-from bench.isolation.tasks import Tasks
+from bench.isolation.tasks import TaskRunner
 from bench.processes import processes
 from bench.report import Row
 from bench.stats import Spread
@@ -14,19 +14,19 @@ from bench.stats import Spread
 
 def measure(root: str, tasks: int) -> dict[str, float]:
     """Return the proportional set size per task in bytes, by isolation mode."""
-    found = {}
+    results = {}
     for isolation in ("posix", "cgroups"):
         with processes() as running:
             _, master = running.daemon("master")
             flags = ["--master", master, "--resources", f"cpus:{tasks};mem:{tasks * 32}"]
             flags += ["--isolation", isolation, "--tasks-on-exit=end", "--cgroups-root", root]
             agent, _ = running.daemon("agent", *flags)
-            found[isolation] = asyncio.run(_per_task(agent.pid, master, tasks))
-    return found
+            results[isolation] = asyncio.run(_per_task(agent.pid, master, tasks))
+    return results
 
 
 async def _per_task(agent: int, master: str, tasks: int) -> float:
-    async with Tasks(master) as started:
+    async with TaskRunner(master) as started:
         await started.start("cpus:0.1;mem:1", ("first", ["sleep", "1000"]))
         # List the children now; later the list could include tasks that are starting.
         watched = [psutil.Process(agent), *psutil.Process(agent).children()]
@@ -38,8 +38,8 @@ async def _per_task(agent: int, master: str, tasks: int) -> float:
     return (after - before) / tasks
 
 
-def rows(found: dict[str, float]) -> list[Row]:
+def rows(results: dict[str, float]) -> list[Row]:
     return [
         Row(f"memory per task, {isolation}", Spread.of([value / 1024]), "KB")
-        for isolation, value in found.items()
+        for isolation, value in results.items()
     ]

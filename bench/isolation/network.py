@@ -16,26 +16,26 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from bench.isolation.launches import Parts, start_ours
+from bench.isolation.launches import StageTimes, measure_launches
 from bench.processes import ROOT, BenchFailed
 
 ISOLATION: Final = "cgroups,network"
 
 
-def lacks() -> str | None:
+def skip_reason() -> str | None:
     """Return the reason this measurement cannot run here, or None if it can."""
     if os.geteuid() != 0:
         return "needs root"
     return None if shutil.which("unshare") else "needs unshare (util-linux)"
 
 
-def measure(root: str, runs: int, launches: int) -> Parts:
+def measure(root: str, runs: int, launches: int) -> StageTimes:
     argv = ["unshare", "--net", sys.executable, "-m", __name__, root, str(runs), str(launches)]
     done = subprocess.run(argv, cwd=ROOT, check=False, capture_output=True, text=True)
     if done.returncode:
         raise BenchFailed(f"{' '.join(argv)}: {done.stderr}")
-    found: Parts = json.loads(done.stdout)
-    return found
+    results: StageTimes = json.loads(done.stdout)
+    return results
 
 
 def main() -> None:
@@ -48,7 +48,7 @@ def main() -> None:
         route.link("set", index=route.link_lookup(ifname="lo")[0], state="up")
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
     container = plain_container(network="mesos-py")
-    print(json.dumps(start_ours(root, ISOLATION, int(runs), int(launches), container)))
+    print(json.dumps(measure_launches(root, ISOLATION, int(runs), int(launches), container)))
 
 
 if __name__ == "__main__":

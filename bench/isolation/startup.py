@@ -13,75 +13,79 @@ from pathlib import Path
 from typing import Final
 
 from bench.isolation import docker, network
-from bench.isolation.launches import _PARTS, start_ours
+from bench.isolation.launches import STAGES, measure_launches
 from bench.launch import ARGV
 from bench.processes import BenchFailed, processes
 from bench.report import Row
 from bench.stats import Spread, percentile
 
-OURS: Final = {"process": "posix", "cgroup": "cgroups"}
+ISOLATIONS: Final = {"process": "posix", "cgroup": "cgroups"}
 NETWORK: Final = "cgroup and network"
 DOCKER: Final = "docker"
 
 
 @dataclass
-class Starts:
+class StartTimes:
     """Start times in milliseconds, by container type and run."""
 
-    by: dict[str, list[list[float]]] = field(default_factory=dict)
+    samples: dict[str, list[list[float]]] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
 
 
-def measure(root: str, runs: int, launches: int) -> Starts:
-    found = Starts()
-    for name, isolation in OURS.items():
-        for part, values in start_ours(root, isolation, runs, launches).items():
-            found.by[f"{name}: {part}"] = values
-    if (lacking := network.lacks()) is not None:
-        found.notes.append(f"network isolation not measured: {lacking}")
+def measure(root: str, runs: int, launches: int) -> StartTimes:
+    results = StartTimes()
+    for name, isolation in ISOLATIONS.items():
+        for part, values in measure_launches(root, isolation, runs, launches).items():
+            results.samples[f"{name}: {part}"] = values
+    if (reason := network.skip_reason()) is not None:
+        results.notes.append(f"network isolation not measured: {reason}")
     else:
         for part, values in network.measure(root, runs, launches).items():
-            found.by[f"{NETWORK}: {part}"] = values
-    _floor(found, "fork, exec, wait", _fork_and_exec, runs, launches)
+            results.samples[f"{NETWORK}: {part}"] = values
+    _measure_baseline(results, "fork, exec, wait", _fork_and_exec, runs, launches)
     few = max(2, launches // 10)
     with processes() as running:
         bundle = running.directory / "bundle"
         if shutil.which("runc") is None:
-            found.notes.append("runc is not installed: not measured")
+            results.notes.append("runc is not installed: not measured")
         else:
             _bundle(bundle, root)
-            _floor(found, "runc run", lambda: _runc(bundle), runs, few)
-    if (lacking := docker.lacks()) is not None:
-        found.notes.append(f"Docker not measured: {lacking}")
+            _measure_baseline(results, "runc run", lambda: _runc(bundle), runs, few)
+    if (reason := docker.skip_reason()) is not None:
+        results.notes.append(f"Docker not measured: {reason}")
     else:
-        ours, found.by[docker.FLOOR] = docker.measure(root, runs, few)
+        ours, results.samples[docker.BASELINE] = docker.measure(root, runs, few)
         for part, values in ours.items():
-            found.by[f"{DOCKER}: {part}"] = values
-    return found
+            results.samples[f"{DOCKER}: {part}"] = values
+    return results
 
 
-def rows(found: Starts) -> list[Row]:
-    made = []
-    for name, by_run in found.by.items():
+def rows(results: StartTimes) -> list[Row]:
+    output = []
+    for name, by_run in results.samples.items():
         value = Spread.of([percentile(values, 50) for values in by_run])
-        made.append(Row(f"start: {name}", value, "ms", name not in _OURS_ROWS, digits=2))
-    return made
+        output.append(Row(f"start: {name}", value, "ms", name not in _AGENT_ROWS, digits=2))
+    return output
 
 
-_OURS_ROWS: Final = {f"{name}: {part}" for name in (*OURS, NETWORK, DOCKER) for part in _PARTS}
+_AGENT_ROWS: Final = {
+    f"{name}: {part}" for name in (*ISOLATIONS, NETWORK, DOCKER) for part in STAGES
+}
 
 
-def _floor(found: Starts, name: str, start: Callable[[], None], runs: int, launches: int) -> None:
+def _measure_baseline(
+    results: StartTimes, name: str, start: Callable[[], None], runs: int, launches: int
+) -> None:
     by_run = []
     start()  # warm-up
     for _ in range(runs):
         values = []
         for _ in range(launches):
-            began = time.perf_counter()
+            start_s = time.perf_counter()
             start()
-            values.append((time.perf_counter() - began) * 1e3)
+            values.append((time.perf_counter() - start_s) * 1e3)
         by_run.append(values)
-    found.by[name] = by_run
+    results.samples[name] = by_run
 
 
 def _fork_and_exec() -> None:

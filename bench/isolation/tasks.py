@@ -13,14 +13,14 @@ from mesos_py.scheduler.aio import SchedulerClient
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskState, TaskStatus
 
-WITHIN_S = 60.0
+TIMEOUT_S = 60.0
 
 
 class OfferRescinded(BenchFailed):
     """A launch failed because its offer was no longer valid."""
 
 
-class Tasks:
+class TaskRunner:
     """An async context manager for launching tasks, which are killed when it exits."""
 
     def __init__(self, master: str) -> None:
@@ -29,7 +29,7 @@ class Tasks:
         )
         self._offers: dict[str, Offer] = {}
 
-    async def __aenter__(self) -> Tasks:
+    async def __aenter__(self) -> TaskRunner:
         await self._client.__aenter__()
         self._events = aiter(self._client)
         return self
@@ -57,9 +57,9 @@ class Tasks:
         commands: tuple[tuple[str, str | list[str]], ...],
         labels: dict[str, str],
     ) -> None:
-        async with asyncio.timeout(WITHIN_S):
+        async with asyncio.timeout(TIMEOUT_S):
             need = Resources.parse(resources)
-            while (offer := self._fitting(need)) is None:
+            while (offer := self._take_offer(need)) is None:
                 await self._event()
             tasks = [command_task(n, n, offer, c, resources=need) for n, c in commands]
             for task in tasks:
@@ -72,7 +72,7 @@ class Tasks:
         """Kill the named tasks and wait until they terminate."""
         for name in names:
             self._client.kill_task(name)
-        async with asyncio.timeout(WITHIN_S):
+        async with asyncio.timeout(TIMEOUT_S):
             await self._until(is_terminal, set(names))
 
     async def _until(self, wanted: Callable[[TaskState.ValueType], bool], names: set[str]) -> None:
@@ -88,7 +88,7 @@ class Tasks:
                 error = OfferRescinded if rescinded else BenchFailed
                 raise error(f"{name} ended: {status.message}")
 
-    def _fitting(self, need: Resources) -> Offer | None:
+    def _take_offer(self, need: Resources) -> Offer | None:
         for offer in self._offers.values():
             if Resources.from_proto("offer", offer.resources).contains(need):
                 return self._offers.pop(offer.id.value)

@@ -11,8 +11,8 @@ from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from bench.mapreduce import corpus, locality, throughput
-from bench.mapreduce.meter import adopting
-from bench.mapreduce.variants import Stage
+from bench.mapreduce.meter import subreaper
+from bench.mapreduce.variants import Environment
 from bench.processes import Processes, processes
 from bench.report import Result
 from bench.stats import Spread
@@ -22,20 +22,20 @@ QUICK_MB: Final = 1
 RUNS: Final = 3
 # Values of --only. "overhead" is "throughput" without the third-party engines.
 PARTS: Final = ("throughput", "overhead", "locality")
-AIM_PERCENT: Final = 4.0
+TARGET_PERCENT: Final = 4.0
 # From this input size on, mrjob runs only once because it takes minutes.
 _ONCE_MB: Final = 256
 _FILES: Final = 2
 # Timeouts, generous enough for a busy machine.
-_WITHIN_S: Final = 120.0
-_WITHIN_S_PER_MB: Final = 8.0
+_TIMEOUT_S: Final = 120.0
+_TIMEOUT_S_PER_MB: Final = 8.0
 # Extra agent CPUs for the worker process itself.
 _WORKER_CPUS: Final = 0.5
 _AGENT_MEM_MB: Final = 4096
 
 
 @dataclass(frozen=True)
-class Choices:
+class Options:
     """Command-line options; `only` is one of PARTS, or None to run everything."""
 
     size_mb: int = SIZE_MB
@@ -43,110 +43,113 @@ class Choices:
     only: str | None = None
 
 
-def run(quick: bool, choices: Choices | None = None) -> Result:
-    chosen = choices or Choices()
+def run(quick: bool, overrides: Options | None = None) -> Result:
+    options = overrides or Options()
     if quick:
-        chosen = Choices(QUICK_MB, 1, chosen.only)
+        options = Options(QUICK_MB, 1, options.only)
     result = Result(
-        name="mapreduce" if chosen.only is None else f"mapreduce-{chosen.only}",
+        name="mapreduce" if options.only is None else f"mapreduce-{options.only}",
         title="mapreduce: ",
         rows=[],
-        aim=_aim(chosen.only),
+        aim=_target(options.only),
         reached="",
         met=True,
-        parameters={**asdict(chosen), "width": _width()},
+        parameters={**asdict(options), "width": _parallelism()},
     )
-    said = [
-        measured(quick, chosen, result)
+    summaries = [
+        measured(quick, options, result)
         for measured, names in ((_throughput, PARTS[:2]), (_locality, PARTS[2:]))
-        if chosen.only is None or chosen.only in names
+        if options.only is None or options.only in names
     ]
-    result.title += "; ".join(title for title, _ in said)
-    result.reached = "; ".join(part for _, parts in said for part in parts)
+    result.title += "; ".join(title for title, _ in summaries)
+    result.reached = "; ".join(part for _, parts in summaries for part in parts)
     return result
 
 
-def _throughput(quick: bool, chosen: Choices, result: Result) -> tuple[str, list[str]]:
+def _throughput(quick: bool, options: Options, result: Result) -> tuple[str, list[str]]:
     """Add the throughput results to `result` and return a title and summary lines."""
-    with adopting(), processes() as running:
-        text = corpus.write(running.directory / "text", chosen.size_mb << 20, _FILES)
-        within_s = _WITHIN_S + _WITHIN_S_PER_MB * chosen.size_mb
-        stage = Stage(running, text, _width(), within_s)
-        master = _cluster(running)
-        compete = (
-            throughput.quick_workloads(stage, master)
+    with subreaper(), processes() as running:
+        text = corpus.write(running.directory / "text", options.size_mb << 20, _FILES)
+        timeout_s = _TIMEOUT_S + _TIMEOUT_S_PER_MB * options.size_mb
+        environment = Environment(running, text, _parallelism(), timeout_s)
+        master = _start_cluster(running)
+        candidates = (
+            throughput.quick_workloads(environment, master)
             if quick
-            else throughput.workloads(stage, master, chosen.size_mb >= _ONCE_MB)
+            else throughput.workloads(environment, master, options.size_mb >= _ONCE_MB)
         )
-        if chosen.only == "overhead":
-            compete = throughput.without_peers(compete)
-        found = throughput.measure(stage, compete, chosen.runs)
-    overheads = throughput.overheads(found, throughput.pairs(compete))
-    result.rows += throughput.rows(found, compete, text.size)
-    result.met &= all(spread.median < AIM_PERCENT for spread in overheads.values())
-    result.parameters["corpus"] = _described(text)
+        if options.only == "overhead":
+            candidates = throughput.without_third_party(candidates)
+        results = throughput.measure(environment, candidates, options.runs)
+    overheads = throughput.overheads(results, throughput.pairs(candidates))
+    result.rows += throughput.rows(results, candidates, text.size)
+    result.met &= all(spread.median < TARGET_PERCENT for spread in overheads.values())
+    result.parameters["corpus"] = _describe_corpus(text)
     result.details["throughput"] = {
         workload: {name: asdict(runs) for name, runs in each.items()}
-        for workload, each in found.items()
+        for workload, each in results.items()
     }
     result.details["overhead_percent"] = {
         what: asdict(spread) for what, spread in overheads.items()
     }
-    return f"{text.size / 2**20:.0f} MB of text, {_width()} parallel tasks", _costs(overheads)
+    return (
+        f"{text.size / 2**20:.0f} MB of text, {_parallelism()} parallel tasks",
+        _overhead_summary(overheads),
+    )
 
 
-def _locality(quick: bool, _chosen: Choices, result: Result) -> tuple[str, list[str]]:
+def _locality(quick: bool, _chosen: Options, result: Result) -> tuple[str, list[str]]:
     """Add the locality results to `result` and return a title and summary lines."""
     load = locality.QUICK if quick else locality.Load()
-    with adopting(), processes() as running:
-        near = locality.measure(running, load)
-    result.rows += locality.rows(near, load)
+    with subreaper(), processes() as running:
+        local = locality.measure(running, load)
+    result.rows += locality.rows(local, load)
     result.met &= all(
-        locality.percent(near, wait_s) >= locality.PUBLISHED.get(wait_s, 0.0)
+        locality.percent(local, wait_s) >= locality.PUBLISHED.get(wait_s, 0.0)
         for wait_s in load.waits_s
     )
-    result.details["locality"] = locality.details(near, load)
-    return f"{load.jobs} jobs on {load.hosts} hosts", _shares(near, load)
+    result.details["locality"] = locality.details(local, load)
+    return f"{load.jobs} jobs on {load.hosts} hosts", _locality_summary(local, load)
 
 
-def _width() -> int:
+def _parallelism() -> int:
     return os.cpu_count() or 1
 
 
-def _cluster(running: Processes) -> str:
+def _start_cluster(running: Processes) -> str:
     """Start a master and an agent with one slot per core; return the master's address."""
     _, master = running.daemon("master")
-    resources = f"cpus:{_width() + _WORKER_CPUS};mem:{_AGENT_MEM_MB}"
+    resources = f"cpus:{_parallelism() + _WORKER_CPUS};mem:{_AGENT_MEM_MB}"
     running.daemon("agent", "--master", master, "--resources", resources, "--tasks-on-exit=end")
     return master
 
 
-def _aim(only: str | None) -> str:
-    near = ", ".join(
-        f"{least:g} % local {locality.setting(wait_s)}"
-        for wait_s, least in locality.PUBLISHED.items()
+def _target(only: str | None) -> str:
+    local = ", ".join(
+        f"{percent:g} % local {locality.setting(wait_s)}"
+        for wait_s, percent in locality.PUBLISHED.items()
     )
-    cost = f"the cluster adds under {AIM_PERCENT:g} %"
+    cost = f"the cluster adds under {TARGET_PERCENT:g} %"
     if only is None:
-        return f"{cost}; {near}"
-    return near if only == "locality" else cost
+        return f"{cost}; {local}"
+    return local if only == "locality" else cost
 
 
-def _costs(overheads: Mapping[str, Spread]) -> list[str]:
+def _overhead_summary(overheads: Mapping[str, Spread]) -> list[str]:
     return [f"{what} {spread.median:+.1f} %" for what, spread in overheads.items()]
 
 
-def _shares(near: locality.Found, load: locality.Load) -> list[str]:
+def _locality_summary(local: locality.Results, load: locality.Load) -> list[str]:
     return [
-        f"{locality.percent(near, wait_s):.0f} % local {locality.setting(wait_s)}"
+        f"{locality.percent(local, wait_s):.0f} % local {locality.setting(wait_s)}"
         for wait_s in load.waits_s
     ]
 
 
-def _described(text: corpus.Corpus) -> dict[str, Any]:
+def _describe_corpus(text: corpus.Corpus) -> dict[str, Any]:
     return {
         "bytes": text.size,
         "files": len(text.files),
-        "own_bytes": text.own_size,
+        "own_bytes": text.source_size,
         "sha256": text.digest,
     }

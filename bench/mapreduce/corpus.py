@@ -15,9 +15,9 @@ from bench.processes import BenchFailed
 # Documentation and license files of Debian packages.
 _SHARED: Final = Path("/usr/share")
 _NAMES: Final = ("copyright", "AUTHORS", "NEWS", "README")
-_KINDS: Final = (".md", ".rst", ".txt")
+_SUFFIXES: Final = (".md", ".rst", ".txt")
 # Third-party packages are excluded because they vary between machines.
-_LEFT_OUT: Final = ("site-packages", "__pycache__")
+_EXCLUDED: Final = ("site-packages", "__pycache__")
 
 
 @dataclass(frozen=True)
@@ -33,7 +33,7 @@ class Corpus:
 
     files: tuple[Path, ...]
     size: int
-    own_size: int
+    source_size: int
     digest: str
 
 
@@ -41,44 +41,44 @@ def write(directory: Path, size: int, files: int) -> Corpus:
     """Write `size` bytes to `files` files in a new directory, rounding down to whole lines."""
     directory.mkdir()
     sources = list(_sources())
-    own_size = sum(path.stat().st_size for path in sources)
-    if not own_size:
+    source_size = sum(path.stat().st_size for path in sources)
+    if not source_size:
         raise BenchFailed("no source text found for the corpus")
     digest = hashlib.sha256()
     paths = []
-    texts = _endless(sources)
+    texts = _cycle_texts(sources)
     text = b""
     for number in range(files):
         paths.append(directory / f"text-{number:03}")
-        room = size // files
+        remaining = size // files
         with paths[-1].open("wb") as file:
-            while room:
+            while remaining:
                 text = text or next(texts)
-                cut = len(text) if len(text) <= room else text.rfind(b"\n", 0, room) + 1
+                cut = len(text) if len(text) <= remaining else text.rfind(b"\n", 0, remaining) + 1
                 part, text = text[:cut], text[cut:]
                 digest.update(part)
                 file.write(part)
-                room = room - cut if not text else 0
-    made = sum(path.stat().st_size for path in paths)
-    return Corpus(tuple(paths), made, own_size, digest.hexdigest())
+                remaining = remaining - cut if not text else 0
+    output = sum(path.stat().st_size for path in paths)
+    return Corpus(tuple(paths), output, source_size, digest.hexdigest())
 
 
 def _sources() -> Iterator[Path]:
-    yield from _beneath(Path(sysconfig.get_path("stdlib")), (), (".py",))
-    yield from _beneath(_SHARED, _NAMES, _KINDS)
+    yield from _find_files(Path(sysconfig.get_path("stdlib")), (), (".py",))
+    yield from _find_files(_SHARED, _NAMES, _SUFFIXES)
 
 
-def _beneath(top: Path, names: tuple[str, ...], kinds: tuple[str, ...]) -> Iterator[Path]:
+def _find_files(top: Path, names: tuple[str, ...], kinds: tuple[str, ...]) -> Iterator[Path]:
     for directory, below, files in os.walk(top):
-        below[:] = sorted(set(below).difference(_LEFT_OUT))
+        below[:] = sorted(set(below).difference(_EXCLUDED))
         for name in sorted(files):
             path = Path(directory, name)
-            wanted = name in names or path.suffix in kinds
-            if wanted and path.is_file() and not path.is_symlink() and os.access(path, os.R_OK):
+            expected = name in names or path.suffix in kinds
+            if expected and path.is_file() and not path.is_symlink() and os.access(path, os.R_OK):
                 yield path
 
 
-def _endless(sources: list[Path]) -> Iterator[bytes]:
+def _cycle_texts(sources: list[Path]) -> Iterator[bytes]:
     """Cycle through the files forever, yielding each one's newline-terminated content."""
     while True:
         for path in sources:

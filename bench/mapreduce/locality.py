@@ -26,7 +26,7 @@ _SCRIPT: Final = "read_block.py"
 # The memory of one slot, and agent resources for that slot plus the worker process.
 _SLOT_MEM_MB: Final = 32
 _WORKER: Final = "cpus:1.5;mem:320"
-_JOB_WITHIN_S: Final = 300.0
+_JOB_TIMEOUT_S: Final = 300.0
 
 
 @dataclass(frozen=True)
@@ -70,35 +70,35 @@ class Round:
 
 
 # Rounds by configuration name.
-Found = dict[str, list[Round]]
+Results = dict[str, list[Round]]
 
 
 def setting(wait_s: float) -> str:
     return f"waiting {wait_s:g} s" if wait_s else "without waiting"
 
 
-def measure(running: Processes, load: Load) -> Found:
+def measure(running: Processes, load: Load) -> Results:
     _, master = running.daemon("master")
     for number in range(load.hosts):
         name = _host(number)
         flags = ["--hostname", name, "--resources", _WORKER, "--tasks-on-exit=end"]
         running.daemon(name, "--master", master, *flags)
-    bed = _Bed(running, load, _tracker(running, master))
-    found: Found = {}
+    bed = _Testbed(running, load, _start_tracker(running, master))
+    results: Results = {}
     bed.warm_up()
     for number in range(load.runs):
-        found.setdefault(EVERYWHERE, []).append(bed.play(number, load.hosts, 0.0))
+        results.setdefault(EVERYWHERE, []).append(bed.run_round(number, load.hosts, 0.0))
         for wait_s in load.waits_s:
-            one = bed.play(number, load.replicas, wait_s)
-            found.setdefault(setting(wait_s), []).append(one)
-    return found
+            one = bed.run_round(number, load.replicas, wait_s)
+            results.setdefault(setting(wait_s), []).append(one)
+    return results
 
 
 def _host(number: int) -> str:
     return f"agent-{number}"
 
 
-def _tracker(running: Processes, master: str) -> str:
+def _start_tracker(running: Processes, master: str) -> str:
     """Start the job tracker that all jobs share and return its address."""
     port_file = running.directory / "tracker.port"
     argv = [*command("tracker"), "--master", master, "--port", "0"]
@@ -107,7 +107,7 @@ def _tracker(running: Processes, master: str) -> str:
     return f"127.0.0.1:{running.wait_for(port_file, process, 'tracker')}"
 
 
-class _Bed:
+class _Testbed:
     """Runs rounds on one tracker, reusing its workers between them."""
 
     def __init__(self, running: Processes, load: Load, tracker: str) -> None:
@@ -118,33 +118,33 @@ class _Bed:
 
     def warm_up(self) -> None:
         """Start a worker on every host, to exclude worker start-up from the measurement."""
-        self.play(-1, self._load.hosts, 0.0)
+        self.run_round(-1, self._load.hosts, 0.0)
 
-    def play(self, number: int, replicas: int, wait_s: float) -> Round:
+    def run_round(self, number: int, replicas: int, wait_s: float) -> Round:
         """Run all jobs once; `number` seeds the block placement so that waits are comparable."""
         self._directory.mkdir()
-        places = random.Random(number)
+        rng = random.Random(number)
         for at in range(self._load.jobs):
-            self._lay_out(self._directory / f"job-{at}", places, replicas)
+            self._place_blocks(self._directory / f"job-{at}", rng, replicas)
         manifest = self._manifest()
         jobs = [self._submit(at, manifest, wait_s) for at in range(self._load.jobs)]
-        found = Round()
+        results = Round()
         for job, submitted in enumerate(jobs):
-            view = submitted.wait(_JOB_WITHIN_S)
-            found.job_s.append(view.ended_s - view.submitted_s)
-            here = self._count(self._directory / f"job-{job}.out", found)
+            view = submitted.wait(_JOB_TIMEOUT_S)
+            results.job_s.append(view.ended_s - view.submitted_s)
+            here = self._count(self._directory / f"job-{job}.out", results)
             if here != view.maps.on_host:
                 raise BenchFailed(
                     f"{here} blocks were read locally, but the tracker reports {view.maps}"
                 )
         shutil.rmtree(self._directory)
-        return found
+        return results
 
-    def _lay_out(self, directory: Path, places: random.Random, replicas: int) -> None:
+    def _place_blocks(self, directory: Path, rng: random.Random, replicas: int) -> None:
         load = self._load
         directory.mkdir()
         for block in range(load.maps):
-            hosts = places.sample([_host(number) for number in range(load.hosts)], replicas)
+            hosts = rng.sample([_host(number) for number in range(load.hosts)], replicas)
             words = [f"{block}", f"{load.here_s}", f"{load.elsewhere_s}", *hosts]
             (directory / f"block-{block:03}").write_text(" ".join(words) + "\n")
 
@@ -176,8 +176,8 @@ class _Bed:
             },
         )
 
-    def _count(self, out: Path, found: Round) -> int:
-        """Add a job's reads to `found` and return the number of local reads.
+    def _count(self, out: Path, results: Round) -> int:
+        """Add a job's reads to `results` and return the number of local reads.
 
         Raises BenchFailed unless every block was read exactly once.
         """
@@ -185,8 +185,8 @@ class _Bed:
         if [block for block, _ in lines] != list(range(self._load.maps)):
             raise BenchFailed(f"{out.name} has missing or duplicate blocks: {lines}")
         here = sum(where == "here" for _, where in lines)
-        found.here += here
-        found.elsewhere += len(lines) - here
+        results.here += here
+        results.elsewhere += len(lines) - here
         return here
 
 
@@ -197,26 +197,26 @@ def _read(out: Path) -> Iterator[tuple[int, str]]:
             yield int(block), where
 
 
-def rows(found: Found, load: Load) -> list[Row]:
-    made = []
-    for name, rounds in found.items():
+def rows(results: Results, load: Load) -> list[Row]:
+    output = []
+    for name, rounds in results.items():
         floor = name == EVERYWHERE
         spread = Spread.of([one.percent for one in rounds])
-        made.append(Row(f"locality, {name}", spread, "% of maps", floor=floor))
-    for name, rounds in found.items():
+        output.append(Row(f"locality, {name}", spread, "% of maps", floor=floor))
+    for name, rounds in results.items():
         floor = name == EVERYWHERE
         means = Spread.of([sum(one.job_s) / len(one.job_s) for one in rounds])
         whole = Spread.of([max(one.job_s) for one in rounds])
         note = f"mean of {load.jobs} jobs; slowest {whole.text()} s"
-        made.append(Row(f"job time, {name}", means, "s per job", floor=floor, note=note))
-    return made
+        output.append(Row(f"job time, {name}", means, "s per job", floor=floor, note=note))
+    return output
 
 
-def percent(found: Found, wait_s: float) -> float:
+def percent(results: Results, wait_s: float) -> float:
     """Return the median percentage of data-local maps for a locality wait."""
-    return Spread.of([one.percent for one in found[setting(wait_s)]]).median
+    return Spread.of([one.percent for one in results[setting(wait_s)]]).median
 
 
-def details(found: Found, load: Load) -> dict[str, Any]:
-    rounds = {name: [asdict(one) for one in each] for name, each in found.items()}
+def details(results: Results, load: Load) -> dict[str, Any]:
+    rounds = {name: [asdict(one) for one in each] for name, each in results.items()}
     return {"load": asdict(load), "rounds": rounds, "cores": os.cpu_count()}

@@ -18,7 +18,7 @@ _libc: Final = ctypes.CDLL(None)
 
 
 @dataclass
-class Took:
+class Usage:
     """Elapsed seconds, and user plus system CPU seconds of this process's descendants."""
 
     wall_s: float = 0.0
@@ -26,17 +26,17 @@ class Took:
 
 
 @contextlib.contextmanager
-def metered() -> Iterator[Took]:
+def metered() -> Iterator[Usage]:
     """Time a block; the yielded object is filled in when the block exits."""
-    took = Took()
-    before, began = descendants_cpu_s(), time.perf_counter()
-    yield took
-    took.wall_s = time.perf_counter() - began
-    took.cpu_s = descendants_cpu_s() - before
+    elapsed = Usage()
+    before, start_s = descendants_cpu_s(), time.perf_counter()
+    yield elapsed
+    elapsed.wall_s = time.perf_counter() - start_s
+    elapsed.cpu_s = descendants_cpu_s() - before
 
 
 @contextlib.contextmanager
-def adopting() -> Iterator[None]:
+def subreaper() -> Iterator[None]:
     """Become a child subreaper so that the CPU time of orphaned descendants is counted.
 
     Exited children are reaped when the block ends.

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, Final
 
-from bench.processes import BenchFailed, end_with_parent
+from bench.processes import BenchFailed, exit_with_parent
 
 # Sort by byte value regardless of the machine's locale.
 BYTE_ORDER: Final = {"LC_ALL": "C"}
@@ -21,11 +21,11 @@ def run(stages: Sequence[Sequence[str]], out: Path | None, log: Path) -> list[fl
     BenchFailed if any stage fails.
     """
     running: list[subprocess.Popen[bytes]] = []
-    with log.open("ab") as complaints:
+    with log.open("ab") as stderr:
         try:
             source: IO[bytes] | None = None
             for stage in stages:
-                process = _start(stage, source, complaints, stage is stages[-1], out)
+                process = _start(stage, source, stderr, stage is stages[-1], out)
                 running.append(process)
                 if source is not None:
                     source.close()  # so that the writer gets SIGPIPE if the reader exits
@@ -41,7 +41,7 @@ def run(stages: Sequence[Sequence[str]], out: Path | None, log: Path) -> list[fl
 def _start(
     stage: Sequence[str],
     source: IO[bytes] | None,
-    complaints: IO[bytes],
+    stderr: IO[bytes],
     is_last: bool,
     out: Path | None,
 ) -> subprocess.Popen[bytes]:
@@ -51,14 +51,14 @@ def _start(
             env={**os.environ, **BYTE_ORDER},
             stdin=subprocess.DEVNULL if source is None else source,
             stdout=target,
-            stderr=complaints,
-            preexec_fn=end_with_parent,  # noqa: PLW1509 (no threads here)
+            stderr=stderr,
+            preexec_fn=exit_with_parent,  # noqa: PLW1509 (no threads here)
         )
 
     if not is_last:
         return start(subprocess.PIPE)
     if out is None:
-        return start(complaints)
+        return start(stderr)
     with out.open("wb") as file:
         return start(file)
 
@@ -67,6 +67,6 @@ def _finish(process: subprocess.Popen[bytes], log: Path) -> float:
     _, status, used = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode:
-        said = log.read_text(errors="replace")[-1000:]
-        raise BenchFailed(f"{process.args!r} exited with {process.returncode}:\n{said}")
+        output = log.read_text(errors="replace")[-1000:]
+        raise BenchFailed(f"{process.args!r} exited with {process.returncode}:\n{output}")
     return used.ru_utime + used.ru_stime

@@ -20,13 +20,13 @@ PART: Final = "part-00000"
 _WHOLE_LINE: Final = 1_000_000
 
 # CPU seconds by component, where available.
-Shares = dict[str, float]
+CpuBreakdown = dict[str, float]
 # The job counter for the CPU time of task attempts and their subprocesses.
 _ATTEMPTS_MS: Final = re.compile(r"CPU_MILLISECONDS=(\d+)")
 
 
 @dataclass(frozen=True)
-class Contender:
+class Variant:
     """One implementation of a workload.
 
     Attributes:
@@ -37,20 +37,20 @@ class Contender:
     """
 
     name: str
-    run: Callable[[Path], Shares]
+    run: Callable[[Path], CpuBreakdown]
     floor: bool = False
     once: bool = False
     in_order: bool = True
 
 
 @dataclass(frozen=True)
-class Stage:
+class Environment:
     """The processes, input, parallelism (`width`) and timeout shared by all variants."""
 
     running: Processes
     corpus: Corpus
     width: int
-    within_s: float
+    timeout_s: float
 
     @property
     def scratch(self) -> Path:
@@ -65,53 +65,57 @@ class Stage:
         return self.running.directory / "pipelines.log"
 
 
-def gnu_sort(stage: Stage) -> Contender:
-    def run(out: Path) -> Shares:
-        sort = ["sort", "-T", str(stage.scratch), *stage.texts]
-        (used,) = pipelines.run([sort], out / PART, stage.log)
+def gnu_sort(environment: Environment) -> Variant:
+    def run(out: Path) -> CpuBreakdown:
+        sort = ["sort", "-T", str(environment.scratch), *environment.texts]
+        (used,) = pipelines.run([sort], out / PART, environment.log)
         return {"sort": used}
 
-    return Contender("LC_ALL=C sort", run, floor=True)
+    return Variant("LC_ALL=C sort", run, floor=True)
 
 
-def count_pipeline(stage: Stage) -> Contender:
-    def run(out: Path) -> Shares:
+def count_pipeline(environment: Environment) -> Variant:
+    def run(out: Path) -> CpuBreakdown:
         stages = [
-            ["cat", *stage.texts],
+            ["cat", *environment.texts],
             _python("count_map.py"),
-            ["sort", "-T", str(stage.scratch)],
+            ["sort", "-T", str(environment.scratch)],
             _python("count_reduce.py"),
         ]
-        used = pipelines.run(stages, out / PART, stage.log)
+        used = pipelines.run(stages, out / PART, environment.log)
         return dict(zip(("cat", "mapper", "sort", "reducer"), used, strict=True))
 
-    return Contender("cat | mapper | sort | reducer", run, floor=True)
+    return Variant("cat | mapper | sort | reducer", run, floor=True)
 
 
-def dask(stage: Stage) -> Contender:
+def dask(environment: Environment) -> Variant:
     """Count words with a Dask bag, which combines per partition and then in a tree."""
 
-    def run(out: Path) -> Shares:
-        block = max(1, min(64 << 20, stage.corpus.size // (2 * stage.width)))
-        argv = [*_python("count_dask.py"), str(stage.width), str(block), str(out / PART)]
-        stage.running.finish("dask", [*argv, *stage.texts], stage.within_s, _env(stage))
+    def run(out: Path) -> CpuBreakdown:
+        block = max(1, min(64 << 20, environment.corpus.size // (2 * environment.width)))
+        argv = [*_python("count_dask.py"), str(environment.width), str(block), str(out / PART)]
+        environment.running.finish(
+            "dask", [*argv, *environment.texts], environment.timeout_s, _env(environment)
+        )
         return {}
 
-    return Contender("Dask bag, processes", run)
+    return Variant("Dask bag, processes", run)
 
 
-def mrjob(stage: Stage, once: bool) -> Contender:
+def mrjob(environment: Environment, once: bool) -> Variant:
     """Count words with mrjob, which does not guarantee sorted output."""
 
-    def run(out: Path) -> Shares:
+    def run(out: Path) -> CpuBreakdown:
         argv = [*_python("count_mrjob.py"), "-r", "local", "--no-conf", "--no-cat-output"]
-        argv += ["--num-cores", str(stage.width), "--output-dir", str(out / "mrjob")]
-        stage.running.finish("mrjob", [*argv, *stage.texts], stage.within_s, _env(stage))
+        argv += ["--num-cores", str(environment.width), "--output-dir", str(out / "mrjob")]
+        environment.running.finish(
+            "mrjob", [*argv, *environment.texts], environment.timeout_s, _env(environment)
+        )
         for part in (out / "mrjob").glob("part-*"):
             part.rename(out / part.name)
         return {}
 
-    return Contender("mrjob, local runner, with combiner", run, once=once, in_order=False)
+    return Variant("mrjob, local runner, with combiner", run, once=once, in_order=False)
 
 
 @dataclass(frozen=True)
@@ -119,47 +123,47 @@ class Job:
     """A MapReduce job's name and command-line options, excluding input and output."""
 
     name: str
-    words: tuple[str, ...]
+    args: tuple[str, ...]
 
 
 def sort_job() -> Job:
-    words = ["-D", f"stream.num.map.output.key.fields={_WHOLE_LINE}"]
-    return Job("sort", (*words, "-mapper", "cat", "-reducer", "cat"))
+    args = ["-D", f"stream.num.map.output.key.fields={_WHOLE_LINE}"]
+    return Job("sort", (*args, "-mapper", "cat", "-reducer", "cat"))
 
 
 def count_job(combined: bool) -> Job:
-    words = ["-mapper", _shell("count_map.py"), "-reducer", _shell("count_reduce.py")]
+    args = ["-mapper", _shell("count_map.py"), "-reducer", _shell("count_reduce.py")]
     if combined:
-        words += ["-combiner", _shell("count_reduce.py")]
+        args += ["-combiner", _shell("count_reduce.py")]
     for name in ("count_map.py", "count_reduce.py"):
-        words += ["-file", str(PROGRAMS / name)]
-    return Job("count-combined" if combined else "count", tuple(words))
+        args += ["-file", str(PROGRAMS / name)]
+    return Job("count-combined" if combined else "count", tuple(args))
 
 
-def ours(stage: Stage, job: Job, master: str | None) -> Contender:
+def mesos_py_job(environment: Environment, job: Job, master: str | None) -> Variant:
     """Run `job` with mesos-py on the cluster at `master`, or locally if that is None."""
-    where = ["--local", str(stage.width)] if master is None else ["--master", master]
+    where = ["--local", str(environment.width)] if master is None else ["--master", master]
     name = f"{job.name}-{'local' if master is None else 'cluster'}"
 
-    def run(out: Path) -> Shares:
-        words = ["-D", f"mapreduce.job.reduces={stage.width}", *job.words]
-        for text in stage.texts:
-            words += ["-input", text]
-        argv = [*command("run"), *where, *words, "-output", str(out / "job")]
-        stage.running.finish(name, argv, stage.within_s, _env(stage))
+    def run(out: Path) -> CpuBreakdown:
+        args = ["-D", f"mapreduce.job.reduces={environment.width}", *job.args]
+        for text in environment.texts:
+            args += ["-input", text]
+        argv = [*command("run"), *where, *args, "-output", str(out / "job")]
+        environment.running.finish(name, argv, environment.timeout_s, _env(environment))
         for part in (out / "job").glob("part-*"):
             part.rename(out / part.name)
-        return _told(stage, name)
+        return _reported_cpu(environment, name)
 
-    combined = ", with combiner" if "-combiner" in job.words else ""
-    return Contender(f"ours, {'no cluster' if master is None else 'cluster'}{combined}", run)
+    combined = ", with combiner" if "-combiner" in job.args else ""
+    return Variant(f"ours, {'no cluster' if master is None else 'cluster'}{combined}", run)
 
 
-def _told(stage: Stage, name: str) -> Shares:
-    said = (stage.running.directory / f"{name}.log").read_text()
-    attempts_ms = _ATTEMPTS_MS.findall(said)
+def _reported_cpu(environment: Environment, name: str) -> CpuBreakdown:
+    output = (environment.running.directory / f"{name}.log").read_text()
+    attempts_ms = _ATTEMPTS_MS.findall(output)
     if not attempts_ms:
-        raise BenchFailed(f"{name} did not report its CPU time:\n{said[-1000:]}")
+        raise BenchFailed(f"{name} did not report its CPU time:\n{output[-1000:]}")
     return {"attempts": int(attempts_ms[-1]) / 1000}
 
 
@@ -168,13 +172,13 @@ def command(name: str) -> list[str]:
     return [sys.executable, "-m", "mesos_py.cli", "mapreduce", name]
 
 
-def check(contender: Contender, out: Path, wanted: Path, stage: Stage) -> None:
-    """Raise BenchFailed unless the merged output equals the file `wanted` byte for byte."""
+def check(variant: Variant, out: Path, expected: Path, environment: Environment) -> None:
+    """Raise BenchFailed unless the merged output equals the file `expected` byte for byte."""
     parts = sorted(str(path) for path in out.glob("part-*"))
-    merge: Sequence[str] = ["-m"] if contender.in_order else []
-    sort = ["sort", *merge, "-T", str(stage.scratch), *parts]
-    stage.log.unlink(missing_ok=True)
-    pipelines.run([sort, ["cmp", "-", str(wanted)]], None, stage.log)
+    merge: Sequence[str] = ["-m"] if variant.in_order else []
+    sort = ["sort", *merge, "-T", str(environment.scratch), *parts]
+    environment.log.unlink(missing_ok=True)
+    pipelines.run([sort, ["cmp", "-", str(expected)]], None, environment.log)
 
 
 def _python(program: str) -> list[str]:
@@ -186,6 +190,6 @@ def _shell(program: str) -> str:
     return f"{sys.executable} {program}"
 
 
-def _env(stage: Stage) -> dict[str, str]:
+def _env(environment: Environment) -> dict[str, str]:
     path = os.pathsep.join([str(ROOT), *filter(None, [os.environ.get("PYTHONPATH")])])
-    return {"TMPDIR": str(stage.scratch), "PYTHONPATH": path}
+    return {"TMPDIR": str(environment.scratch), "PYTHONPATH": path}

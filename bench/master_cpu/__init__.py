@@ -13,7 +13,7 @@ from bench.processes import LOOPBACK, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread
 
-MODULES = "bench.master_cpu"
+PACKAGE = "bench.master_cpu"
 
 
 QUICK = Load(agents=20, frameworks=4, roles=2, warm_up_s=0.3, window_s=0.5, runs=2)
@@ -34,7 +34,7 @@ def run(quick: bool) -> Result:
 def measure_master(running: Processes, load: Load, recording: Path) -> Any:
     """Record one window and return the master's CPU time, task count and traffic."""
     process, address = running.daemon("master")
-    argv = [sys.executable, "-m", f"{MODULES}.load", "--master", address]
+    argv = [sys.executable, "-m", f"{PACKAGE}.load", "--master", address]
     argv += ["--master-pid", str(process.pid), "--recording", str(recording)]
     argv += ["--load", json.dumps(asdict(load))]
     window = running.run("load", argv, 120 + 3 * (load.warm_up_s + load.window_s))
@@ -46,14 +46,14 @@ def measure_echo(running: Processes, recording: Path) -> Any:
     """Replay a recorded window and return the echo server's CPU time."""
     name = "echo"
     port_file = running.directory / "echo.port"
-    argv = [sys.executable, "-m", f"{MODULES}.echo", "--recording", str(recording)]
+    argv = [sys.executable, "-m", f"{PACKAGE}.echo", "--recording", str(recording)]
     process = running.start(name, [*argv, "--port-file", str(port_file)])
     port = running.wait_for(port_file, process, name)
-    argv = [sys.executable, "-m", f"{MODULES}.replay", "--recording", str(recording)]
+    argv = [sys.executable, "-m", f"{PACKAGE}.replay", "--recording", str(recording)]
     argv += ["--server", f"{LOOPBACK}:{port}", "--server-pid", str(process.pid)]
-    found = running.run("replay", argv, 120)
+    results = running.run("replay", argv, 120)
     running.stop(process)
-    return found
+    return results
 
 
 def result(load: Load, windows: list[Any], echoes: list[Any]) -> Result:

@@ -40,15 +40,17 @@ def main(master: str, master_pid: int, load: str, recording: Path, out: Path) ->
     # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
-    found = asyncio.run(play(master, master_pid, Load(**json.loads(load)), recording))
-    out.write_text(json.dumps(found))
+    results = asyncio.run(generate_load(master, master_pid, Load(**json.loads(load)), recording))
+    out.write_text(json.dumps(results))
 
 
-async def play(master: str, master_pid: int, load: Load, recording: Path) -> dict[str, Any]:
-    chance = random.Random(SEED)
-    delays = [chance.uniform(0, load.warm_up_s / 2) for _ in range(load.agents)]
+async def generate_load(
+    master: str, master_pid: int, load: Load, recording: Path
+) -> dict[str, Any]:
+    rng = random.Random(SEED)
+    delays = [rng.uniform(0, load.warm_up_s / 2) for _ in range(load.agents)]
     world, measuring = World(), asyncio.Event()
-    hosts = [
+    agents = [
         RecordedStream(InstantAgent(world, n, load.slots), master, measuring, delay)
         for n, delay in enumerate(delays)
     ]
@@ -57,33 +59,33 @@ async def play(master: str, master_pid: int, load: Load, recording: Path) -> dic
         for n in range(load.frameworks)
     ]
     schedulers = [RecordedStream(framework, master, measuring) for framework in frameworks]
-    found: dict[str, Any] = {}
+    results: dict[str, Any] = {}
 
     async def body() -> None:
         await asyncio.sleep(load.warm_up_s)
         measuring.set()
-        found.update(await window(world, master_pid, load.window_s))
+        results.update(await window(world, master_pid, load.window_s))
         measuring.clear()
 
-    await while_running([hosts, schedulers], body)
+    await while_running([agents, schedulers], body)
     if world.errors:
         raise RuntimeError("; ".join(world.errors[:5]))
-    traffic = save([stream.script for stream in (*hosts, *schedulers)], recording)
-    found["traffic"] = {kind: asdict(amount) for kind, amount in traffic.items()}
-    return found
+    traffic = save([stream.script for stream in (*agents, *schedulers)], recording)
+    results["traffic"] = {kind: asdict(amount) for kind, amount in traffic.items()}
+    return results
 
 
 async def window(world: World, master_pid: int, seconds: float) -> dict[str, Any]:
     """Return the CPU times and number of tasks for the next `seconds`."""
     own = psutil.Process().pid
-    began, acknowledged = time.monotonic(), world.acknowledged
+    start_s, acknowledged = time.monotonic(), world.acknowledged
     cpu, own_cpu = cpu_seconds([master_pid]), cpu_seconds([own])
     await asyncio.sleep(seconds)
     return {
         "cpu_s": cpu_seconds([master_pid]) - cpu,
         "generator_cpu_s": cpu_seconds([own]) - own_cpu,
         "tasks": (world.acknowledged - acknowledged) / UPDATES_PER_TASK,
-        "seconds": time.monotonic() - began,
+        "seconds": time.monotonic() - start_s,
     }
 
 

@@ -78,7 +78,7 @@ def load(path: Path) -> list[Script]:
     """Read and parse saved scripts, skipping streams that sent nothing to the master."""
     scripts = []
     for kind, entries in pickle.loads(path.read_bytes()):
-        made = [(inward, (IN if inward else OUT)[kind](data)) for inward, data in entries]
-        if any(inward for inward, _ in made):
-            scripts.append(Script(kind, made).rotated())
+        output = [(inward, (IN if inward else OUT)[kind](data)) for inward, data in entries]
+        if any(inward for inward, _ in output):
+            scripts.append(Script(kind, output).rotated())
     return scripts

@@ -39,16 +39,16 @@ async def replay(scripts: list[Script], server: str, server_pid: int) -> dict[st
                 method = scheduler_pb2_grpc.SchedulerServiceStub(channel).Subscribe
             calls.append(method(metadata=((STREAM, str(number)),)))
         await asyncio.gather(*(call.initial_metadata() for call in calls))
-        found = {}
+        results = {}
         for _ in range(2):
-            began, cpu = time.monotonic(), cpu_seconds([server_pid])
+            start_s, cpu = time.monotonic(), cpu_seconds([server_pid])
             await asyncio.gather(*map(play, calls, scripts))
-            seconds = time.monotonic() - began
+            seconds = time.monotonic() - start_s
             await asyncio.sleep(0.1)  # let the server read the last messages
-            found = {"cpu_s": cpu_seconds([server_pid]) - cpu, "seconds": seconds}
+            results = {"cpu_s": cpu_seconds([server_pid]) - cpu, "seconds": seconds}
         for call in calls:
             call.cancel()
-    return found
+    return results
 
 
 @click.command()

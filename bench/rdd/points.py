@@ -18,7 +18,7 @@ _DIGITS: Final = 6
 _FIELD: Final = 2 + 1 + _DIGITS + 1
 _LABEL: Final = 3
 LINE: Final = _LABEL + FEATURES * _FIELD
-_AT_ONCE: Final = 1 << 16
+_BATCH: Final = 1 << 16
 # Percentage of labels that are flipped.
 _NOISE_PERCENT: Final = 10
 
@@ -26,7 +26,7 @@ Numbers = npt.NDArray[np.uint64]
 
 
 @dataclass(frozen=True)
-class Text:
+class Dataset:
     """A generated data set, split evenly over `files` files with `size` bytes in total."""
 
     directory: Path
@@ -35,27 +35,27 @@ class Text:
     size: int
 
 
-def write(directory: Path, size: int, files: int) -> Text:
+def write(directory: Path, size: int, files: int) -> Dataset:
     """Write about `size` bytes of points, one per line, to a new directory."""
     directory.mkdir()
     count = max(files, size // LINE)
     bounds = [count * at // files for at in range(files + 1)]
     for at in range(files):
         with (directory / f"points-{at:03}").open("wb") as file:
-            for begin, end in _pieces(bounds[at], bounds[at + 1]):
+            for begin, end in _batches(bounds[at], bounds[at + 1]):
                 file.write(lines(begin, end))
-    return Text(directory, files, count, count * LINE)
+    return Dataset(directory, files, count, count * LINE)
 
 
-def _pieces(begin: int, end: int) -> Iterator[tuple[int, int]]:
-    for at in range(begin, end, _AT_ONCE):
-        yield at, min(at + _AT_ONCE, end)
+def _batches(begin: int, end: int) -> Iterator[tuple[int, int]]:
+    for at in range(begin, end, _BATCH):
+        yield at, min(at + _BATCH, end)
 
 
 def lines(begin: int, end: int) -> bytes:
     """Format the points from index `begin` up to `end` as lines of LINE bytes."""
     per_line = FEATURES + 1
-    numbers = mixed(np.arange(begin * per_line, end * per_line, dtype=np.uint64))
+    numbers = splitmix64(np.arange(begin * per_line, end * per_line, dtype=np.uint64))
     numbers = numbers.reshape(-1, per_line)
     values = (numbers[:, 1:] % np.uint64(2 * _SCALE - 1)).astype(np.int64) - (_SCALE - 1)
     noise = numbers[:, 0] % np.uint64(100) < _NOISE_PERCENT
@@ -80,7 +80,7 @@ def _weights() -> npt.NDArray[np.int64]:
     return np.arange(FEATURES, dtype=np.int64) - FEATURES // 3
 
 
-def mixed(numbers: Numbers) -> Numbers:
+def splitmix64(numbers: Numbers) -> Numbers:
     """Hash each number with the SplitMix64 finalizer (Steele, Lea and Flood, 2014)."""
     state = numbers + np.uint64(0x9E3779B97F4A7C15)
     state = (state ^ (state >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)

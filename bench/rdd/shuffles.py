@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from bench.processes import BenchFailed
-from bench.rdd.variants import DASK, PLAIN, Contender, Runs, Stage, python, rdd, run
+from bench.rdd.variants import DASK, PLAIN, Environment, Runs, Variant, python, rdd, run
 from bench.report import Row
 
 PARTITION, REDUCE, SORT = "partitionBy", "reduceByKey", "sortByKey"
@@ -18,8 +18,8 @@ _PAIRS_PER_KEY: Final = 10
 _BAG: Final = {PARTITION: "groupby", REDUCE: "foldby"}
 
 # Runs by operation and variant name.
-Found = dict[str, dict[str, Runs]]
-Compete = dict[str, list[Contender]]
+Results = dict[str, dict[str, Runs]]
+Workloads = dict[str, list[Variant]]
 
 
 @dataclass(frozen=True)
@@ -33,58 +33,61 @@ class Load:
         return max(1, self.records // _PAIRS_PER_KEY)
 
 
-def contenders(stage: Stage, load: Load) -> Compete:
+def make_variants(environment: Environment, load: Load) -> Workloads:
     """Return the variants for each operation, baseline first."""
-    made: Compete = {}
-    for what in (REDUCE,) if stage.quick else (PARTITION, REDUCE, SORT):
-        words = ["--what", what, "--records", load.records, "--keys", load.keys]
-        words += ["--parts", load.parts]
-        wide = [*words, "--width", stage.width]
-        each = [Contender(PLAIN, python("shuffle_plain", *wide), floor=True)]
+    output: Workloads = {}
+    for what in (REDUCE,) if environment.quick else (PARTITION, REDUCE, SORT):
+        args = ["--what", what, "--records", load.records, "--keys", load.keys]
+        args += ["--parts", load.parts]
+        wide = [*args, "--width", environment.width]
+        each = [Variant(PLAIN, python("shuffle_plain", *wide), floor=True)]
         each += [
-            Contender(engine, rdd(stage, engine, "shuffle_rdd", words)) for engine in stage.engines
+            Variant(engine, rdd(environment, engine, "shuffle_rdd", args))
+            for engine in environment.engines
         ]
-        if what in _BAG and not stage.quick:
+        if what in _BAG and not environment.quick:
             name = f"{DASK} bag, {_BAG[what]}"
-            each.append(Contender(name, python("shuffle_dask", *wide), once=True))
-        made[what] = each
-    return made
+            each.append(Variant(name, python("shuffle_dask", *wide), once=True))
+        output[what] = each
+    return output
 
 
-def measure(stage: Stage, compete: Compete, runs: int) -> Found:
+def measure(environment: Environment, candidates: Workloads, runs: int) -> Results:
     """Run all variants; raise BenchFailed if their output differs from the baseline's."""
-    found: Found = {what: {one.name: Runs() for one in each} for what, each in compete.items()}
-    for what, each in compete.items():
-        wanted: Mapping[str, Any] = {}
+    results: Results = {
+        what: {one.name: Runs() for one in each} for what, each in candidates.items()
+    }
+    for what, each in candidates.items():
+        expected: Mapping[str, Any] = {}
         for number in range(runs):
-            for contender in each:
-                if number and contender.once:
+            for variant in each:
+                if number and variant.once:
                     continue
-                summary = run(stage, contender, found[what][contender.name])["summary"]
-                wanted = wanted or summary
-                check(what, contender, summary, wanted)
-    return found
+                summary = run(environment, variant, results[what][variant.name])["summary"]
+                expected = expected or summary
+                check(what, variant, summary, expected)
+    return results
 
 
 def check(
-    what: str, contender: Contender, summary: Mapping[str, Any], wanted: Mapping[str, Any]
+    what: str, variant: Variant, summary: Mapping[str, Any], expected: Mapping[str, Any]
 ) -> None:
     """Raise BenchFailed if a variant's checksum differs from the expected one."""
     names = ("count", "keys", "ordered") if what == SORT else ("count", "keys")
-    if any(summary[name] != wanted[name] for name in names):
-        raise BenchFailed(f"{what}: {contender.name} produced {summary}; expected {wanted}")
+    if any(summary[name] != expected[name] for name in names):
+        raise BenchFailed(f"{what}: {variant.name} produced {summary}; expected {expected}")
 
 
-def rows(found: Found, compete: Compete) -> list[Row]:
-    made = []
-    for what, each in compete.items():
-        floor = found[what][each[0].name].after(1).median
-        for contender in each:
-            runs = found[what][contender.name]
-            took = runs.after(1)
+def rows(results: Results, candidates: Workloads) -> list[Row]:
+    output = []
+    for what, each in candidates.items():
+        floor = results[what][each[0].name].after(1).median
+        for variant in each:
+            runs = results[what][variant.name]
+            elapsed = runs.after(1)
             note = f"whole process {runs.whole().text()} s, CPU {runs.cpu().text()} s"
-            if not contender.floor:
-                note = f"{took.median / floor:.2f} times the baseline; {note}"
-            name = f"shuffle, {what}: {contender.name}"
-            made.append(Row(name, took, "s", contender.floor, note, digits=2))
-    return made
+            if not variant.floor:
+                note = f"{elapsed.median / floor:.2f} times the baseline; {note}"
+            name = f"shuffle, {what}: {variant.name}"
+            output.append(Row(name, elapsed, "s", variant.floor, note, digits=2))
+    return output

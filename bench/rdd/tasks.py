@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from bench.rdd.variants import DASK, OURS, PLAIN, Contender, Runs, Stage, python, rdd, run
+from bench.rdd.variants import DASK, MESOS_PY, PLAIN, Environment, Runs, Variant, python, rdd, run
 from bench.report import Row
 from bench.stats import Spread
 
-Found = dict[str, Runs]
+Results = dict[str, Runs]
 
 
 @dataclass(frozen=True)
@@ -21,39 +21,42 @@ class Load:
     times: int
 
 
-def contenders(stage: Stage, load: Load, master: str = "") -> list[Contender]:
+def make_variants(environment: Environment, load: Load, master: str = "") -> list[Variant]:
     """Return the variants, baseline first, including a cluster run if `master` is set."""
     what = ["--tasks", load.tasks, "--runs", load.times]
-    wide = [*what, "--width", stage.width]
-    made = [Contender(f"{PLAIN}, a pool", python("tasks_plain", *wide), floor=True)]
-    made += [Contender(engine, rdd(stage, engine, "tasks_rdd", what)) for engine in stage.engines]
+    wide = [*what, "--width", environment.width]
+    output = [Variant(f"{PLAIN}, a pool", python("tasks_plain", *wide), floor=True)]
+    output += [
+        Variant(engine, rdd(environment, engine, "tasks_rdd", what))
+        for engine in environment.engines
+    ]
     if master:
-        argv = rdd(stage, OURS, "tasks_rdd", what, master)
-        made.append(Contender(f"{OURS}, cluster", argv))
-    if not stage.quick:
-        made.append(Contender(f"{DASK}, processes", python("tasks_dask", *wide)))
-    return made
+        argv = rdd(environment, MESOS_PY, "tasks_rdd", what, master)
+        output.append(Variant(f"{MESOS_PY}, cluster", argv))
+    if not environment.quick:
+        output.append(Variant(f"{DASK}, processes", python("tasks_dask", *wide)))
+    return output
 
 
-def measure(stage: Stage, compete: Sequence[Contender]) -> Found:
-    found: Found = {contender.name: Runs() for contender in compete}
-    for contender in compete:
-        run(stage, contender, found[contender.name])
-    return found
+def measure(environment: Environment, candidates: Sequence[Variant]) -> Results:
+    results: Results = {variant.name: Runs() for variant in candidates}
+    for variant in candidates:
+        run(environment, variant, results[variant.name])
+    return results
 
 
-def each_ms(runs: Runs, tasks: int) -> Spread:
+def per_task_ms(runs: Runs, tasks: int) -> Spread:
     """Return the milliseconds per task across the repetitions."""
     laps_s = runs.laps_s[0]
     return Spread.of([1000 * (end - begin) / tasks for begin, end in pairwise([0.0, *laps_s])])
 
 
-def rows(found: Found, compete: Sequence[Contender], load: Load) -> list[Row]:
-    made = []
-    for contender in compete:
-        runs = found[contender.name]
-        spread = each_ms(runs, load.tasks)
+def rows(results: Results, candidates: Sequence[Variant], load: Load) -> list[Row]:
+    output = []
+    for variant in candidates:
+        runs = results[variant.name]
+        spread = per_task_ms(runs, load.tasks)
         note = f"whole process {runs.whole_s[0]:.1f} s, CPU {runs.cpu_s[0]:.1f} s"
-        what = f"empty tasks: {contender.name}"
-        made.append(Row(what, spread, "ms per task", contender.floor, note, digits=3))
-    return made
+        what = f"empty tasks: {variant.name}"
+        output.append(Row(what, spread, "ms per task", variant.floor, note, digits=3))
+    return output

@@ -14,11 +14,11 @@ from bench.mapreduce.meter import metered
 from bench.processes import LOOPBACK, ROOT, BenchFailed, Processes
 from bench.stats import Spread
 
-OURS: Final = "ours"
+MESOS_PY: Final = "ours"
 PYSPARK: Final = "PySpark"
 DASK: Final = "Dask"
 PLAIN: Final = "plain Python"
-_ENGINES: Final = {OURS: "frameworks.rdd", PYSPARK: "pyspark"}
+_ENGINES: Final = {MESOS_PY: "frameworks.rdd", PYSPARK: "pyspark"}
 # Number of executors in cluster mode.
 EXECUTORS: Final = 2
 # Both engines get both settings and use the one that applies to them.
@@ -26,7 +26,7 @@ _MEMORY: Final = ("spark.driver.memory=4g", "spark.executor.memory=4g")
 
 
 @dataclass(frozen=True)
-class Stage:
+class Environment:
     """The environment shared by all variants.
 
     Attributes:
@@ -40,7 +40,7 @@ class Stage:
     width: int
     pyspark: Path | None
     quick: bool
-    within_s: float
+    timeout_s: float
 
     @property
     def slots(self) -> int:
@@ -54,11 +54,11 @@ class Stage:
     @property
     def engines(self) -> list[str]:
         """The names of the RDD engines to measure."""
-        return [OURS, *([PYSPARK] if self.pyspark is not None and not self.quick else [])]
+        return [MESOS_PY, *([PYSPARK] if self.pyspark is not None and not self.quick else [])]
 
 
 @dataclass(frozen=True)
-class Contender:
+class Variant:
     """One implementation of a workload.
 
     Attributes:
@@ -99,68 +99,68 @@ class Runs:
 
 
 def rdd(
-    stage: Stage, engine: str, program: str, words: Iterable[object], master: str = ""
+    environment: Environment, engine: str, program: str, args: Iterable[object], master: str = ""
 ) -> list[str]:
     """Return the command for an RDD program, which runs locally if `master` is empty."""
-    python = str(stage.pyspark) if engine == PYSPARK else sys.executable
+    python = str(environment.pyspark) if engine == PYSPARK else sys.executable
     settings = [
         *_MEMORY,
         "spark.ui.enabled=false",
         "spark.ui.showConsoleProgress=false",
-        f"spark.local.dir={stage.scratch}",
+        f"spark.local.dir={environment.scratch}",
     ]
     argv = [*_module(python, program), "--engine", _ENGINES[engine]]
-    argv += ["--master", master or f"local[{stage.width}]"]
+    argv += ["--master", master or f"local[{environment.width}]"]
     if master:
         settings += [
-            f"spark.cores.max={stage.width}",
-            f"spark.executor.cores={stage.slots}",
+            f"spark.cores.max={environment.width}",
+            f"spark.executor.cores={environment.slots}",
             f"spark.executorEnv.PYTHONPATH={ROOT}",
         ]
     for setting in settings:
         argv += ["--set", setting]
-    return [*argv, *map(str, words)]
+    return [*argv, *map(str, args)]
 
 
-def python(program: str, *words: object) -> list[str]:
-    return [*_module(sys.executable, program), *map(str, words)]
+def python(program: str, *args: object) -> list[str]:
+    return [*_module(sys.executable, program), *map(str, args)]
 
 
 def _module(python: str, program: str) -> list[str]:
     return [python, "-m", f"bench.rdd.programs.{program}"]
 
 
-def run(stage: Stage, contender: Contender, runs: Runs) -> dict[str, Any]:
+def run(environment: Environment, variant: Variant, runs: Runs) -> dict[str, Any]:
     """Run a variant, add its timings to `runs` and return its JSON output."""
-    out = stage.running.directory / "found.json"
+    out = environment.running.directory / "found.json"
     out.unlink(missing_ok=True)
     os.sync()  # do not charge this run for the previous run's writes
-    with metered() as took:
-        argv = [*contender.argv, "--out", str(out)]
-        stage.running.finish(_log(contender), argv, stage.within_s, _env(stage))
-    found: dict[str, Any] = json.loads(out.read_text())
-    if not found["laps_s"]:
-        raise BenchFailed(f"{contender.name} reported no timings")
-    runs.laps_s.append(found["laps_s"])
-    runs.whole_s.append(took.wall_s)
-    runs.cpu_s.append(took.cpu_s)
-    return found
+    with metered() as elapsed:
+        argv = [*variant.argv, "--out", str(out)]
+        environment.running.finish(_log(variant), argv, environment.timeout_s, _env(environment))
+    results: dict[str, Any] = json.loads(out.read_text())
+    if not results["laps_s"]:
+        raise BenchFailed(f"{variant.name} reported no timings")
+    runs.laps_s.append(results["laps_s"])
+    runs.whole_s.append(elapsed.wall_s)
+    runs.cpu_s.append(elapsed.cpu_s)
+    return results
 
 
-def _log(contender: Contender) -> str:
-    return "".join(letter if letter.isalnum() else "-" for letter in contender.name)
+def _log(variant: Variant) -> str:
+    return "".join(letter if letter.isalnum() else "-" for letter in variant.name)
 
 
-def _env(stage: Stage) -> dict[str, str]:
+def _env(environment: Environment) -> dict[str, str]:
     path = os.pathsep.join([str(ROOT), *filter(None, [os.environ.get("PYTHONPATH")])])
     env = {
         "PYTHONPATH": path,
-        "TMPDIR": str(stage.scratch),
+        "TMPDIR": str(environment.scratch),
         # Keep NumPy single-threaded so that only tasks run in parallel.
         "OPENBLAS_NUM_THREADS": "1",
         "OMP_NUM_THREADS": "1",
         "SPARK_LOCAL_IP": LOOPBACK,
     }
-    if stage.pyspark is not None:
-        env["PYSPARK_PYTHON"] = str(stage.pyspark)
+    if environment.pyspark is not None:
+        env["PYSPARK_PYTHON"] = str(environment.pyspark)
     return env

@@ -10,31 +10,31 @@ from typing import Final
 from bench.processes import processes
 from bench.report import Result, Row
 from bench.revocation import plots
-from bench.revocation.real import KINDS, LAUNCH_S, Kind, play, start
+from bench.revocation.real import LAUNCH_S, MODES, Mode, run_scenario, start
 from bench.revocation.scenario import (
-    ARRIVES_S,
+    ARRIVAL_S,
     EXPECTED,
     REACTIVE_S,
-    READINGS,
     SLOTS,
-    Reading,
-    Story,
+    WORKLOADS,
+    Trace,
+    Workload,
 )
 from bench.stats import Spread
 
 SCALE: Final = 20.0
 QUICK_SCALE: Final = 100.0
-WITHIN: Final = 1.1
+MAX_LATENCY_RATIO: Final = 1.1
 
 # Traces by (scenario, mode name).
-Stories = dict[tuple[str, str], Story]
+Traces = dict[tuple[str, str], Trace]
 
 
 def run(quick: bool) -> Result:
     scale = QUICK_SCALE if quick else SCALE
-    found = {reading: _measure(reading, scale) for reading in READINGS[2 if quick else 0 :]}
-    rows = [row for reading, stories in found.items() for row in _rows(reading, stories)]
-    misses = [miss for reading, stories in found.items() for miss in _misses(reading, stories)]
+    results = {workload: _measure(workload, scale) for workload in WORKLOADS[2 if quick else 0 :]}
+    rows = [row for workload, traces in results.items() for row in _rows(workload, traces)]
+    misses = [miss for workload, traces in results.items() for miss in _misses(workload, traces)]
     return Result(
         name="revocation",
         title=f"revocation: published scenarios at {scale:g} times the speed, in scenario seconds",
@@ -47,11 +47,11 @@ def run(quick: bool) -> Result:
         met=not misses,
         parameters={"scale": scale, "slots": SLOTS, "less_per_task_s": LAUNCH_S},
         details={
-            reading.name: {
-                f"{scenario}, {kind}": [asdict(one) for one in story.ran]
-                for (scenario, kind), story in stories.items()
+            workload.name: {
+                f"{scenario}, {mode}": [asdict(item) for item in trace.runs]
+                for (scenario, mode), trace in traces.items()
             }
-            for reading, stories in found.items()
+            for workload, traces in results.items()
         },
     )
 
@@ -61,71 +61,71 @@ def draw(result: Result, directory: Path) -> None:
     plots.draw(result, directory)
 
 
-def _measure(reading: Reading, scale: float) -> Stories:
+def _measure(workload: Workload, scale: float) -> Traces:
     """Run all scenarios and modes concurrently, each on its own mostly idle cluster."""
-    cases = [(scenario, kind) for scenario in ARRIVES_S for kind in KINDS]
+    cases = [(scenario, mode) for scenario in ARRIVAL_S for mode in MODES]
     with processes() as running:
         addresses = [
-            start(running, f"{number}", kind, scale) for number, (_, kind) in enumerate(cases)
+            start(running, f"{number}", mode, scale) for number, (_, mode) in enumerate(cases)
         ]
-        stories = asyncio.run(_play_all(cases, addresses, reading, scale))
+        traces = asyncio.run(_run_all(cases, addresses, workload, scale))
     return {
-        (scenario, kind.name): one for (scenario, kind), one in zip(cases, stories, strict=True)
+        (scenario, mode.name): item for (scenario, mode), item in zip(cases, traces, strict=True)
     }
 
 
-async def _play_all(
-    cases: list[tuple[str, Kind]], addresses: list[str], reading: Reading, scale: float
-) -> list[Story]:
-    plays = [
-        play(address, scenario, reading, kind, scale)
-        for address, (scenario, kind) in zip(addresses, cases, strict=True)
+async def _run_all(
+    cases: list[tuple[str, Mode]], addresses: list[str], workload: Workload, scale: float
+) -> list[Trace]:
+    runs = [
+        run_scenario(address, scenario, workload, mode, scale)
+        for address, (scenario, mode) in zip(addresses, cases, strict=True)
     ]
-    return await asyncio.gather(*plays)
+    return await asyncio.gather(*runs)
 
 
 def mean(values: list[float]) -> float:
     return sum(values) / len(values)
 
 
-def _rows(reading: Reading, stories: Stories) -> list[Row]:
+def _rows(workload: Workload, traces: Traces) -> list[Row]:
     rows = []
-    for scenario in ARRIVES_S:
-        expected = EXPECTED[scenario, reading]
-        for kind in KINDS:
-            story = stories[scenario, kind.name]
-            values = story.latencies()
+    for scenario in ARRIVAL_S:
+        expected = EXPECTED[scenario, workload]
+        for mode in MODES:
+            trace = traces[scenario, mode.name]
+            values = trace.latencies()
             spread = Spread(mean(values), min(values), max(values), len(values))
-            what = f"{scenario}, {reading.name}: {kind.name}"
+            what = f"{scenario}, {workload.name}: {mode.name}"
             note = "mean"
-            if not kind.revocation:
+            if not mode.revocation:
                 note += ", expected {1:g} ({0:g}-{2:g})".format(*expected.without)
-            elif kind.greedy:
-                note += f", {len(story.killed())} killed (expected {expected.kills})"
-                note += f", {story.lost_s():.0f} slot-seconds lost ({expected.lost_s:g})"
-            rows.append(Row(what, spread, "s", floor=not kind.greedy, note=note))
+            elif mode.greedy:
+                note += f", {len(trace.killed())} killed (expected {expected.kills})"
+                note += f", {trace.lost_s():.0f} slot-seconds lost ({expected.lost_s:g})"
+            rows.append(Row(what, spread, "s", floor=not mode.greedy, note=note))
     return rows
 
 
-def _misses(reading: Reading, stories: Stories) -> list[str]:
+def _misses(workload: Workload, traces: Traces) -> list[str]:
     """Return a description of each missed target."""
-    found = []
-    for scenario in ARRIVES_S:
-        expected = EXPECTED[scenario, reading]
-        story, alone = stories[scenario, KINDS[0].name], stories[scenario, KINDS[2].name]
-        where = f"{scenario}, {reading.name}"
-        ratio = mean(story.latencies()) / mean(alone.latencies())
-        if ratio > WITHIN:
-            found.append(f"{where}: {ratio:.2f} times the latency of running alone")
-        killed = story.killed()
+    results = []
+    for scenario in ARRIVAL_S:
+        expected = EXPECTED[scenario, workload]
+        trace, alone = traces[scenario, MODES[0].name], traces[scenario, MODES[2].name]
+        where = f"{scenario}, {workload.name}"
+        ratio = mean(trace.latencies()) / mean(alone.latencies())
+        if ratio > MAX_LATENCY_RATIO:
+            results.append(f"{where}: {ratio:.2f} times the latency of running alone")
+        killed = trace.killed()
         if abs(len(killed) - expected.kills) > 1:
-            found.append(f"{where}: {len(killed)} killed instead of {expected.kills}")
-        task_s = max((one.end_s - one.start_s for one in killed), default=0.0)
-        if abs(story.lost_s() - expected.lost_s) > task_s:
-            found.append(f"{where}: {story.lost_s():.0f} slot-seconds lost")
+            results.append(f"{where}: {len(killed)} killed instead of {expected.kills}")
+        task_s = max((item.end_s - item.start_s for item in killed), default=0.0)
+        if abs(trace.lost_s() - expected.lost_s) > task_s:
+            results.append(f"{where}: {trace.lost_s():.0f} slot-seconds lost")
         # The first round ends once enough tasks have arrived to fill the declared need.
-        over_s = list(reading.arrivals(scenario))[reading.need - 1] + REACTIVE_S / 2
-        late = [one for one in killed if one.end_s > over_s]
+        over_s = list(workload.arrivals(scenario))[workload.need - 1] + REACTIVE_S / 2
+        late = [item for item in killed if item.end_s > over_s]
         if late:
-            found.append(f"{where}: {len(late)} killed after the first round")
-    return found
+            results.append(f"{where}: {len(late)} killed after the first round")
+    return results

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from bench.report import Result
-from bench.revocation.scenario import ARRIVES_S, END_S, SLOTS, Ran, Story
+from bench.revocation.scenario import ARRIVAL_S, END_S, SLOTS, TaskRun, Trace
 
 COLOURS: Final = {"with revocation": "tab:blue", "without": "tab:red", "alone": "0.6"}
 _STEP_S: Final = 1.0
@@ -21,18 +21,18 @@ def draw(result: Result, directory: Path) -> list[Path]:
     from matplotlib import pyplot as plt
 
     paths = []
-    for number, (reading, runs) in enumerate(result.details.items(), 1):
-        for scenario in ARRIVES_S:
-            stories = _stories(runs, scenario)
+    for number, (workload, runs) in enumerate(result.details.items(), 1):
+        for scenario in ARRIVAL_S:
+            traces = _traces(runs, scenario)
             figure, (goodput, latency) = plt.subplots(
                 2, 1, figsize=(10, 7), sharex=True, layout="constrained"
             )
-            _goodput(goodput, stories)
-            _latency(latency, stories)
-            latency.axvline(ARRIVES_S[scenario], color="0.8", zorder=0)
-            goodput.axvline(ARRIVES_S[scenario], color="0.8", zorder=0)
+            _goodput(goodput, traces)
+            _latency(latency, traces)
+            latency.axvline(ARRIVAL_S[scenario], color="0.8", zorder=0)
+            goodput.axvline(ARRIVAL_S[scenario], color="0.8", zorder=0)
             figure.suptitle(
-                f"{scenario}: {reading}; {result.parameters['scale']:g} times as fast", fontsize=9
+                f"{scenario}: {workload}; {result.parameters['scale']:g} times as fast", fontsize=9
             )
             paths.append(directory / f"revocation-{number}{scenario}.png")
             figure.savefig(paths[-1], dpi=110)
@@ -40,42 +40,42 @@ def draw(result: Result, directory: Path) -> list[Path]:
     return paths
 
 
-def _stories(runs: Mapping[str, Any], scenario: str) -> dict[str, Story]:
+def _traces(runs: Mapping[str, Any], scenario: str) -> dict[str, Trace]:
     return {
-        kind: Story([Ran(**one) for one in runs[f"{scenario}, {kind}"]])
-        for kind in COLOURS
-        if f"{scenario}, {kind}" in runs
+        mode: Trace([TaskRun(**item) for item in runs[f"{scenario}, {mode}"]])
+        for mode in COLOURS
+        if f"{scenario}, {mode}" in runs
     }
 
 
-def _goodput(panel: Any, stories: Mapping[str, Story]) -> None:
+def _goodput(panel: Any, traces: Mapping[str, Trace]) -> None:
     """Plot the number of slots whose tasks run to completion."""
-    moments = [step * _STEP_S for step in range(int(END_S / _STEP_S))]
-    for kind, story in stories.items():
-        mine = [story.goodput("reactive", at_s) for at_s in moments]
-        all_of_it = [
-            own + story.goodput("greedy", at_s) for own, at_s in zip(mine, moments, strict=True)
+    times = [step * _STEP_S for step in range(int(END_S / _STEP_S))]
+    for mode, trace in traces.items():
+        reactive = [trace.goodput("reactive", at_s) for at_s in times]
+        total = [
+            own + trace.goodput("greedy", at_s) for own, at_s in zip(reactive, times, strict=True)
         ]
-        panel.plot(moments, all_of_it, color=COLOURS[kind], linewidth=0.8, label=f"{kind}: both")
+        panel.plot(times, total, color=COLOURS[mode], linewidth=0.8, label=f"{mode}: both")
         panel.plot(
-            moments, mine, color=COLOURS[kind], linewidth=1.4, linestyle="--", label="reactive"
+            times, reactive, color=COLOURS[mode], linewidth=1.4, linestyle="--", label="reactive"
         )
     panel.set_ylim(0, SLOTS + 0.5)
     panel.set_ylabel("goodput (slots running\ntasks that complete)")
     panel.legend(fontsize=7, ncols=3)
 
 
-def _latency(panel: Any, stories: Mapping[str, Story]) -> None:
-    for kind, story in stories.items():
-        ran = story.reactive()
+def _latency(panel: Any, traces: Mapping[str, Trace]) -> None:
+    for mode, trace in traces.items():
+        ran = trace.reactive()
         panel.plot(
-            [one.wanted_s for one in ran],
-            [one.end_s - one.wanted_s for one in ran],
-            color=COLOURS[kind],
+            [item.wanted_s for item in ran],
+            [item.end_s - item.wanted_s for item in ran],
+            color=COLOURS[mode],
             marker=".",
             markersize=4,
             linewidth=0.8,
-            label=kind,
+            label=mode,
         )
     panel.set_ylim(0)
     panel.set_ylabel("latency of reactive tasks (s)")

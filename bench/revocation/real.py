@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from bench.processes import BenchFailed, Processes
-from bench.revocation.scenario import GREEDY_S, REACTIVE_S, SLOTS, Ran, Reading, Story
+from bench.revocation.scenario import GREEDY_S, REACTIVE_S, SLOTS, TaskRun, Trace, Workload
 from mesos_py.builders.tasks import command_task
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, is_terminal
 from mesos_py.resources import Resources
@@ -35,7 +35,7 @@ LAUNCH_S: Final = 0.075
 
 
 @dataclass(frozen=True)
-class Kind:
+class Mode:
     """Whether a run uses revocation and declared needs, and whether it has a greedy framework."""
 
     name: str
@@ -43,18 +43,18 @@ class Kind:
     greedy: bool
 
 
-KINDS: Final = (
-    Kind("with revocation", True, True),
-    Kind("without", False, True),
-    Kind("alone", True, False),
+MODES: Final = (
+    Mode("with revocation", True, True),
+    Mode("without", False, True),
+    Mode("alone", True, False),
 )
 
 
-def start(running: Processes, name: str, kind: Kind, scale: float) -> str:
+def start(running: Processes, name: str, mode: Mode, scale: float) -> str:
     """Start a master and an agent and return the master's address."""
     _, address = running.daemon(
         f"master-{name}",
-        f"--revocation={'youngest' if kind.revocation else 'off'}",
+        f"--revocation={'youngest' if mode.revocation else 'off'}",
         "--revocation-grace=0s",
         f"--revocation-patience={PATIENCE_S / scale:g}s",
         f"--revocation-interval={PATIENCE_S / scale:g}s",
@@ -71,7 +71,7 @@ class _Run:
     """The scaled clock and trace of one run; `begin` starts the clock."""
 
     scale: float
-    story: Story = field(default_factory=Story)
+    trace: Trace = field(default_factory=Trace)
     began_s: float | None = None
     begun: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -91,11 +91,11 @@ class _Run:
 class _Framework:
     """A framework that launches tasks of a fixed duration."""
 
-    def __init__(self, run: _Run, client: SchedulerClient, name: str, takes_s: float) -> None:
+    def __init__(self, run: _Run, client: SchedulerClient, name: str, task_s: float) -> None:
         self.run = run
         self.client = client
         self.name = name
-        self._argv = ["/bin/sleep", f"{takes_s / run.scale - LAUNCH_S:g}"]
+        self._argv = ["/bin/sleep", f"{task_s / run.scale - LAUNCH_S:g}"]
         self._numbers = itertools.count(1)
         # Task ID -> (arrival time, start time)
         self.running: dict[str, tuple[float, float]] = {}
@@ -114,7 +114,7 @@ class _Framework:
         amounts = {item.name: item.scalar.value for item in offer.resources}
         slots = int(min(amounts.get("cpus", 0) / 1, amounts.get("mem", 0) / 64))
         tasks = []
-        for wanted_s in self.takes(slots):
+        for wanted_s in self.select_tasks(slots):
             name = f"{self.name}-{next(self._numbers)}"
             tasks.append(command_task(self.name, name, offer, self._argv, resources=SLOT))
             self.running[name] = wanted_s, self.run.now_s()
@@ -124,101 +124,101 @@ class _Framework:
         wanted_s, start_s = self.running.pop(status.task_id.value)
         if status.reason == pb.TaskStatus.REASON_INVALID_OFFERS:
             # The offer was rescinded just before it was accepted.
-            self.missed(wanted_s)
+            self.on_launch_failed(wanted_s)
             return
         killed = status.state == TASK_KILLED
         if not killed and status.state != TASK_FINISHED:
             raise BenchFailed(f"a task ended with {status}")
         if killed and status.reason != pb.TaskStatus.REASON_CONTAINER_PREEMPTED:
             raise BenchFailed(f"a task was killed for a reason other than preemption: {status}")
-        self.run.story.ran.append(Ran(self.name, wanted_s, start_s, self.run.now_s(), killed))
+        self.run.trace.runs.append(TaskRun(self.name, wanted_s, start_s, self.run.now_s(), killed))
         self.ended()
 
     def rescinded(self, offer_id: str) -> None:
         """Handle a rescinded offer."""
 
     @abstractmethod
-    def takes(self, slots: int) -> Iterable[float]:
+    def select_tasks(self, slots: int) -> Iterable[float]:
         """Select up to `slots` tasks to launch and return their arrival times."""
 
     def ended(self) -> None:
         """Handle the end of one of the framework's tasks."""
 
-    def missed(self, wanted_s: float) -> None:
+    def on_launch_failed(self, wanted_s: float) -> None:
         """Handle a task whose launch failed because its offer was rescinded."""
 
 
 class _Greedy(_Framework):
-    def takes(self, slots: int) -> Iterable[float]:
+    def select_tasks(self, slots: int) -> Iterable[float]:
         self.run.begin()
         return [self.run.now_s()] * slots
 
 
 class _Reactive(_Framework):
     def __init__(
-        self, run: _Run, client: SchedulerClient, reading: Reading, scenario: str, needs: bool
+        self, run: _Run, client: SchedulerClient, workload: Workload, scenario: str, needs: bool
     ) -> None:
         super().__init__(run, client, "reactive", REACTIVE_S)
-        self._reading = reading
-        self._coming = list(reading.arrivals(scenario))
+        self._workload = workload
+        self._arrivals = list(workload.arrivals(scenario))
         self._needs = needs
         self._needed = 0
         self._waiting: list[float] = []
         # Offers held for upcoming tasks, up to the declared need.
-        self._kept: dict[str, pb.Offer] = {}
+        self._held_offers: dict[str, pb.Offer] = {}
         self.done = asyncio.Event()
 
     def offered(self, offer: pb.Offer) -> None:
-        if self._needs and not self._waiting and self._coming and self._lacks():
-            self._kept[offer.id.value] = offer
+        if self._needs and not self._waiting and self._arrivals and self._below_need():
+            self._held_offers[offer.id.value] = offer
         else:
             super().offered(offer)
 
-    def _lacks(self) -> bool:
-        kept = sum(
+    def _below_need(self) -> bool:
+        held = sum(
             item.scalar.value
-            for offer in self._kept.values()
+            for offer in self._held_offers.values()
             for item in offer.resources
             if item.name == "cpus"
         )
-        return len(self.running) + kept < self._needed
+        return len(self.running) + held < self._needed
 
     def rescinded(self, offer_id: str) -> None:
-        self._kept.pop(offer_id, None)
+        self._held_offers.pop(offer_id, None)
 
     async def arrive(self) -> None:
         """Queue each task at its scheduled arrival time."""
         await self.run.begun.wait()
-        while self._coming:
-            at_s = self._coming[0]
+        while self._arrivals:
+            at_s = self._arrivals[0]
             await self.run.until(at_s)
-            while self._coming and self._coming[0] == at_s:
-                self._waiting.append(self._coming.pop(0))
-            wanted = min(self._reading.need, len(self.running) + len(self._waiting))
-            self._state(max(self._needed, wanted))
-            kept, self._kept = self._kept, {}
-            for offer in kept.values():
+            while self._arrivals and self._arrivals[0] == at_s:
+                self._waiting.append(self._arrivals.pop(0))
+            wanted = min(self._workload.need, len(self.running) + len(self._waiting))
+            self._set_need(max(self._needed, wanted))
+            held, self._held_offers = self._held_offers, {}
+            for offer in held.values():
                 super().offered(offer)
             self.client.set_needs_offers(True)
 
-    def takes(self, slots: int) -> Iterator[float]:
+    def select_tasks(self, slots: int) -> Iterator[float]:
         # Stay within the guaranteed share; tasks beyond it could be revoked.
-        most = int(self.client.guaranteed_share().scalar("cpus")) - len(self.running)
-        for _ in range(min(slots, len(self._waiting), max(0, most))):
+        headroom = int(self.client.guaranteed_share().scalar("cpus")) - len(self.running)
+        for _ in range(min(slots, len(self._waiting), max(0, headroom))):
             yield self._waiting.pop(0)
 
-    def missed(self, wanted_s: float) -> None:
+    def on_launch_failed(self, wanted_s: float) -> None:
         self._waiting.insert(0, wanted_s)
         self.client.set_needs_offers(True)
 
     def ended(self) -> None:
-        if not self._coming:
+        if not self._arrivals:
             # Never raise the need here, even if tasks have queued up.
-            self._state(min(self._needed, len(self.running) + len(self._waiting)))
+            self._set_need(min(self._needed, len(self.running) + len(self._waiting)))
             if not self.running and not self._waiting:
                 self.done.set()
 
-    def _state(self, needed: int) -> None:
+    def _set_need(self, needed: int) -> None:
         self._needed = needed
         if self._needs:
             needs = [Need("waiting tasks", SLOT, needed)] if needed else []
@@ -233,25 +233,27 @@ async def _client(name: str, address: str) -> AsyncIterator[SchedulerClient]:
         yield client
 
 
-async def play(address: str, scenario: str, reading: Reading, kind: Kind, scale: float) -> Story:
+async def run_scenario(
+    address: str, scenario: str, workload: Workload, mode: Mode, scale: float
+) -> Trace:
     """Run one scenario against the master at `address` and return its trace."""
     run = _Run(scale)
-    last_s = max(reading.arrivals(scenario))
+    last_s = max(workload.arrivals(scenario))
     async with (
         asyncio.timeout((last_s + 20 * REACTIVE_S + GREEDY_S) / scale + CONNECT_S),
         _client("reactive", address) as reactive_client,
         _client("greedy", address) as greedy_client,
     ):
-        reactive = _Reactive(run, reactive_client, reading, scenario, kind.revocation)
+        reactive = _Reactive(run, reactive_client, workload, scenario, mode.revocation)
         greedy = _Greedy(run, greedy_client, "greedy", GREEDY_S)
-        if not kind.greedy:
+        if not mode.greedy:
             greedy_client.set_needs_offers(False)
             run.begin()
         async with asyncio.TaskGroup() as group:
             parts = [group.create_task(reactive.serve()), group.create_task(reactive.arrive())]
-            if kind.greedy:
+            if mode.greedy:
                 parts.append(group.create_task(greedy.serve()))
             await reactive.done.wait()
             for part in parts:
                 part.cancel()
-    return run.story
+    return run.trace

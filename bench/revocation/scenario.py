@@ -14,13 +14,13 @@ from typing import Final
 SLOTS: Final = 8
 GREEDY_S: Final = 180.0
 REACTIVE_S: Final = 30.0
-ARRIVES_S: Final = {"A": 150.0, "B": 30.0}
+ARRIVAL_S: Final = {"A": 150.0, "B": 30.0}
 # The time by which the last reactive task finishes if none has to wait.
 END_S: Final = 1080.0
 
 
 @dataclass(frozen=True)
-class Reading:
+class Workload:
     """The reactive framework's load: `tasks` tasks every `every_s`, needing `need` slots."""
 
     tasks: int
@@ -33,14 +33,14 @@ class Reading:
 
     def arrivals(self, scenario: str) -> Iterator[float]:
         """Yield the arrival time of each reactive task."""
-        at_s = ARRIVES_S[scenario]
+        at_s = ARRIVAL_S[scenario]
         while at_s + REACTIVE_S <= END_S:
             for _ in range(self.tasks):
                 yield at_s
             at_s += self.every_s
 
 
-READINGS: Final = (Reading(2, 15, 4), Reading(1, 15, 2), Reading(2, 30, 2))
+WORKLOADS: Final = (Workload(2, 15, 4), Workload(1, 15, 2), Workload(2, 30, 2))
 
 
 @dataclass(frozen=True)
@@ -59,17 +59,17 @@ class Expected:
 
 
 EXPECTED: Final = {
-    ("A", READINGS[0]): Expected((45, 52.5, 60), 4, 630),
-    ("B", READINGS[0]): Expected((165, 172.5, 180), 4, 150),
-    ("A", READINGS[1]): Expected((30, 37.9, 60), 2, 315),
-    ("B", READINGS[1]): Expected((30, 55.2, 180), 2, 75),
-    ("A", READINGS[2]): Expected((30, 31, 60), 2, 300),
-    ("B", READINGS[2]): Expected((30, 51.4, 180), 2, 60),
+    ("A", WORKLOADS[0]): Expected((45, 52.5, 60), 4, 630),
+    ("B", WORKLOADS[0]): Expected((165, 172.5, 180), 4, 150),
+    ("A", WORKLOADS[1]): Expected((30, 37.9, 60), 2, 315),
+    ("B", WORKLOADS[1]): Expected((30, 55.2, 180), 2, 75),
+    ("A", WORKLOADS[2]): Expected((30, 31, 60), 2, 300),
+    ("B", WORKLOADS[2]): Expected((30, 51.4, 180), 2, 60),
 }
 
 
 @dataclass(frozen=True)
-class Ran:
+class TaskRun:
     """The arrival (`wanted_s`), start and end times of one task."""
 
     framework: str
@@ -80,30 +80,30 @@ class Ran:
 
 
 @dataclass
-class Story:
+class Trace:
     """The tasks that ended during one run."""
 
-    ran: list[Ran] = field(default_factory=list)
+    runs: list[TaskRun] = field(default_factory=list)
 
-    def reactive(self) -> list[Ran]:
+    def reactive(self) -> list[TaskRun]:
         """Return the completed reactive tasks in arrival order."""
-        found = [one for one in self.ran if one.framework == "reactive" and not one.killed]
-        return sorted(found, key=lambda one: one.wanted_s)
+        results = [item for item in self.runs if item.framework == "reactive" and not item.killed]
+        return sorted(results, key=lambda item: item.wanted_s)
 
     def latencies(self) -> list[float]:
         """Return each reactive task's time from arrival to completion."""
-        return [one.end_s - one.wanted_s for one in self.reactive()]
+        return [item.end_s - item.wanted_s for item in self.reactive()]
 
-    def killed(self) -> list[Ran]:
-        return [one for one in self.ran if one.killed]
+    def killed(self) -> list[TaskRun]:
+        return [item for item in self.runs if item.killed]
 
     def lost_s(self) -> float:
         """Return the slot-seconds wasted on killed tasks."""
-        return sum(one.end_s - one.start_s for one in self.killed())
+        return sum(item.end_s - item.start_s for item in self.killed())
 
     def goodput(self, framework: str, at_s: float) -> int:
         """Count the framework's tasks that are running at `at_s` and later complete."""
         return sum(
-            one.framework == framework and not one.killed and one.start_s <= at_s < one.end_s
-            for one in self.ran
+            item.framework == framework and not item.killed and item.start_s <= at_s < item.end_s
+            for item in self.runs
         )

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from bench.kit.peers import Agent, Framework, Peer, World, slots_in
 from bench.processes import BenchFailed
-from bench.revocation.scenario import GREEDY_S, REACTIVE_S, SLOTS, Ran, Reading, Story
+from bench.revocation.scenario import GREEDY_S, REACTIVE_S, SLOTS, TaskRun, Trace, Workload
 from master.core.master import Master
 from master.core.state.cluster import Options
 from mesos_py.allocation import Allocator, AllocatorOptions
@@ -58,7 +58,7 @@ class Simulation:
         self.needs = needs
         self.response_s = response_s
         self.now_s = 0.0
-        self.story = Story()
+        self.trace = Trace()
         self.world = World()
         settings = Options(allocation_window_s=0, offer_timeout_s=0, revocation_grace_s=grace_s)
         ids = MasterIds("master", self.world.uuid)
@@ -69,13 +69,13 @@ class Simulation:
         self._timers: list[tuple[float, int, int, Callable[[], None]]] = []
         self._sequence = itertools.count()
 
-    def run(self, scenario: str, reading: Reading, *, greedy: bool = True) -> Story:
+    def run(self, scenario: str, workload: Workload, *, greedy: bool = True) -> Trace:
         """Run a scenario until the last reactive task ends and return its trace."""
         self.connect(_Agent(self))
         if greedy:
             self.connect(_Framework(self, "greedy", GREEDY_S))
-        arrivals = list(reading.arrivals(scenario))
-        reactive = _Reactive(self, reading.need, arrivals[-1])
+        arrivals = list(workload.arrivals(scenario))
+        reactive = _Reactive(self, workload.need, arrivals[-1])
         for at_s in arrivals:
             self.call_at(at_s, reactive.arrive, ARRIVAL)
         while self.now_s <= arrivals[-1] or reactive.demand:
@@ -92,7 +92,7 @@ class Simulation:
             self._deliver()
             if self.world.errors:
                 raise BenchFailed(self.world.errors[0])
-        return self.story
+        return self.trace
 
     def call_at(self, at_s: float, callback: Callable[[], None], priority: int = OTHER) -> None:
         heapq.heappush(self._timers, (at_s, priority, next(self._sequence), callback))
@@ -198,8 +198,8 @@ class _Framework(Framework):
         if status.state != TASK_RUNNING:
             times = self._running.pop(status.task_id.value)
             killed = status.state == TASK_KILLED
-            self._simulation.story.ran.append(
-                Ran(self.name, *times, self._simulation.now_s, killed)
+            self._simulation.trace.runs.append(
+                TaskRun(self.name, *times, self._simulation.now_s, killed)
             )
 
     def on_task_failed(self, status: pb.TaskStatus) -> None:

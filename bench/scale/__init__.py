@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row
-from bench.scale.apache_mesos import measure_peer
+from bench.scale.apache_mesos import measure_mesos
 from bench.scale.workload import Load
 from bench.stats import Spread, margin, percentile
 
 SIZES: Final = (1_000, 5_000, 10_000, 25_000, 50_000)
-AIM_S: Final = 1.0
+TARGET_S: Final = 1.0
 QUICK: Final = Load(
     agents=200,
     frameworks=8,
@@ -32,7 +32,7 @@ QUICK: Final = Load(
 
 
 @dataclass(frozen=True)
-class Choices:
+class Options:
     """Command-line options; see `apache_mesos.measure_mesos` for `peer` and `peer_load`."""
 
     sizes: Sequence[int] = SIZES
@@ -41,40 +41,40 @@ class Choices:
     peer_load: Path | None = None
 
 
-def run(quick: bool, choices: Choices | None = None) -> Result:
-    chosen = choices if choices is not None else Choices()
-    loads = [QUICK] if quick else [Load(agents=size) for size in chosen.sizes]
+def run(quick: bool, overrides: Options | None = None) -> Result:
+    options = overrides if overrides is not None else Options()
+    loads = [QUICK] if quick else [Load(agents=size) for size in options.sizes]
     rows: list[Row] = []
     details: dict[str, Any] = {}
     delays: list[float] = []
     for load in loads:
-        found = measure(load, chosen.front)
-        delays = [probe["finished"] - load.probe_s for probe in found["steady"]["probes"]]
-        rows += _rows(load, found, delays)
-        details[str(load.agents)] = found
-        if chosen.peer is not None and chosen.peer_load is not None:
-            theirs = _beside(chosen.peer, chosen.peer_load, load)
-            rows += _rows_beside(theirs)
+        results = measure(load, options.front)
+        delays = [probe["finished"] - load.probe_s for probe in results["steady"]["probes"]]
+        rows += _rows(load, results, delays)
+        details[str(load.agents)] = results
+        if options.peer is not None and options.peer_load is not None:
+            theirs = _compare_with_mesos(options.peer, options.peer_load, load)
+            rows += _mesos_rows(theirs)
             details[str(load.agents)]["peer"] = theirs
     load = loads[-1]
-    middle = sum(delays) / len(delays)
+    mean_s = sum(delays) / len(delays)
     return Result(
         name="scale",
         title=f"scale: full clusters, {load.frameworks} frameworks, tasks of {load.task_s:g} s; "
-        f"front {chosen.front}",
+        f"front {options.front}",
         rows=rows,
-        aim=f"under {AIM_S:g} s with {load.agents} agents",
+        aim=f"under {TARGET_S:g} s with {load.agents} agents",
         reached=(
-            f"{middle:.2f} s (± {margin(delays):.2f}) of delay for a new framework's task "
+            f"{mean_s:.2f} s (± {margin(delays):.2f}) of delay for a new framework's task "
             f"with {load.agents} agents"
         ),
-        met=middle < AIM_S,
-        parameters={"loads": [asdict(each) for each in loads], "front": chosen.front},
+        met=mean_s < TARGET_S,
+        parameters={"loads": [asdict(each) for each in loads], "front": options.front},
         details=details,
         notes=[
-            f"{size} agents: error during the run: {found['complaints'][0]}"
-            for size, found in details.items()
-            if found["complaints"]
+            f"{size} agents: error during the run: {results['complaints'][0]}"
+            for size, results in details.items()
+            if results["complaints"]
         ],
     )
 
@@ -84,37 +84,37 @@ def measure(load: Load, front: str) -> dict[str, Any]:
     with processes() as running:
         # On a busy machine, expiring offers would drop work from the closed loop.
         process, address = running.daemon("master", "--front", front, "--offer-timeout", "0")
-        return _play(running, load, address, process.pid)
+        return _run_load(running, load, address, process.pid)
 
 
-def _beside(program: Path, load_program: Path, load: Load) -> dict[str, Any]:
+def _compare_with_mesos(program: Path, load_program: Path, load: Load) -> dict[str, Any]:
     """Measure Apache Mesos under the same load; on failure return {"failed": reason}."""
     try:
         with processes() as running:
-            found: dict[str, Any] = measure_peer(program, load_program, running, load)
-            return found
+            results: dict[str, Any] = measure_mesos(program, load_program, running, load)
+            return results
     except BenchFailed as error:
         return {"failed": str(error)}
 
 
-def _play(running: Processes, load: Load, address: str, pid: int) -> dict[str, Any]:
+def _run_load(running: Processes, load: Load, address: str, pid: int) -> dict[str, Any]:
     argv = [sys.executable, "-m", "bench.scale.load", "--master", address]
     argv += ["--master-pid", str(pid), "--load", json.dumps(asdict(load))]
-    within_s = load.register_within_s + load.fill_within_s + load.settle_s
-    within_s += (load.probes + 1) * (load.probe_s + load.probe_within_s)
-    found: dict[str, Any] = running.run("load", argv, within_s)
-    return found
+    timeout_s = load.register_within_s + load.fill_within_s + load.settle_s
+    timeout_s += (load.probes + 1) * (load.probe_s + load.probe_within_s)
+    results: dict[str, Any] = running.run("load", argv, timeout_s)
+    return results
 
 
 def _row(what: str, values: Sequence[float], unit: str, digits: int = 2, **more: Any) -> Row:
     return Row(what, Spread.of(values), unit, digits=digits, **more)
 
 
-def _rows(load: Load, found: dict[str, Any], delays: list[float]) -> list[Row]:
-    steady, registration, alone = found["steady"], found["registration"], found["alone"]
+def _rows(load: Load, results: dict[str, Any], delays: list[float]) -> list[Row]:
+    steady, registration, alone = results["steady"], results["registration"], results["alone"]
     seconds = steady["seconds"]
     mean = sum(delays) / len(delays)
-    cycles, cycle_s = found["cycles"]
+    cycles, cycle_s = results["cycles"]
     messages = steady["to_master"] + steady["from_master"]
     busy = steady["running"] / (load.agents * load.slots)
     spread = f"mean {mean:.3f} ± {margin(delays):.3f}, 95th {percentile(delays, 95):.3f}"
@@ -134,7 +134,7 @@ def _rows(load: Load, found: dict[str, Any], delays: list[float]) -> list[Row]:
             [100 * steady["cpu_s"] / seconds],
             "%",
             0,
-            note=f"load average {found['load_average']:.1f} before",
+            note=f"load average {results['load_average']:.1f} before",
         ),
         _row("  CPU per task", [1e6 * steady["cpu_s"] / max(1, steady["launched"])], "µs", 0),
         _row("  master memory", [steady["memory_bytes"] / 2**20], "MB", 0),
@@ -144,7 +144,7 @@ def _rows(load: Load, found: dict[str, Any], delays: list[float]) -> list[Row]:
             "ms",
             1,
             note=f"{cycles / seconds:.0f} per second, longest since the start "
-            f"{1e3 * found['longest_cycle_s']:.0f} ms",
+            f"{1e3 * results['longest_cycle_s']:.0f} ms",
         ),
         _row(
             "  time to register all agents",
@@ -156,7 +156,7 @@ def _rows(load: Load, found: dict[str, Any], delays: list[float]) -> list[Row]:
     ]
 
 
-def _rows_beside(theirs: dict[str, Any]) -> list[Row]:
+def _mesos_rows(theirs: dict[str, Any]) -> list[Row]:
     if "failed" in theirs:
         return [_row("  Apache Mesos: run failed", [0.0], "1/s", 0, note=theirs["failed"])]
     delay = theirs["probe_total_minus_1s_ms"]

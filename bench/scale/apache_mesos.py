@@ -16,10 +16,10 @@ from bench.scale.workload import Load
 
 _WARM_S: Final = 40
 _MEASURE_S: Final = 30
-_WITHIN_S: Final = 330
+_TIMEOUT_S: Final = 330
 
 
-def measure_peer(program: Path, load_program: Path, running: Processes, load: Load) -> Any:
+def measure_mesos(program: Path, load_program: Path, running: Processes, load: Load) -> Any:
     """Start a Mesos master, run the load script against it and return the script's results.
 
     `PROGRAM --agents 0 --port P` starts the master, as in bench/failover/apache_mesos.py.
@@ -32,7 +32,7 @@ def measure_peer(program: Path, load_program: Path, running: Processes, load: Lo
     port = _free_port()
     argv = [sys.executable, str(program), "--agents", "0", "--port", str(port)]
     master = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    with closing(_Ended(master)):
+    with closing(_Terminator(master)):
         assert master.stdout is not None
         line = master.stdout.readline()
         if not line:
@@ -53,13 +53,13 @@ def measure_peer(program: Path, load_program: Path, running: Processes, load: Lo
         ):
             argv += [f"--{name}", str(value)]
         try:
-            subprocess.run(argv, timeout=_WITHIN_S, check=True, stdout=subprocess.DEVNULL)
+            subprocess.run(argv, timeout=_TIMEOUT_S, check=True, stdout=subprocess.DEVNULL)
         except subprocess.SubprocessError as error:
             raise BenchFailed(f"the --peer-load script failed: {type(error).__name__}") from None
         return json.loads(out.read_text())
 
 
-class _Ended:
+class _Terminator:
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
 

@@ -18,13 +18,21 @@ import psutil
 from bench.kit.http2 import Connection, connect
 from bench.kit.peers import World
 from bench.processes import BenchFailed, cpu_seconds
-from bench.scale.workload import PROBE_ROLE, SEED, Load, Probe, SleepAgent, SleepFramework, Wheel
+from bench.scale.workload import (
+    PROBE_ROLE,
+    SEED,
+    Load,
+    Probe,
+    SleepAgent,
+    SleepFramework,
+    TimerWheel,
+)
 from mesos_py.base.address import Address, parse_address
 from mesos_py.transport import rpc
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import operator_pb2_grpc
 
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 # Fraction of slots that should be busy before probing starts.
 FULL: Final = 0.97
 
@@ -39,46 +47,52 @@ def main(master: str, master_pid: tuple[int, ...], load: str, out: Path) -> None
     # Keep garbage collection pauses out of the measurement.
     gc.freeze()
     gc.disable()
-    played = Played(parse_address(master, "--master"), master_pid, Load(**json.loads(load)))
-    out.write_text(json.dumps(asyncio.run(played.play())))
+    generator = LoadGenerator(
+        parse_address(master, "--master"), master_pid, Load(**json.loads(load))
+    )
+    out.write_text(json.dumps(asyncio.run(generator.run())))
 
 
-class Played:
+class LoadGenerator:
     def __init__(self, master: Address, pids: tuple[int, ...], load: Load) -> None:
         self._master = master
         self._pids = pids
         self._load = load
         self._world = World(rng=random.Random(SEED))
-        self._wires: list[Connection] = []
-        self._own = psutil.Process().pid
+        self._connections: list[Connection] = []
+        self._own_pid = psutil.Process().pid
 
-    async def play(self) -> dict[str, Any]:
-        found: dict[str, Any] = {"load_average": psutil.getloadavg()[0]}
-        found["registration"] = await self._measured(self._register)
+    async def run(self) -> dict[str, Any]:
+        results: dict[str, Any] = {"load_average": psutil.getloadavg()[0]}
+        results["registration"] = await self._measure(self._register)
         probe = Probe(self._world, self._load)
         probe.subscribe(await self._connect(), PROBE_ROLE)
         await self._until("the probe to subscribe", lambda: self._world.subscribed == 1, 10)
         # Baseline: the cluster is still empty.
-        found["alone"] = await probe.run(LOOK_S, self._load.probe_within_s)
-        found["alone"]["asked"] = LOOK_S
-        found["filling"] = await self._measured(self._fill)
+        results["alone"] = await probe.run(POLL_S, self._load.probe_within_s)
+        results["alone"]["asked"] = POLL_S
+        results["filling"] = await self._measure(self._fill)
         await asyncio.sleep(self._load.settle_s)
         before = await self._cycles()
-        found["steady"] = await self._measured(self._probed(probe))
-        found["cycles"] = [after - b for b, after in zip(before, await self._cycles(), strict=True)]
-        found["longest_cycle_s"] = (await self._metrics()).get("master/allocation_longest_seconds")
-        found["complaints"] = self._world.errors
-        for wire in self._wires:
-            wire.close()
-        return found
+        results["steady"] = await self._measure(self._probe_phase(probe))
+        results["cycles"] = [
+            after - b for b, after in zip(before, await self._cycles(), strict=True)
+        ]
+        results["longest_cycle_s"] = (await self._metrics()).get(
+            "master/allocation_longest_seconds"
+        )
+        results["complaints"] = self._world.errors
+        for connection in self._connections:
+            connection.close()
+        return results
 
     async def _register(self) -> dict[str, Any]:
         """Register all agents as fast as the master accepts them."""
-        load, world, wheel = self._load, self._world, Wheel()
+        load, world, wheel = self._load, self._world, TimerWheel()
         for number in range(load.agents):
             if number % load.together == 0:
-                wire = await self._connect()
-            SleepAgent(world, number, load.slots, wheel).register(wire)
+                connection = await self._connect()
+            SleepAgent(world, number, load.slots, wheel).register(connection)
         await self._until(
             "all agents to register",
             lambda: world.registered == load.agents,
@@ -97,7 +111,7 @@ class Played:
             await self._until("a full cluster", lambda: world.running >= full, load.fill_within_s)
         return {"running": world.running}
 
-    def _probed(self, probe: Probe) -> Callable[[], Any]:
+    def _probe_phase(self, probe: Probe) -> Callable[[], Any]:
         async def probed() -> dict[str, Any]:
             load = self._load
             runs = [await probe.run(load.probe_s, load.probe_within_s) for _ in range(load.probes)]
@@ -105,19 +119,23 @@ class Played:
 
         return probed
 
-    async def _measured(self, part: Callable[[], Any]) -> dict[str, Any]:
+    async def _measure(self, part: Callable[[], Any]) -> dict[str, Any]:
         """Run `part` and return its result together with CPU, traffic and task counts."""
         world = self._world
         before = dict(world.entries), self._messages(), world.launched, world.finished
-        cpu_s, own_s, began_s = cpu_seconds(self._pids), cpu_seconds([self._own]), time.monotonic()
-        found: dict[str, Any] = await part()
-        seconds = time.monotonic() - began_s
+        cpu_s, own_s, start_s = (
+            cpu_seconds(self._pids),
+            cpu_seconds([self._own_pid]),
+            time.monotonic(),
+        )
+        results: dict[str, Any] = await part()
+        seconds = time.monotonic() - start_s
         into, out = self._messages()
         return {
-            **found,
+            **results,
             "seconds": seconds,
             "cpu_s": cpu_seconds(self._pids) - cpu_s,
-            "generator_cpu_s": cpu_seconds([self._own]) - own_s,
+            "generator_cpu_s": cpu_seconds([self._own_pid]) - own_s,
             "to_master": out - before[1][1],
             "from_master": into - before[1][0],
             "entries": {k: v - before[0].get(k, 0) for k, v in world.entries.items()},
@@ -127,36 +145,38 @@ class Played:
         }
 
     def _messages(self) -> tuple[int, int]:
-        wires = self._wires
-        return sum(w.received_messages for w in wires), sum(w.sent_messages for w in wires)
+        connections = self._connections
+        return sum(w.received_messages for w in connections), sum(
+            w.sent_messages for w in connections
+        )
 
     async def _connect(self) -> Connection:
-        wire = await connect(self._master)
-        self._wires.append(wire)
-        return wire
+        connection = await connect(self._master)
+        self._connections.append(connection)
+        return connection
 
-    async def _until(self, what: str, condition: Callable[[], bool], within_s: float) -> None:
-        until_s = time.monotonic() + within_s
+    async def _until(self, what: str, condition: Callable[[], bool], timeout_s: float) -> None:
+        deadline_s = time.monotonic() + timeout_s
         while not condition():
-            if time.monotonic() > until_s:
+            if time.monotonic() > deadline_s:
                 raise BenchFailed(
-                    f"timed out after {within_s:g} s waiting for {what}; {self._world}"
+                    f"timed out after {timeout_s:g} s waiting for {what}; {self._world}"
                 )
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def _cycles(self) -> tuple[float, float]:
         """Return the master's allocation cycle count and their total duration in seconds."""
-        found = await self._metrics()
+        results = await self._metrics()
         return (
-            found.get("master/allocation_cycles", 0.0),
-            found.get("master/allocation_seconds", 0.0),
+            results.get("master/allocation_cycles", 0.0),
+            results.get("master/allocation_seconds", 0.0),
         )
 
     async def _metrics(self) -> dict[str, float]:
         async with rpc.open_channel(self._master) as channel:
             stub = operator_pb2_grpc.OperatorServiceStub(channel)
-            answer = await stub.Execute(op.Call(type=op.Call.GET_METRICS))
-            return {metric.name: metric.value for metric in answer.get_metrics.metrics}
+            response = await stub.Execute(op.Call(type=op.Call.GET_METRICS))
+            return {metric.name: metric.value for metric in response.get_metrics.metrics}
 
 
 if __name__ == "__main__":

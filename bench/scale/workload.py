@@ -47,7 +47,7 @@ class Load:
     probe_within_s: float = 60.0
 
 
-class Wheel:
+class TimerWheel:
     """A timer wheel that uses one event loop timer for all callbacks due in the same tick."""
 
     def __init__(self) -> None:
@@ -70,7 +70,7 @@ class Wheel:
 class SleepAgent(Agent):
     """An agent that emulates `sleep N` tasks with timers."""
 
-    def __init__(self, world: World, number: int, slots: int, wheel: Wheel) -> None:
+    def __init__(self, world: World, number: int, slots: int, wheel: TimerWheel) -> None:
         super().__init__(world, number, slots)
         self._wheel = wheel
 
@@ -123,16 +123,16 @@ class Probe(SleepFramework):
         self._timestamps: dict[str, float] = {}
         self._finished = asyncio.Event()
 
-    async def run(self, seconds: float, within_s: float) -> dict[str, float]:
+    async def run(self, seconds: float, timeout_s: float) -> dict[str, float]:
         """Run one task and return the seconds until it was offered, running and finished.
 
-        Raises TimeoutError if the task is delayed by more than `within_s`.
+        Raises TimeoutError if the task is delayed by more than `timeout_s`.
         """
         self._pending_command, self._timestamps = f"sleep {seconds:.2f}", {}
         self._finished.clear()
         start_s = time.monotonic()
         self.send(sched.Calls(calls=[sched.Call(type=sched.Call.REVIVE)]))
-        async with asyncio.timeout(seconds + within_s):
+        async with asyncio.timeout(seconds + timeout_s):
             await self._finished.wait()
         return {name: at_s - start_s for name, at_s in self._timestamps.items()}
 

@@ -21,13 +21,13 @@ from bench.processes import BenchFailed, Processes, processes
 from bench.report import Result, Row
 from bench.stats import Spread
 from bench.webfarm.load import Load
-from bench.webfarm.monitor import Sample, Watch, farm_argv
+from bench.webfarm.monitor import FarmMonitor, Sample, farm_argv
 from bench.webfarm.plots import draw
 
 TARGET: Final = 40.0
-LOOK_S: Final = 0.2
+POLL_S: Final = 0.2
 # Allowance for one farm control loop interval and one benchmark polling interval.
-ROUNDS_S: Final = 0.5 + LOOK_S
+SLACK_S: Final = 0.5 + POLL_S
 
 
 @dataclass(frozen=True)
@@ -72,77 +72,77 @@ QUICK: Final = Plan(
 def run(quick: bool = False) -> Result:
     plan = QUICK if quick else FULL
     with processes() as running:
-        return asyncio.run(_measured(running, plan))
+        return asyncio.run(_measure(running, plan))
 
 
-async def _measured(running: Processes, plan: Plan) -> Result:
+async def _measure(running: Processes, plan: Plan) -> Result:
     _, master = running.daemon("master")
     for number in range(plan.agents):
         low = 23000 + 20 * number
         resources = f"cpus:1;mem:512;ports:[{low}-{low + 19}]"
         flags = ["--master", master, "--resources", resources, "--tasks-on-exit=end"]
         running.daemon(f"agent-{number}", *flags)
-    watch = Watch(running)
-    argv = farm_argv(running, master, "up", *watch.options, "--max", str(plan.agents))
+    monitor = FarmMonitor(running)
+    argv = farm_argv(running, master, "up", *monitor.options, "--max", str(plan.agents))
     argv += ["--target-sessions", str(TARGET), "--period", f"{plan.period_s * 1000:.0f}ms"]
     calm, cool = f"{plan.calm_s * 1000:.0f}ms", f"{plan.calm_s * 500:.0f}ms"
     argv += ["--calm", calm, "--cool-down", cool]
     wrapper = running.start("webfarm", argv)
-    load = Load(watch.port)
+    load = Load(monitor.port)
     users = asyncio.create_task(load.run())
     try:
-        await watch.until(lambda sample: sample.serving == 1)
-        samples = await _ramp(plan, load, watch)
-        step = await _step(plan, load, watch)
-        replaced_s = await _replace(running, master, plan, load, watch)
+        await monitor.until(lambda sample: sample.serving == 1)
+        samples = await _ramp(plan, load, monitor)
+        step = await _step(plan, load, monitor)
+        replaced_s = await _replace(running, master, plan, load, monitor)
     finally:
         load.stop()
         await users
         running.finish("down", farm_argv(running, master, "down"), 90)
         wrapper.wait(30)
-    in_use = sum("in use" in path.read_text(errors="replace") for path in watch.logs())
-    return _result(plan, samples, step, replaced_s, load, watch, in_use)
+    in_use = sum("in use" in path.read_text(errors="replace") for path in monitor.logs())
+    return _result(plan, samples, step, replaced_s, load, monitor, in_use)
 
 
-async def _ramp(plan: Plan, load: Load, watch: Watch) -> list[Sample]:
+async def _ramp(plan: Plan, load: Load, monitor: FarmMonitor) -> list[Sample]:
     """Ramp the load up, hold it and ramp it down; return the samples."""
-    begun_s, end_s = time.monotonic(), plan.up_s + plan.hold_s + plan.down_s
+    start_s, end_s = time.monotonic(), plan.up_s + plan.hold_s + plan.down_s
     samples = []
-    while (now_s := time.monotonic() - begun_s) < end_s:
+    while (now_s := time.monotonic() - start_s) < end_s:
         down = max(0.0, now_s - plan.up_s - plan.hold_s) / plan.down_s
         load.per_s = max(5.0, plan.peak * (min(1.0, now_s / plan.up_s) - down))
-        samples.append(watch.sample(now_s, load.per_s))
-        await asyncio.sleep(LOOK_S)
+        samples.append(monitor.sample(now_s, load.per_s))
+        await asyncio.sleep(POLL_S)
     return samples
 
 
-async def _step(plan: Plan, load: Load, watch: Watch) -> list[Sample]:
+async def _step(plan: Plan, load: Load, monitor: FarmMonitor) -> list[Sample]:
     """Let the farm shrink to one server, then raise the load tenfold; return the samples."""
     load.per_s = min(plan.peak, 10 * TARGET) / 10
-    await watch.until(lambda sample: sample.serving == sample.wanted <= 1)
+    await monitor.until(lambda sample: sample.serving == sample.wanted <= 1)
     load.per_s *= 10
-    begun_s, samples = time.monotonic(), []
-    while (now_s := time.monotonic() - begun_s) < plan.step_s:
-        samples.append(watch.sample(now_s, load.per_s))
-        await asyncio.sleep(LOOK_S)
+    start_s, samples = time.monotonic(), []
+    while (now_s := time.monotonic() - start_s) < plan.step_s:
+        samples.append(monitor.sample(now_s, load.per_s))
+        await asyncio.sleep(POLL_S)
     return samples
 
 
 async def _replace(
-    running: Processes, master: str, plan: Plan, load: Load, watch: Watch
+    running: Processes, master: str, plan: Plan, load: Load, monitor: FarmMonitor
 ) -> list[float]:
     """Redeploy a one-server farm repeatedly and return the seconds that each deploy took."""
     load.per_s = 20.0
-    await watch.until(lambda sample: sample.serving == sample.wanted <= 1)
+    await monitor.until(lambda sample: sample.serving == sample.wanted <= 1)
     took = []
     site = running.directory / "site"
     site.mkdir()
     (site / "index.html").write_text("another page")
     for turn in range(plan.replacements):
         argv = farm_argv(running, master, "deploy", f"{site}/")
-        begun_s = time.monotonic()
+        start_s = time.monotonic()
         await asyncio.to_thread(running.finish, f"deploy-{turn}", argv, 90)
-        took.append(time.monotonic() - begun_s)
+        took.append(time.monotonic() - start_s)
     return took
 
 
@@ -152,18 +152,18 @@ def _result(
     step: list[Sample],
     replaced_s: list[float],
     load: Load,
-    watch: Watch,
+    monitor: FarmMonitor,
     in_use: int,
 ) -> Result:
     if not any(sample.per_server is not None for sample in samples):
         raise BenchFailed("the farm reported no load")
-    most = max(sample.serving for sample in samples)
+    peak = max(sample.serving for sample in samples)
     ramp = longest(samples, lambda s: s.serving < servers_for(s.offered))
     held = longest(step, lambda s: s.serving < servers_for(s.offered))
     start_s = max(longest(part, lambda s: s.serving < s.wanted) for part in (samples, step))
-    within_s = plan.period_s + start_s + ROUNDS_S
+    timeout_s = plan.period_s + start_s + SLACK_S
     rows = [
-        Row("servers at the peak", Spread.of([most]), "servers", digits=0),
+        Row("servers at the peak", Spread.of([peak]), "servers", digits=0),
         Row(
             "  load divided by target",
             Spread.of([servers_for(plan.peak)]),
@@ -173,9 +173,9 @@ def _result(
         ),
         Row("ramp: longest time above the target", Spread.of([ramp]), "s"),
         Row("tenfold load: time above the target", Spread.of([held]), "s"),
-        Row("  one period plus the slowest server start", Spread.of([within_s]), "s", floor=True),
+        Row("  one period plus the slowest server start", Spread.of([timeout_s]), "s", floor=True),
         Row("redeployment", Spread.of(replaced_s), "s"),
-        Row("requests", Spread.of([load.asked]), "requests", digits=0),
+        Row("requests", Spread.of([load.sent]), "requests", digits=0),
         Row("requests lost", Spread.of([len(load.lost)]), "requests", digits=0),
         Row("port conflicts", Spread.of([in_use]), "instances", digits=0),
     ]
@@ -188,33 +188,33 @@ def _result(
             "server start"
         ),
         reached=(
-            f"{len(load.lost)} of {load.asked} requests lost; {len(replaced_s)} "
+            f"{len(load.lost)} of {load.sent} requests lost; {len(replaced_s)} "
             f"redeployments, {in_use} port conflicts; overloaded for at most "
             f"{max(ramp, held):.1f} s, including {start_s:.1f} s of server start-up (period: "
             f"{plan.period_s:g} s)"
         ),
-        met=not load.lost and not in_use and max(ramp, held) <= within_s,
+        met=not load.lost and not in_use and max(ramp, held) <= timeout_s,
         parameters={**asdict(plan), "target": TARGET},
         details={
             "ramp": [asdict(sample) for sample in samples],
             "step": [asdict(sample) for sample in step],
             "lost": load.lost[:100],
-            "retries": watch.retries,
+            "retries": monitor.retries,
         },
         notes=["The load generator, balancer, servers and cluster share this machine."],
     )
 
 
-def longest(samples: list[Sample], is_so: Callable[[Sample], bool]) -> float:
-    """Return the longest time in seconds for which consecutive samples satisfy `is_so`."""
-    most_s, since_s = 0.0, None
+def longest(samples: list[Sample], predicate: Callable[[Sample], bool]) -> float:
+    """Return the longest time in seconds for which consecutive samples satisfy `predicate`."""
+    longest_s, since_s = 0.0, None
     for sample in samples:
-        if not is_so(sample):
+        if not predicate(sample):
             since_s = None
             continue
         since_s = sample.at_s if since_s is None else since_s
-        most_s = max(most_s, sample.at_s + LOOK_S - since_s)
-    return most_s
+        longest_s = max(longest_s, sample.at_s + POLL_S - since_s)
+    return longest_s
 
 
 def servers_for(load: float) -> int:

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from bench.processes import LOOPBACK, BenchFailed, Processes
 
-WITHIN_S: Final = 120.0
+TIMEOUT_S: Final = 120.0
 
 
 @dataclass(frozen=True)
@@ -37,7 +37,7 @@ class Sample:
         return None if self.rate is None or not self.serving else self.rate / self.serving
 
 
-class Watch:
+class FarmMonitor:
     def __init__(self, running: Processes) -> None:
         self._directory = running.directory
         self._status = running.directory / "farm" / "status.json"
@@ -57,10 +57,10 @@ class Watch:
         )
 
     async def until(self, done: Callable[[Sample], bool]) -> None:
-        end_s = time.monotonic() + WITHIN_S
+        end_s = time.monotonic() + TIMEOUT_S
         while not done(self.sample(0.0, 0.0)):
             if time.monotonic() > end_s:
-                raise BenchFailed(f"timed out after {WITHIN_S:g} s; farm status: {self._read()}")
+                raise BenchFailed(f"timed out after {TIMEOUT_S:g} s; farm status: {self._read()}")
             await asyncio.sleep(0.1)
 
     def logs(self) -> list[Path]:
@@ -69,10 +69,10 @@ class Watch:
 
     def _read(self) -> dict[str, Any]:
         try:
-            found: dict[str, Any] = json.loads(self._status.read_text())
+            results: dict[str, Any] = json.loads(self._status.read_text())
         except FileNotFoundError:
             return {}
-        return found
+        return results
 
 
 def farm_argv(running: Processes, master: str, command: str, *arguments: str) -> list[str]:

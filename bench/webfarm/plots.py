@@ -19,8 +19,8 @@ def draw(result: Result, directory: Path) -> list[Path]:
 
     paths = []
     for name in ("ramp", "step"):
-        all_of_them = result.details[name]
-        samples = changes(all_of_them)
+        all_samples = result.details[name]
+        samples = changes(all_samples)
         figure, panels = plt.subplots(3, 1, figsize=(10, 8), sharex=True, layout="constrained")
         at_s = [each["at_s"] for each in samples]
         _balancer(panels[0], at_s, samples)
@@ -31,7 +31,7 @@ def draw(result: Result, directory: Path) -> list[Path]:
         figure.savefig(paths[-1], dpi=110)
         plt.close(figure)
         paths.append(directory / f"webfarm-{name}.csv")
-        write_table(paths[-1], all_of_them)
+        write_table(paths[-1], all_samples)
     return paths
 
 
@@ -50,11 +50,11 @@ def changes(samples: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 def write_table(path: Path, samples: list[dict[str, Any]]) -> None:
     """Write one CSV row per sample, with per-server rates in launch order."""
-    most = max((len(each["rates"]) for each in samples), default=0)
+    peak = max((len(each["rates"]) for each in samples), default=0)
     with path.open("w", newline="") as file:
         writer = csv.writer(file)
         names = ["at_s", "offered", "rate", "wanted", "serving"]
-        writer.writerow([*names, *(f"server_{number}" for number in range(1, most + 1))])
+        writer.writerow([*names, *(f"server_{number}" for number in range(1, peak + 1))])
         for each in samples:
             writer.writerow([_cell(value) for value in [*(each[n] for n in names), *each["rates"]]])
 

@@ -76,8 +76,8 @@ def _solved(
 
 def error(ratings: Iterable[Rating], users: dict[str, Factors], items: dict[str, Factors]) -> float:
     """Return the root mean square error of the predicted ratings."""
-    missed = [value - float(users[user] @ items[item]) for user, item, value in ratings]
-    return float(np.sqrt(np.mean(np.square(missed))))
+    residuals = [value - float(users[user] @ items[item]) for user, item, value in ratings]
+    return float(np.sqrt(np.mean(np.square(residuals))))
 
 
 def main(argv: Sequence[str]) -> None:

@@ -19,26 +19,26 @@ from frameworks.rdd import RDD, Broadcast, SparkContext
 Points = npt.NDArray[np.float64]
 
 
-def cluster(blocks: RDD[Points], centres: Points, most: int) -> tuple[Points, int]:
-    """Iterate until convergence or `most` rounds; return the centres and round count.
+def cluster(blocks: RDD[Points], centres: Points, max_rounds: int) -> tuple[Points, int]:
+    """Iterate until convergence or `max_rounds` rounds; return the centres and round count.
 
     A centre with no points does not move.
     """
-    for done in range(most):
-        here = blocks.context.broadcast(centres)
+    for done in range(max_rounds):
+        broadcast = blocks.context.broadcast(centres)
         sums = dict(
-            blocks.flatMap(functools.partial(_sums, here))
+            blocks.flatMap(functools.partial(_sums, broadcast))
             .reduceByKey(lambda a, b: (a[0] + b[0], a[1] + b[1]))
             .collect()
         )
         moved = centres.copy()
         for index, (total, count) in sums.items():
             moved[index] = total / count
-        here.destroy()
+        broadcast.destroy()
         if np.array_equal(moved, centres):
             return centres, done
         centres = moved
-    return centres, most
+    return centres, max_rounds
 
 
 def _sums(sent: Broadcast[Points], block: Points) -> Iterable[tuple[int, tuple[Points, int]]]:
@@ -46,8 +46,8 @@ def _sums(sent: Broadcast[Points], block: Points) -> Iterable[tuple[int, tuple[P
     distances = ((block[:, None, :] - centres[None, :, :]) ** 2).sum(axis=2)
     nearest = distances.argmin(axis=1)
     for index in np.unique(nearest):
-        mine = block[nearest == index]
-        yield int(index), (mine.sum(axis=0), len(mine))
+        members = block[nearest == index]
+        yield int(index), (members.sum(axis=0), len(members))
 
 
 def as_block(lines: Iterator[str]) -> Iterator[Points]:
@@ -62,7 +62,7 @@ def main(argv: Sequence[str]) -> None:
     with SparkContext(appName="k-means") as sc:
         blocks = sc.textFile(path).mapPartitions(as_block).cache()
         first = np.concatenate(blocks.map(lambda block: block[:count]).collect())[:count]
-        centres, rounds = cluster(blocks, first, most=100)
+        centres, rounds = cluster(blocks, first, max_rounds=100)
         print(f"after {rounds} rounds:")
         for centre in centres:
             print(" ".join(f"{number:.4f}" for number in centre))

@@ -35,19 +35,19 @@ def ranks(links: RDD[tuple[str, str]], iterations: int, partitions: int) -> RDD[
     ranked = outgoing.mapValues(lambda _: 1.0 / count)
     for _ in range(iterations):
         joined = outgoing.join(ranked, partitions).cache()
-        stuck = joined.values().filter(lambda each: not each[0]).map(lambda each: each[1]).sum()
-        shared = (1 - DAMPING) / count + DAMPING * stuck / count
-        given = joined.flatMap(_give)
-        total = given.reduceByKey(lambda a, b: a + b, partitions)
-        ranked = total.mapValues(functools.partial(_with, shared))
+        dangling = joined.values().filter(lambda each: not each[0]).map(lambda each: each[1]).sum()
+        shared = (1 - DAMPING) / count + DAMPING * dangling / count
+        contributions = joined.flatMap(_contributions)
+        total = contributions.reduceByKey(lambda a, b: a + b, partitions)
+        ranked = total.mapValues(functools.partial(_damped, shared))
     return ranked
 
 
-def _with(base: float, rank: float) -> float:
+def _damped(base: float, rank: float) -> float:
     return base + DAMPING * rank
 
 
-def _give(page: tuple[str, tuple[list[str], float]]) -> Iterable[tuple[str, float]]:
+def _contributions(page: tuple[str, tuple[list[str], float]]) -> Iterable[tuple[str, float]]:
     name, (targets, rank) = page
     # Keep pages that have no incoming links in the result.
     yield name, 0.0

@@ -24,25 +24,23 @@ def triangles(edges: RDD[Edge], partitions: int) -> int:
     each triangle exactly once (Suri and Vassilvitskii, "Counting triangles and the curse of the
     last reducer", 2011).
     """
-    once = (
+    unique = (
         edges.filter(lambda edge: edge[0] != edge[1])
         .map(lambda edge: (min(edge), max(edge)))
         .distinct(partitions)
         .cache()
     )
-    degrees = once.flatMap(lambda edge: edge).map(lambda vertex: (vertex, 1))
+    degrees = unique.flatMap(lambda edge: edge).map(lambda vertex: (vertex, 1))
     degrees = degrees.reduceByKey(lambda a, b: a + b, partitions).cache()
     ranked = (
-        once.join(degrees, partitions)
+        unique.join(degrees, partitions)
         .map(lambda pair: (pair[1][0], (pair[0], pair[1][1])))
         .join(degrees, partitions)
         .map(lambda pair: _directed((pair[1][0][1], pair[1][0][0]), (pair[1][1], pair[0])))
         .cache()
     )
-    open_ones = ranked.groupByKey(partitions).flatMap(_pairs)
-    closed = ranked.map(lambda edge: (_unordered(edge[0], edge[1]), None)).join(
-        open_ones, partitions
-    )
+    wedges = ranked.groupByKey(partitions).flatMap(_pairs)
+    closed = ranked.map(lambda edge: (_unordered(edge[0], edge[1]), None)).join(wedges, partitions)
     return closed.count()
 
 

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 import mesos_py
-from examples.counter import DISK, LABELS, MAX_FAILURES, NEED, Counter, Notes, main
+from examples.counter import DISK, LABELS, MAX_FAILURES, NEED, Counter, State, main
 from mesos_py.errors import MesosPyError
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import conversion_of
@@ -42,7 +42,7 @@ def driver() -> Any:
 
 @pytest.fixture
 def notes(tmp_path):
-    return Notes.read(tmp_path / "counter.json")
+    return State.read(tmp_path / "counter.json")
 
 
 def counter(notes, driver, remove=False):

@@ -31,11 +31,11 @@ def block_of_text(text: bytes) -> Array:
     return block(io.StringIO(text.decode()))
 
 
-def beginning() -> Array:
+def initial_weights() -> Array:
     return np.zeros(FEATURES)
 
 
-def part(points: Array, weights: Array) -> Array:
+def partial_gradient(points: Array, weights: Array) -> Array:
     """Return the summed gradient of the points, with the point count appended."""
     labels, features = points[:, 0], points[:, 1:]
     factors = (1 / (1 + np.exp(-labels * (features @ weights))) - 1) * labels
@@ -43,6 +43,6 @@ def part(points: Array, weights: Array) -> Array:
 
 
 def step(weights: Array, total: Array) -> Array:
-    """Return the updated weights, given the sum of all `part` results."""
+    """Return the updated weights, given the sum of all `partial_gradient` results."""
     moved: Array = weights - RATE * total[:-1] / total[-1]
     return moved

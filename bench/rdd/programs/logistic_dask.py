@@ -16,19 +16,19 @@ from bench.rdd.programs import gradient, harness
 def main() -> None:
     parser = harness.parser(text=Path, iterations=int, width=int)
     parser.add_argument("--readers", choices=["processes", "threads"], default="processes")
-    given = parser.parse_args()
+    args = parser.parse_args()
     # Dask's functions have no type annotations.
     untyped: Any = dask
-    watch = harness.Watch()
-    blocks = [untyped.delayed(_read)(file) for file in sorted(given.text.iterdir())]
-    blocks = untyped.persist(*blocks, scheduler=given.readers, num_workers=given.width)
-    weights = gradient.beginning()
-    for _ in range(given.iterations):
-        parts = [untyped.delayed(gradient.part)(block, weights) for block in blocks]
-        parts = untyped.compute(*parts, scheduler="threads", num_workers=given.width)
+    watch = harness.Stopwatch()
+    blocks = [untyped.delayed(_read)(file) for file in sorted(args.text.iterdir())]
+    blocks = untyped.persist(*blocks, scheduler=args.readers, num_workers=args.width)
+    weights = gradient.initial_weights()
+    for _ in range(args.iterations):
+        parts = [untyped.delayed(gradient.partial_gradient)(block, weights) for block in blocks]
+        parts = untyped.compute(*parts, scheduler="threads", num_workers=args.width)
         weights = gradient.step(weights, sum(parts))
         watch.lap()
-    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(args.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _read(file: Path) -> gradient.Array:

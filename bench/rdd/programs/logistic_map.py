@@ -19,7 +19,7 @@ def main() -> None:
     weights = np.array(os.environ[WEIGHTS].split(), dtype=float)
     total = np.zeros(gradient.FEATURES + 1)
     for text in _texts():
-        total += gradient.part(gradient.block_of_text(text), weights)
+        total += gradient.partial_gradient(gradient.block_of_text(text), weights)
     print(*map(repr, total.tolist()))
 
 

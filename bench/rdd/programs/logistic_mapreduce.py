@@ -20,16 +20,16 @@ ROOT = Path(__file__).parents[3]
 def main() -> None:
     parser = harness.parser(text=str, iterations=int, width=int)
     parser.add_argument("--tracker", help="Job tracker URL (default: run jobs locally).")
-    given = parser.parse_args()
-    output = given.out.with_suffix(".output")
-    watch = harness.Watch()
-    weights = gradient.beginning()
-    for _ in range(given.iterations):
+    args = parser.parse_args()
+    output = args.out.with_suffix(".output")
+    watch = harness.Stopwatch()
+    weights = gradient.initial_weights()
+    for _ in range(args.iterations):
         mapreduce.run(
-            tracker=given.tracker,
-            local=None if given.tracker else given.width,
+            tracker=args.tracker,
+            local=None if args.tracker else args.width,
             mapper=f"{sys.executable} -m {logistic_map.__name__}",
-            inputs=given.text,
+            inputs=args.text,
             output=str(output),
             env={
                 "PYTHONPATH": str(ROOT),
@@ -41,7 +41,7 @@ def main() -> None:
         weights = gradient.step(weights, _total(output))
         shutil.rmtree(output)
         watch.lap()
-    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(args.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _total(output: Path) -> gradient.Array:

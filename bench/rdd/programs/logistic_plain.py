@@ -11,12 +11,12 @@ from bench.rdd.programs import gradient, harness
 
 
 def main() -> None:
-    given = harness.parser(text=Path, iterations=int, width=int).parse_args()
-    files = sorted(given.text.iterdir())
-    workers = [_start(files[at :: given.width]) for at in range(given.width)]
-    watch = harness.Watch()
-    weights = gradient.beginning()
-    for _ in range(given.iterations):
+    args = harness.parser(text=Path, iterations=int, width=int).parse_args()
+    files = sorted(args.text.iterdir())
+    workers = [_start(files[at :: args.width]) for at in range(args.width)]
+    watch = harness.Stopwatch()
+    weights = gradient.initial_weights()
+    for _ in range(args.iterations):
         for _, pipe in workers:
             pipe.send(weights)
         weights = gradient.step(weights, sum(pipe.recv() for _, pipe in workers))
@@ -24,7 +24,7 @@ def main() -> None:
     for process, pipe in workers:
         pipe.send(None)
         process.join()
-    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(args.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _start(files: Sequence[Path]) -> tuple[multiprocessing.Process, Connection]:
@@ -39,7 +39,7 @@ def _work(files: Sequence[Path], pipe: Connection) -> None:
     blocks: list[gradient.Array] = []
     while (weights := pipe.recv()) is not None:
         blocks = blocks or [gradient.block_of_text(file.read_bytes()) for file in files]
-        pipe.send(sum(gradient.part(block, weights) for block in blocks))
+        pipe.send(sum(gradient.partial_gradient(block, weights) for block in blocks))
 
 
 if __name__ == "__main__":

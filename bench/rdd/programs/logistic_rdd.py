@@ -25,22 +25,22 @@ def main() -> None:
         default=0,
         help="Kill an executor after this iteration (0: never).",
     )
-    given = parser.parse_args()
+    args = parser.parse_args()
     context: Any
-    with harness.context(given) as context:
-        watch = harness.Watch()
+    with harness.context(args) as context:
+        watch = harness.Stopwatch()
         # One partition per file.
-        points = context.textFile(given.text, 1).mapPartitions(gradient.blocks)
-        if given.cache:
+        points = context.textFile(args.text, 1).mapPartitions(gradient.blocks)
+        if args.cache:
             points.cache()
-        weights = gradient.beginning()
-        for number in range(1, given.iterations + 1):
-            parts = points.map(partial(gradient.part, weights=weights))
+        weights = gradient.initial_weights()
+        for number in range(1, args.iterations + 1):
+            parts = points.map(partial(gradient.partial_gradient, weights=weights))
             weights = gradient.step(weights, parts.reduce(operator.add))
             watch.lap()
-            if number == given.kill_after:
+            if number == args.kill_after:
                 _kill_one(points)
-    harness.write(given.out, laps_s=watch.laps_s, weights=weights.tolist())
+    harness.write(args.out, laps_s=watch.laps_s, weights=weights.tolist())
 
 
 def _kill_one(points: Any) -> None:

@@ -11,7 +11,7 @@ Record = tuple[int, bytes]
 Pair = tuple[int, int]
 # A partition's record count, key sum modulo 2**64, whether it is sorted, and its first and last
 # keys (both 0 if it is empty).
-Told = tuple[int, int, bool, int, int]
+Checksum = tuple[int, int, bool, int, int]
 
 VALUE: Final = 100
 # Pseudo-random bytes from which values are sliced.
@@ -21,15 +21,15 @@ _MASK: Final = (1 << 64) - 1
 _STEP: Final = 0x9E3779B97F4A7C15
 
 
-def of_part(part: int, parts: int, records: int) -> Iterator[Record]:
+def generate(part: int, parts: int, records: int) -> Iterator[Record]:
     """Yield the records of partition `part`; keys are unique across all partitions."""
     for at in _numbers(part, parts, records):
         key = at * _STEP & _MASK
-        place = key >> 49
-        yield key >> 1, _BYTES[place : place + VALUE]
+        offset = key >> 49
+        yield key >> 1, _BYTES[offset : offset + VALUE]
 
 
-def pairs_of_part(part: int, parts: int, records: int, keys: int) -> Iterator[Pair]:
+def generate_pairs(part: int, parts: int, records: int, keys: int) -> Iterator[Pair]:
     """Yield the (key, 1) pairs of partition `part`, uniformly spread over `keys` keys."""
     for at in _numbers(part, parts, records):
         yield (at * _STEP & _MASK) % keys, 1
@@ -39,7 +39,7 @@ def _numbers(part: int, parts: int, records: int) -> range:
     return range(records * part // parts, records * (part + 1) // parts)
 
 
-def told(elements: Iterable[tuple[int, object]]) -> Told:
+def checksum(elements: Iterable[tuple[int, object]]) -> Checksum:
     count = total = first = last = 0
     in_order = True
     for key, _ in elements:
@@ -53,7 +53,7 @@ def told(elements: Iterable[tuple[int, object]]) -> Told:
     return count, total & _MASK, in_order, first, last
 
 
-def told_of_sums(elements: Iterable[Pair]) -> Told:
+def checksum_of_sums(elements: Iterable[Pair]) -> Checksum:
     """Return the checksum of reduced pairs, whose count is the sum of their values."""
     count = total = 0
     for key, value in elements:
@@ -62,7 +62,7 @@ def told_of_sums(elements: Iterable[Pair]) -> Told:
     return count, total & _MASK, True, 0, 0
 
 
-def summary(parts: Iterable[Told]) -> dict[str, object]:
+def summary(parts: Iterable[Checksum]) -> dict[str, object]:
     """Combine the checksums of consecutive partitions."""
     known = [part for part in parts if part[0]]
     ordered = all(part[2] for part in known) and all(

@@ -23,19 +23,19 @@ _KEY_BITS: Final = 63
 
 def main() -> None:
     parser = harness.parser(what=str, records=int, keys=int, parts=int, width=int)
-    given = parser.parse_args()
+    args = parser.parse_args()
     with (
-        multiprocessing.Pool(given.width) as pool,
-        tempfile.TemporaryDirectory(dir=given.out.parent) as directory,
+        multiprocessing.Pool(args.width) as pool,
+        tempfile.TemporaryDirectory(dir=args.out.parent) as directory,
     ):
         # Start the workers before timing.
         pool.map(_nothing, range(10), chunksize=1)
-        watch = harness.Watch()
-        work = (Path(directory), given.what, given.records, given.keys, given.parts)
-        pool.map(partial(_write, *work), range(given.parts), chunksize=1)
-        found = pool.map(partial(_read, *work), range(given.parts), chunksize=1)
+        watch = harness.Stopwatch()
+        work = (Path(directory), args.what, args.records, args.keys, args.parts)
+        pool.map(partial(_write, *work), range(args.parts), chunksize=1)
+        results = pool.map(partial(_read, *work), range(args.parts), chunksize=1)
         watch.lap()
-    harness.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
+    harness.write(args.out, laps_s=watch.laps_s, summary=records.summary(results))
 
 
 def _nothing(_: int) -> None:
@@ -65,23 +65,23 @@ def _write(directory: Path, what: str, count: int, keys: int, parts: int, part: 
 
 def _elements(what: str, count: int, keys: int, parts: int, part: int) -> Iterable[Any]:
     if what != "reduceByKey":
-        return records.of_part(part, parts, count)
+        return records.generate(part, parts, count)
     sums: dict[int, int] = {}
-    for key, value in records.pairs_of_part(part, parts, count, keys):
+    for key, value in records.generate_pairs(part, parts, count, keys):
         sums[key] = sums.get(key, 0) + value
     return sums.items()
 
 
 def _read(
     directory: Path, what: str, _count: int, _keys: int, parts: int, part: int
-) -> records.Told:
+) -> records.Checksum:
     elements = _read_all(directory, parts, part)
     if what == "reduceByKey":
         sums: dict[int, int] = {}
         for key, value in elements:
             sums[key] = sums.get(key, 0) + value
-        return records.told_of_sums(sums.items())
-    return records.told(sorted(elements) if what == "sortByKey" else elements)
+        return records.checksum_of_sums(sums.items())
+    return records.checksum(sorted(elements) if what == "sortByKey" else elements)
 
 
 def _read_all(directory: Path, parts: int, part: int) -> Iterator[Any]:

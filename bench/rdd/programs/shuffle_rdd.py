@@ -11,38 +11,40 @@ from bench.rdd.programs import harness, records
 
 
 def main() -> None:
-    given = harness.engine_parser(what=str, records=int, keys=int, parts=int).parse_args()
+    args = harness.engine_parser(what=str, records=int, keys=int, parts=int).parse_args()
     context: Any
-    with harness.context(given) as context:
-        parts = context.parallelize(range(given.parts), given.parts)
+    with harness.context(args) as context:
+        parts = context.parallelize(range(args.parts), args.parts)
         # Start the workers before timing.
         parts.count()
-        watch = harness.Watch()
-        made = parts.flatMap(_source(given))
-        told = records.told_of_sums if given.what == "reduceByKey" else records.told
-        found = _shuffled(given, made).mapPartitions(partial(_alone, told)).collect()
-        watch.lap()
-    harness.write(given.out, laps_s=watch.laps_s, summary=records.summary(found))
-
-
-def _source(given: Any) -> Any:
-    if given.what == "reduceByKey":
-        return partial(
-            records.pairs_of_part, parts=given.parts, records=given.records, keys=given.keys
+        watch = harness.Stopwatch()
+        rdd = parts.flatMap(_source(args))
+        checksum = records.checksum_of_sums if args.what == "reduceByKey" else records.checksum
+        results = (
+            _shuffled(args, rdd).mapPartitions(partial(_checksum_partition, checksum)).collect()
         )
-    return partial(records.of_part, parts=given.parts, records=given.records)
+        watch.lap()
+    harness.write(args.out, laps_s=watch.laps_s, summary=records.summary(results))
 
 
-def _shuffled(given: Any, made: Any) -> Any:
-    if given.what == "partitionBy":
-        return made.partitionBy(given.parts)
-    if given.what == "sortByKey":
-        return made.sortByKey(numPartitions=given.parts)
-    return made.reduceByKey(operator.add, given.parts)
+def _source(args: Any) -> Any:
+    if args.what == "reduceByKey":
+        return partial(
+            records.generate_pairs, parts=args.parts, records=args.records, keys=args.keys
+        )
+    return partial(records.generate, parts=args.parts, records=args.records)
 
 
-def _alone(told: Any, elements: Iterable[Any]) -> Iterator[records.Told]:
-    yield told(elements)
+def _shuffled(args: Any, rdd: Any) -> Any:
+    if args.what == "partitionBy":
+        return rdd.partitionBy(args.parts)
+    if args.what == "sortByKey":
+        return rdd.sortByKey(numPartitions=args.parts)
+    return rdd.reduceByKey(operator.add, args.parts)
+
+
+def _checksum_partition(checksum: Any, elements: Iterable[Any]) -> Iterator[records.Checksum]:
+    yield checksum(elements)
 
 
 if __name__ == "__main__":

@@ -11,10 +11,10 @@ from bench.rdd.programs import harness
 
 
 def main() -> None:
-    given = harness.parser(tasks=int, runs=int, width=int).parse_args()
+    args = harness.parser(tasks=int, runs=int, width=int).parse_args()
     # Dask's functions have no type annotations.
     untyped: Any = dask
-    with ProcessPoolExecutor(given.width) as pool:
+    with ProcessPoolExecutor(args.width) as pool:
 
         def run(tasks: int) -> None:
             # Distinct arguments keep Dask from merging the tasks.
@@ -25,11 +25,11 @@ def main() -> None:
             )
 
         run(10)
-        watch = harness.Watch()
-        for _ in range(given.runs):
-            run(given.tasks)
+        watch = harness.Stopwatch()
+        for _ in range(args.runs):
+            run(args.tasks)
             watch.lap()
-    harness.write(given.out, laps_s=watch.laps_s)
+    harness.write(args.out, laps_s=watch.laps_s)
 
 
 def _nothing(_: int) -> None:

@@ -8,14 +8,14 @@ from bench.rdd.programs import harness
 
 
 def main() -> None:
-    given = harness.parser(tasks=int, runs=int, width=int).parse_args()
-    with multiprocessing.Pool(given.width) as pool:
+    args = harness.parser(tasks=int, runs=int, width=int).parse_args()
+    with multiprocessing.Pool(args.width) as pool:
         pool.map(_nothing, range(10), chunksize=1)
-        watch = harness.Watch()
-        for _ in range(given.runs):
-            pool.map(_nothing, range(given.tasks), chunksize=1)
+        watch = harness.Stopwatch()
+        for _ in range(args.runs):
+            pool.map(_nothing, range(args.tasks), chunksize=1)
             watch.lap()
-    harness.write(given.out, laps_s=watch.laps_s)
+    harness.write(args.out, laps_s=watch.laps_s)
 
 
 def _nothing(_: int) -> None:

@@ -9,16 +9,16 @@ from bench.rdd.programs import harness
 
 
 def main() -> None:
-    given = harness.engine_parser(tasks=int, runs=int).parse_args()
+    args = harness.engine_parser(tasks=int, runs=int).parse_args()
     context: Any
-    with harness.context(given) as context:
+    with harness.context(args) as context:
         # Start the workers before timing.
         context.parallelize(range(10), 10).foreachPartition(_nothing)
-        watch = harness.Watch()
-        for _ in range(given.runs):
-            context.parallelize(range(given.tasks), given.tasks).foreachPartition(_nothing)
+        watch = harness.Stopwatch()
+        for _ in range(args.runs):
+            context.parallelize(range(args.tasks), args.tasks).foreachPartition(_nothing)
             watch.lap()
-    harness.write(given.out, laps_s=watch.laps_s)
+    harness.write(args.out, laps_s=watch.laps_s)
 
 
 def _nothing(_: Iterator[int]) -> None:

@@ -69,7 +69,7 @@ def test_kmeans_ends_where_plain_lloyd_ends(sc, random):
             break
         plain = moved
     blocks = sc.parallelize(np.array_split(points, 4), 4).cache()
-    found, rounds = kmeans.cluster(blocks, points[:3], most=100)
+    found, rounds = kmeans.cluster(blocks, points[:3], max_rounds=100)
     assert 0 < rounds < 100
     np.testing.assert_allclose(found, plain, rtol=1e-9)
 
@@ -109,11 +109,11 @@ def test_als_has_the_factors_of_the_same_without_a_cluster(sc, random):
     assert als.error(ratings, found_users, found_items) < 0.1
 
 
-def _solved(ratings, mine, theirs, others, rank):
-    names = {each[mine] for each in ratings}
+def _solved(ratings, members, theirs, others, rank):
+    names = {each[members] for each in ratings}
     return {
         name: als.solve(
-            [(others[each[theirs]], each[2]) for each in ratings if each[mine] == name],
+            [(others[each[theirs]], each[2]) for each in ratings if each[members] == name],
             rank,
             0.001,
         )

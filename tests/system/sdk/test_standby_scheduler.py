@@ -161,9 +161,9 @@ def test_one_that_stood_still_cannot_write_when_it_wakes(
     client.start()
     try:
         old, new = (Store(client, f"/{directory.name}") for _ in range(2))
-        old.begin_reign("old")
+        old.begin_term("old")
         old.add(["true", "false"])
-        new.begin_reign("new")
+        new.begin_term("new")
         (first, _) = old.jobs()
         first.state = "done"
         with pytest.raises(Deposed, match="term 1 is over"):

@@ -3,8 +3,8 @@
 import asyncio
 import struct
 
-from bench.failover.file_detector import ToldDetector
-from bench.failover.workload import Count, FailoverWorld
+from bench.failover.file_detector import FileDetector
+from bench.failover.workload import FailoverWorld, PeerGroup
 from bench.kit.http2 import HANDSHAKE, Connection, request_headers
 
 SETTINGS, PING, WINDOW_UPDATE, HEADERS, DATA = 4, 6, 8, 1, 0
@@ -103,7 +103,7 @@ def test_trailers_end_the_stream_once():
 async def test_offers_flow_when_one_comes_after_the_last_peer_is_back(tmp_path):
     told = tmp_path / "leader"
     told.write_text("127.0.0.1:1")
-    world = FailoverWorld(ToldDetector(told), Count(2), Count(1))
+    world = FailoverWorld(FileDetector(told), PeerGroup(2), PeerGroup(1))
     world.start_round()
     world.record_offer()
     assert offers(world) == (False, False)  # the old leader's
@@ -125,7 +125,7 @@ def offers(world: FailoverWorld) -> tuple[bool, bool]:
 async def test_a_told_detector_follows_its_file(tmp_path):
     told = tmp_path / "leader"
     told.write_text("127.0.0.1:1")
-    detector = ToldDetector(told)
+    detector = FileDetector(told)
     leaders = detector.watch()
     assert str(await anext(leaders)) == "127.0.0.1:1"
     told.write_text("127.0.0.1:2")

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import pytest
 
-from bench.http import Choices, polled_rows, rate_rows
-from bench.http.baseline import Floor
-from bench.http.client import Caller, Callers, Chunks, EventStream
-from bench.http.pollers import Poller, Seen
-from bench.http.transports import Shape, brief, call_of, event_of
-from bench.http.workload import Scheduler, ready_made
+from bench.http import Options, polled_rows, rate_rows
+from bench.http.baseline import BaselineServer
+from bench.http.client import ChunkDecoder, ConnectionPool, EventStream, PooledConnection
+from bench.http.pollers import Poller, PollStats
+from bench.http.transports import JsonObject, decode_event, encode_call, event_to_dict
+from bench.http.workload import Scheduler, baseline_request
 from mesos_py.base.address import Address
 from mesos_py.http import binary, jsonpb
 from mesos_py.http.media import Media
@@ -41,12 +41,12 @@ class Lines:
     """Takes what a scheduler sends."""
 
     def __init__(self) -> None:
-        self.calls: list[Shape] = []
+        self.calls: list[JsonObject] = []
 
-    def send(self, calls: Sequence[Shape]) -> None:
+    def send(self, calls: Sequence[JsonObject]) -> None:
         self.calls += calls
 
-    def trouble(self) -> str:
+    def error(self) -> str:
         return ""
 
     def close(self) -> None:
@@ -73,7 +73,7 @@ def offers(*ids):
 @pytest.mark.parametrize("step", [1, 2, 7, 1000])
 def test_chunks_are_found_wherever_they_are_cut(step):
     data = b"3\r\nabc\r\na\r\n0123456789\r\n0\r\n\r\n"
-    chunks, found = Chunks(), []
+    chunks, found = ChunkDecoder(), []
     for at in range(0, len(data), step):
         found += chunks.feed(data[at : at + step])
     assert found == [b"abc", b"0123456789"]
@@ -98,13 +98,13 @@ async def test_a_stream_that_is_refused_says_how():
     stream.connection_made(Transport())
     stream.data_received(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno")
     stream.connection_lost(None)
-    assert stream.begun.is_set()
+    assert stream.opened.is_set()
     assert "403" in stream.failed
 
 
 def test_a_connection_has_one_call_at_a_time():
-    callers = Callers(HOST, "application/json", "s")
-    only, transport = Caller(callers), Transport()
+    callers = ConnectionPool(HOST, "application/json", "s")
+    only, transport = PooledConnection(callers), Transport()
     only.connection_made(transport)
     callers._free = [only]
     for body in (b"1", b"2", b"3"):
@@ -122,7 +122,7 @@ def test_a_connection_has_one_call_at_a_time():
 @pytest.mark.parametrize("media", list(Media))
 @pytest.mark.parametrize("event", [update(), offers("o1", "o2")], ids=["update", "offers"])
 def test_peers_see_the_same_in_all_forms(media, event):
-    seen, wanted = event_of(media.dumps(event), media), brief(event)
+    seen, wanted = decode_event(media.dumps(event), media), event_to_dict(event)
     if media is Media.JSON:
         full = json.loads(jsonpb.dumps(event))
         assert seen == full
@@ -144,20 +144,20 @@ def test_peers_see_the_same_in_all_forms(media, event):
 def test_a_call_is_the_same_in_all_forms():
     call = {"type": "KILL", "framework_id": {"value": "f"}, "kill": {"task_id": {"value": "t"}}}
     wanted = jsonpb.from_object(sched.Call, call)
-    assert jsonpb.loads(sched.Call, call_of(call, Media.JSON)) == wanted
-    assert binary.loads(sched.Call, call_of(call, Media.PROTOBUF)) == wanted
-    assert sched.Call.FromString(call_of(call, None)) == wanted
+    assert jsonpb.loads(sched.Call, encode_call(call, Media.JSON)) == wanted
+    assert binary.loads(sched.Call, encode_call(call, Media.PROTOBUF)) == wanted
+    assert sched.Call.FromString(encode_call(call, None)) == wanted
 
 
 def scheduler():
     made, line = Scheduler("s", 2), Lines()
-    made._line = line
+    made._transport = line
     made.framework_id = "f"
     return made, line
 
 
 def hear(made, event):
-    made.received(b"record", [brief(event)])
+    made.received(b"record", [event_to_dict(event)])
 
 
 def test_offers_are_declined_by_one_call_or_each_filled():
@@ -189,29 +189,29 @@ def test_once_all_have_been_answered_it_asks_again():
     for _ in range(asked):
         hear(made, update(pb.TASK_LOST, b"", "unknown-1"))
     assert [call["type"] for call in line.calls] == ["RECONCILE"] * 2
-    made.stop_asking()
+    made.stop_reconciling()
     # What was on its way meanwhile is no fault.
     hear(made, update(pb.TASK_LOST, b"", "unknown-1"))
     assert not made.errors
 
 
 def test_the_floor_is_told_what_to_say():
-    asked = json.loads(ready_made(b"first", b"record", 3))
+    asked = json.loads(baseline_request(b"first", b"record", 3))
     assert set(asked) == {"first", "record", "at_once"}
-    assert Floor()._streams == {}
+    assert BaselineServer()._streams == {}
 
 
 async def test_a_poller_reads_whole_pages():
-    seen, transport = Seen(), Transport()
+    seen, transport = PollStats(), Transport()
     poller = Poller(b"GET", 1000.0, seen, lambda: True)
     poller.connection_made(transport)
     for status in (b"200 OK", b"503 Service Unavailable"):
-        poller._ask()
+        poller._send_request()
         answer = b"HTTP/1.1 " + status + b"\r\nContent-Length: 5\r\n\r\n12345"
         for byte in answer:
             poller.data_received(bytes([byte]))
     assert transport.written == [b"GET"] * 2
-    assert (len(seen.took_ms), seen.refused) == (2, 1)
+    assert (len(seen.latencies_ms), seen.refused) == (2, 1)
 
 
 def window(server, form, phase, events):
@@ -267,4 +267,4 @@ def test_the_floor_of_delays_is_without_dashboards():
 
 
 def test_without_choices_no_mesos_is_looked_for():
-    assert Choices().mesos is None
+    assert Options().mesos is None

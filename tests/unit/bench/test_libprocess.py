@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from bench.http.libprocess import Incoming, MesosAgents, Messages, field, fields
+from bench.http.libprocess import IncomingConnection, MesosAgents, MessageParser, field, fields
 from bench.kit.peers import World
 from mesos_py.base.address import Address
 from mesos_py.v1 import types_pb2 as pb
@@ -70,7 +70,7 @@ def test_messages_are_found_wherever_they_are_cut(step):
     sent = message("slave(3)", "RunTaskMessage", b"body\r\n\r\n") + message(
         "slave%284%29", "PingSlaveMessage", b"", sender="slave-observer(9)"
     )
-    messages = Messages()
+    messages = MessageParser()
     found = [
         each for at in range(0, len(sent), step) for each in messages.feed(sent[at : at + step])
     ]
@@ -87,7 +87,7 @@ def cluster():
     agents = MesosAgents(world, 2, 4, Address("127.0.0.1", 5050), lambda: telling[0])
     agents.begin(wire, PORT)
     first = said(wire.written)
-    incoming = Incoming(agents)
+    incoming = IncomingConnection(agents)
     for number in (1, 2):
         incoming.data_received(
             message(f"slave({number})", "SlaveRegisteredMessage", an_id(1, f"S{number}"))

@@ -8,8 +8,8 @@ import pytest
 
 from bench.mapreduce import corpus, locality, pipelines, throughput, variants
 from bench.mapreduce.corpus import Corpus
-from bench.mapreduce.meter import adopting, metered
-from bench.mapreduce.variants import Contender, Stage
+from bench.mapreduce.meter import metered, subreaper
+from bench.mapreduce.variants import Environment, Variant
 from bench.processes import BenchFailed, Processes
 
 
@@ -26,7 +26,7 @@ def sources(tmp_path, monkeypatch):
 @pytest.fixture
 def stage(tmp_path):
     (tmp_path / "scratch").mkdir()
-    return Stage(Processes(tmp_path), Corpus((), 0, 0, ""), 2, 10.0)
+    return Environment(Processes(tmp_path), Corpus((), 0, 0, ""), 2, 10.0)
 
 
 @pytest.mark.parametrize("files", [1, 3])
@@ -40,7 +40,7 @@ def test_the_text_is_its_sources_over_and_over_cut_between_lines(tmp_path, sourc
 
 def test_a_machine_without_text_is_told_so(tmp_path, monkeypatch):
     monkeypatch.setattr(corpus, "_sources", lambda: iter(()))
-    with pytest.raises(BenchFailed, match="no text"):
+    with pytest.raises(BenchFailed, match="no source text"):
         corpus.write(tmp_path / "text", 1000, 1)
 
 
@@ -54,8 +54,8 @@ def result(stage, **parts):
     return out, wanted
 
 
-ORDERED = Contender("one", lambda out: {})
-UNORDERED = Contender("one", lambda out: {}, in_order=False)
+ORDERED = Variant("one", lambda out: {})
+UNORDERED = Variant("one", lambda out: {}, in_order=False)
 
 
 def test_parts_that_together_are_the_result_are_right(stage):
@@ -89,7 +89,7 @@ def test_a_pipeline_says_what_each_program_has_used(tmp_path):
 def test_a_pipeline_fails_with_any_of_its_programs(tmp_path, at):
     stages = [["echo", "a"], ["cat"], ["cat"]]
     stages[at] = ["sh", "-c", "cat; echo because >&2; exit 3"]
-    with pytest.raises(BenchFailed, match="ended with 3:\nbecause"):
+    with pytest.raises(BenchFailed, match="exited with 3:\nbecause"):
         pipelines.run(stages, tmp_path / "out", tmp_path / "log")
 
 
@@ -97,7 +97,7 @@ def test_a_pipeline_fails_with_any_of_its_programs(tmp_path, at):
 def test_the_time_of_a_process_whose_parent_has_ended_counts():
     burn = "import time\nwhile time.process_time() < 0.3: pass"
     script = f'"{sys.executable}" -S -c "$0" >/dev/null & echo $!'
-    with adopting():
+    with subreaper():
         with metered() as took:
             shell = subprocess.run(["sh", "-c", script, burn], stdout=subprocess.PIPE, check=True)
             os.waitid(os.P_PID, int(shell.stdout), os.WEXITED | os.WNOWAIT)
@@ -107,7 +107,7 @@ def test_the_time_of_a_process_whose_parent_has_ended_counts():
 
 def test_what_the_cluster_costs_is_compared_round_by_round():
     def job(text):
-        return Contender(text, lambda out: {})
+        return Variant(text, lambda out: {})
 
     compete = {
         "sort": [job("floor"), job("ours, no cluster"), job("ours, cluster")],
@@ -134,7 +134,7 @@ def test_what_the_cluster_costs_is_compared_round_by_round():
 
 def test_what_the_cluster_costs_can_be_had_without_peers(stage):
     everybody = throughput.workloads(stage, "127.0.0.1:5050", slow_once=True)
-    kept = throughput.without_peers(everybody)
+    kept = throughput.without_third_party(everybody)
     assert throughput.pairs(kept) == throughput.pairs(everybody)
     names = {workload: [one.name for one in each] for workload, each in kept.items()}
     assert {each[0] for each in names.values()} == {

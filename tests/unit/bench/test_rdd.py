@@ -10,7 +10,7 @@ import pytest
 from bench.processes import BenchFailed, Processes
 from bench.rdd import logistic, points, shuffles, tasks, variants
 from bench.rdd.programs import gradient, records
-from bench.rdd.variants import Contender, Runs, Stage
+from bench.rdd.variants import Environment, Runs, Variant
 
 
 def test_the_points_are_the_same_on_every_machine(tmp_path):
@@ -43,7 +43,7 @@ def test_the_gradient_is_that_of_the_loss():
     def loss(weights):
         return np.sum(np.log1p(np.exp(-block[:, 0] * (block[:, 1:] @ weights))))
 
-    *found, count = gradient.part(block, weights)
+    *found, count = gradient.partial_gradient(block, weights)
     assert count == 50
     for at, slope in enumerate(found):
         little = np.zeros(gradient.FEATURES)
@@ -53,27 +53,27 @@ def test_the_gradient_is_that_of_the_loss():
 
 def test_the_parts_of_a_set_of_points_add_up():
     weights = np.ones(gradient.FEATURES)
-    whole = gradient.part(gradient.block_of_text(points.lines(0, 70)), weights)
-    first = gradient.part(gradient.block_of_text(points.lines(0, 30)), weights)
-    second = gradient.part(gradient.block_of_text(points.lines(30, 70)), weights)
+    whole = gradient.partial_gradient(gradient.block_of_text(points.lines(0, 70)), weights)
+    first = gradient.partial_gradient(gradient.block_of_text(points.lines(0, 30)), weights)
+    second = gradient.partial_gradient(gradient.block_of_text(points.lines(30, 70)), weights)
     assert first + second == pytest.approx(whole)
     assert gradient.step(weights, whole) == pytest.approx(weights - gradient.RATE * whole[:-1] / 70)
 
 
 def test_records_are_all_there_whatever_the_parts():
-    whole = records.summary([records.told(records.of_part(0, 1, 100))])
-    parts = [records.told(records.of_part(part, 3, 100)) for part in range(3)]
+    whole = records.summary([records.checksum(records.generate(0, 1, 100))])
+    parts = [records.checksum(records.generate(part, 3, 100)) for part in range(3)]
     assert records.summary(parts) == whole
-    keys = [key for part in range(3) for key, _ in records.of_part(part, 3, 100)]
+    keys = [key for part in range(3) for key, _ in records.generate(part, 3, 100)]
     assert whole == {"count": 100, "keys": sum(keys) % 2**64, "ordered": False}
     assert len(set(keys)) == 100
-    assert all(len(value) == records.VALUE for _, value in records.of_part(0, 1, 100))
+    assert all(len(value) == records.VALUE for _, value in records.generate(0, 1, 100))
 
 
 def test_each_key_of_pairs_comes_as_often():
-    keys = [key for part in range(3) for key, _ in records.pairs_of_part(part, 3, 100, 10)]
+    keys = [key for part in range(3) for key, _ in records.generate_pairs(part, 3, 100, 10)]
     assert sorted(set(keys)) == list(range(10))
-    assert records.summary([records.told_of_sums([(1, 5), (2, 6)])])["count"] == 11
+    assert records.summary([records.checksum_of_sums([(1, 5), (2, 6)])])["count"] == 11
 
 
 @pytest.mark.parametrize(
@@ -87,15 +87,15 @@ def test_each_key_of_pairs_comes_as_often():
     ],
 )
 def test_order_is_within_parts_and_between_them(parts, ordered):
-    told = [records.told((key, b"") for key in part) for part in parts]
+    told = [records.checksum((key, b"") for key in part) for part in parts]
     assert records.summary(told)["ordered"] is ordered
 
 
 @pytest.mark.parametrize("weights", [[1.0, 2.0 + 2e-9], [float("nan"), 2.0]])
 def test_other_weights_are_no_result(weights):
-    one = Contender("one", [])
+    one = Variant("one", [])
     logistic.check(one, [1.0, 2.0 + 5e-10], [1.0, 2.0])
-    with pytest.raises(BenchFailed, match="one finds"):
+    with pytest.raises(BenchFailed, match="one computed"):
         logistic.check(one, weights, [1.0, 2.0])
 
 
@@ -109,25 +109,25 @@ def test_other_weights_are_no_result(weights):
 )
 def test_other_records_are_no_result(what, bad):
     wanted = {"count": 3, "keys": 5, "ordered": True}
-    shuffles.check(what, Contender("one", []), wanted, wanted)
-    with pytest.raises(BenchFailed, match="one has"):
-        shuffles.check(what, Contender("one", []), {**wanted, **bad}, wanted)
+    shuffles.check(what, Variant("one", []), wanted, wanted)
+    with pytest.raises(BenchFailed, match="one produced"):
+        shuffles.check(what, Variant("one", []), {**wanted, **bad}, wanted)
 
 
 def test_order_matters_where_it_was_asked_for_only():
     wanted = {"count": 3, "keys": 5, "ordered": False}
-    shuffles.check(shuffles.REDUCE, Contender("one", []), {**wanted, "ordered": True}, wanted)
+    shuffles.check(shuffles.REDUCE, Variant("one", []), {**wanted, "ordered": True}, wanted)
 
 
 @pytest.fixture
 def stage(tmp_path):
-    return Stage(Processes(tmp_path), 2, None, quick=False, within_s=20.0)
+    return Environment(Processes(tmp_path), 2, None, quick=False, timeout_s=20.0)
 
 
 def test_a_program_is_measured_from_its_start_and_from_when_its_engine_was_there(stage):
     script = "import json, sys; json.dump({'laps_s': [1.5], 'x': 1}, open(sys.argv[2], 'w'))"
     runs = Runs()
-    found = variants.run(stage, Contender("one", [sys.executable, "-c", script]), runs)
+    found = variants.run(stage, Variant("one", [sys.executable, "-c", script]), runs)
     assert found == {"laps_s": [1.5], "x": 1}
     assert runs.after(1).median == 1.5
     assert len(runs.whole_s) == len(runs.cpu_s) == 1
@@ -135,27 +135,27 @@ def test_a_program_is_measured_from_its_start_and_from_when_its_engine_was_there
 
 def test_a_program_that_measures_nothing_fails(stage):
     script = "import sys; open(sys.argv[2], 'w').write('{\"laps_s\": []}')"
-    with pytest.raises(BenchFailed, match="nothing"):
-        variants.run(stage, Contender("one", [sys.executable, "-c", script]), Runs())
+    with pytest.raises(BenchFailed, match="no timings"):
+        variants.run(stage, Variant("one", [sys.executable, "-c", script]), Runs())
 
 
 def test_who_is_not_there_takes_no_part(stage, tmp_path):
-    assert [one.name for one in tasks.contenders(stage, tasks.Load(5, 1))] == [
+    assert [one.name for one in tasks.make_variants(stage, tasks.Load(5, 1))] == [
         "plain Python, a pool",
         "ours",
         "Dask, processes",
     ]
     python = tmp_path / "python"
-    beside = Stage(stage.running, 2, python, quick=False, within_s=1.0)
-    compete = tasks.contenders(beside, tasks.Load(5, 1))
+    beside = Environment(stage.running, 2, python, quick=False, timeout_s=1.0)
+    compete = tasks.make_variants(beside, tasks.Load(5, 1))
     assert [one.argv[0] for one in compete if one.name == "PySpark"] == [str(python)]
-    alone = Stage(stage.running, 2, python, quick=True, within_s=1.0)
-    assert len(tasks.contenders(alone, tasks.Load(5, 1))) == 2
+    alone = Environment(stage.running, 2, python, quick=True, timeout_s=1.0)
+    assert len(tasks.make_variants(alone, tasks.Load(5, 1))) == 2
 
 
 def test_ours_and_pyspark_run_the_same_program(stage, tmp_path):
-    beside = Stage(stage.running, 2, tmp_path / "python", quick=False, within_s=1.0)
-    each = shuffles.contenders(beside, shuffles.Load(10, 2))[shuffles.SORT]
+    beside = Environment(stage.running, 2, tmp_path / "python", quick=False, timeout_s=1.0)
+    each = shuffles.make_variants(beside, shuffles.Load(10, 2))[shuffles.SORT]
     ours, theirs = (list(one.argv[1:]) for one in each[1:3])
     engines = [argv.pop(argv.index("--engine") + 1) for argv in (ours, theirs)]
     assert engines == ["frameworks.rdd", "pyspark"]
@@ -164,7 +164,7 @@ def test_ours_and_pyspark_run_the_same_program(stage, tmp_path):
 
 def test_a_task_costs_what_a_lap_took():
     runs = Runs(laps_s=[[2.0, 3.0, 6.0]])
-    spread = tasks.each_ms(runs, 1000)
+    spread = tasks.per_task_ms(runs, 1000)
     assert (spread.low, spread.median, spread.high) == (1.0, 2.0, 3.0)
 
 
@@ -172,11 +172,11 @@ def test_the_gain_is_that_on_a_cluster_if_both_were_measured_there():
     load = logistic.Load(1, 2, 1)
     assert load.marks == [1, 2]
     found = {logistic.CACHED: Runs(laps_s=[[1.0, 2.0]])}
-    assert logistic.gain(found, load) is None
+    assert logistic.speedup(found, load) is None
     found[logistic.MAPREDUCE] = Runs(laps_s=[[9.0, 18.0]])
-    assert logistic.gain(found, load) == 9.0
+    assert logistic.speedup(found, load) == 9.0
     found[logistic.MAPREDUCE_CLUSTER] = Runs(laps_s=[[12.0, 24.0]])
-    assert logistic.gain(found, load) == 9.0
+    assert logistic.speedup(found, load) == 9.0
     found[logistic.CACHED_CLUSTER] = Runs(laps_s=[[2.0, 4.0]])
-    assert logistic.gain(found, load) == 6.0
+    assert logistic.speedup(found, load) == 6.0
     assert json.dumps(logistic.details(found))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench.revocation.scenario import EXPECTED, REACTIVE_S, READINGS
+from bench.revocation.scenario import EXPECTED, REACTIVE_S, WORKLOADS
 from bench.revocation.simulated import Simulation, options
 from master.allocator.drf import DrfAllocator
 
@@ -20,6 +20,7 @@ def mean(values):
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
+@pytest.mark.long
 def test_without_revocation_the_reactive_one_waits_for_the_greedy_ones_tasks(scenario, reading):
     story = run(scenario, reading, revocation=False)
     least, average, most = EXPECTED[scenario, reading].without
@@ -44,6 +45,7 @@ def test_with_revocation_it_is_as_if_it_was_alone(scenario, reading):
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
+@pytest.mark.long
 def test_no_more_is_killed_than_is_needed_and_nothing_after_the_first_round(scenario, reading):
     story = run(scenario, reading)
     expected = EXPECTED[scenario, reading]
@@ -59,7 +61,7 @@ def test_no_more_is_killed_than_is_needed_and_nothing_after_the_first_round(scen
 
 @pytest.mark.parametrize("grace_s", [0.5, 1.5])
 def test_time_to_choose_what_to_give_up_is_added_to_the_first_tasks_only(grace_s):
-    story = run("A", READINGS[0], grace_s=grace_s)
+    story = run("A", WORKLOADS[0], grace_s=grace_s)
     waited = [one.start_s - one.wanted_s for one in story.reactive()]
     assert waited[:4] == pytest.approx([1.0 + grace_s] * 4)
     assert len(story.killed()) == 4
@@ -68,6 +70,7 @@ def test_time_to_choose_what_to_give_up_is_added_to_the_first_tasks_only(grace_s
 
 @pytest.mark.parametrize("response_s", [0.5, 1.0, 5.0])
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
+@pytest.mark.long
 def test_frameworks_that_take_their_time_to_answer_cost_no_more_tasks(
     scenario, reading, response_s
 ):
@@ -77,7 +80,7 @@ def test_frameworks_that_take_their_time_to_answer_cost_no_more_tasks(
 
 
 def test_the_greedy_one_keeps_what_it_is_guaranteed():
-    story = run("A", READINGS[0])
+    story = run("A", WORKLOADS[0])
     assert all(story.goodput("greedy", at_s) >= 4 for at_s in range(181, 1000))
     # All slots are in use, but for the moments in which one follows the other.
     used = [story.goodput("greedy", t) + story.goodput("reactive", t) for t in range(200, 1000)]
@@ -85,4 +88,4 @@ def test_the_greedy_one_keeps_what_it_is_guaranteed():
 
 
 def test_the_same_run_is_the_same_story():
-    assert run("B", READINGS[1]).ran == run("B", READINGS[1]).ran
+    assert run("B", WORKLOADS[1]).runs == run("B", WORKLOADS[1]).runs

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from bench.kit.http2 import Connection
-from bench.scale.workload import TICK_S, Wheel
+from bench.scale.workload import TICK_S, TimerWheel
 from master.api.http2 import frames as wire
 from master.api.http2.frames import frame
 from tests.unit.bench.test_failover import Receiver, Transport, message
@@ -66,7 +66,7 @@ async def test_what_a_window_has_no_room_for_waits_and_nothing_overtakes_it(conn
 
 async def test_the_wheel_calls_together_and_never_early(monkeypatch):
     loop = asyncio.get_running_loop()
-    wheel, called = Wheel(), []
+    wheel, called = TimerWheel(), []
     begun_s = loop.time()
     ended = asyncio.Event()
     wheel.call_in(0.0, lambda what: called.append((what, loop.time())), "a")

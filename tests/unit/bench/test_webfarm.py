@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from bench.webfarm import LOOK_S, longest, servers_for
+from bench.webfarm import POLL_S, longest, servers_for
 from bench.webfarm.monitor import Sample
 from bench.webfarm.plots import changes, write_table
 
@@ -15,7 +15,7 @@ def sample(at_s, serving, offered=100.0):
 
 def test_a_stretch_lasts_until_the_sample_after_it():
     few = [sample(at, serving) for at, serving in enumerate([1, 2, 1, 1, 2, 1])]
-    assert longest(few, lambda s: s.serving < 2) == pytest.approx(1 + LOOK_S)
+    assert longest(few, lambda s: s.serving < 2) == pytest.approx(1 + POLL_S)
     assert longest(few, lambda s: s.serving < 1) == 0
     assert longest([], lambda s: True) == 0
 
