@@ -1,15 +1,15 @@
-"""Data sets that are kept in the cluster's memory, in the manner of Spark.
+"""Resilient distributed datasets (RDDs) with the PySpark API.
 
-::
+```python
+from frameworks.rdd import SparkContext
 
-    from frameworks.rdd import SparkContext
+with SparkContext("local[4]", "words") as sc:
+    lines = sc.textFile("*.txt")
+    counts = lines.flatMap(str.split).map(lambda word: (word, 1)).reduceByKey(int.__add__)
+    print(counts.takeOrdered(10, key=lambda pair: -pair[1]))
+```
 
-    with SparkContext("local[4]", "words") as sc:
-        lines = sc.textFile("*.txt")
-        counts = lines.flatMap(str.split).map(lambda word: (word, 1)).reduceByKey(int.__add__)
-        print(counts.takeOrdered(10, key=lambda pair: -pair[1]))
-
-What is exported here is found when it is first asked for: executors need little of it.
+Exports are imported lazily because executors need few of them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""Variables that tasks add to and the driver reads.
+"""Accumulators: shared variables that tasks add to and the driver reads.
 
-In the driver an `Accumulator` is registered by its id; the engine hands `merge` what each
-task that counts has added, once per partition of a job.  In a worker, the first use of one
-that came with a task's functions starts from zero; `begin` and `added` frame a task.
+The driver registers each accumulator by id and merges task updates once per partition of a job. In
+a worker, an accumulator starts from zero in each task.
 """
 
 from __future__ import annotations
@@ -17,19 +16,19 @@ T = TypeVar("T")
 
 
 class AccumulatorParam(Generic[T]):
-    """How values of a type are added.  Subclass it for types of your own."""
+    """Defines how to accumulate values of a type. Subclass it to support custom types."""
 
     def zero(self, value: T) -> T:
-        """The neutral value, of the shape of `value`."""
+        """Return the zero value with the same shape as `value`."""
         raise NotImplementedError
 
     def addInPlace(self, value1: T, value2: T) -> T:
-        """The sum; `value1` may be changed and returned."""
+        """Return the sum of two values. May modify and return `value1`."""
         raise NotImplementedError
 
 
 class AddingAccumulatorParam(AccumulatorParam[Any]):
-    """For numbers."""
+    """An AccumulatorParam that adds numbers with `+`."""
 
     def __init__(self, zero_value: complex) -> None:
         self.zero_value = zero_value
@@ -52,13 +51,16 @@ _of_task: dict[int, Accumulator[Any]] = {}
 
 
 class Accumulator(Generic[T]):
-    """Made by SparkContext.accumulator.  Tasks may only add, the driver may also read."""
+    """A variable that tasks can only add to and the driver can read.
+
+    Create one with `SparkContext.accumulator`.
+    """
 
     def __init__(self, aid: int, value: T, accum_param: AccumulatorParam[T]) -> None:
         self.aid = aid
         self.accum_param = accum_param
         self._value = value
-        # In a worker each task starts from zero with its first use.
+        # In a worker, the value is reset to zero on its first use in each task.
         self._in_task = False
         self._zero: T = value
 
@@ -68,7 +70,7 @@ class Accumulator(Generic[T]):
 
     @property
     def value(self) -> T:
-        """Raises RuntimeError in a task: each task knows only what itself has added."""
+        """The accumulated value. Raises RuntimeError if accessed inside a task."""
         if self._in_task:
             raise RuntimeError("Accumulator.value cannot be accessed inside tasks")
         return self._value
@@ -97,9 +99,9 @@ class Accumulator(Generic[T]):
 
 
 def registered(value: T, accum_param: AccumulatorParam[T] | None) -> Accumulator[T]:
-    """A new one, in the driver.
+    """Create and register an accumulator in the driver.
 
-    Raises TypeError if there is no param and the value is no number.
+    Raises TypeError if `accum_param` is None and `value` is not a number.
     """
     param: Any = accum_param
     if param is None:
@@ -118,8 +120,10 @@ def registered(value: T, accum_param: AccumulatorParam[T] | None) -> Accumulator
 
 
 def merge(updates: Mapping[int, Any]) -> None:
-    """In the driver: what one task has added.  Accumulators that nobody holds any more are
-    passed over.  Raises what the user's addInPlace raises."""
+    """Apply one task's updates in the driver, skipping garbage-collected accumulators.
+
+    Exceptions from the user's `addInPlace` propagate.
+    """
     for aid, update in updates.items():
         with _lock:
             found = _registered.get(aid)
@@ -131,7 +135,7 @@ def _in_task(aid: int, zero: Any, param: AccumulatorParam[Any]) -> Accumulator[A
     with _lock:
         here = _registered.get(aid)
         if here is None:
-            # Kept as long as the functions that use it: those of a stage serve many tasks.
+            # Held weakly, so it lives as long as the stage functions that use it.
             here = _registered[aid] = Accumulator(aid, zero, param)
             here._zero = zero
             here._in_task = True
@@ -139,10 +143,10 @@ def _in_task(aid: int, zero: Any, param: AccumulatorParam[Any]) -> Accumulator[A
 
 
 def begin() -> None:
-    """In a worker, before a task."""
+    """Reset the worker's accumulator updates before a task starts."""
     _of_task.clear()
 
 
 def added() -> dict[int, Any]:
-    """In a worker, after a task: what it has added, by id."""
+    """Return the current task's updates by accumulator id."""
     return {aid: each._value for aid, each in _of_task.items()}

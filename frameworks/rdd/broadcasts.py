@@ -1,7 +1,6 @@
-"""Values that are sent once to each executor instead of with each task.
+"""Broadcast variables, which are sent once per executor instead of with each task.
 
-In the driver a `Broadcast` has its value; pickled it is its id only.  Workers set `source`,
-which fetches and keeps values by id.
+A pickled `Broadcast` contains only its id. Workers resolve the id through `source`.
 """
 
 from __future__ import annotations
@@ -18,12 +17,12 @@ T = TypeVar("T")
 
 _GONE = object()
 
-# In workers: id -> value.  Set once, before the first task.
+# Fetches a value by id. Each worker sets it before its first task.
 source: Callable[[int], Any] | None = None
 
 
 class Broadcast(Generic[T]):
-    """Made by SparkContext.broadcast."""
+    """A read-only value shared by all tasks. Create one with `SparkContext.broadcast`."""
 
     def __init__(self, id: int, value: Any, runner: Runner | None = None) -> None:
         self.id = id
@@ -31,7 +30,7 @@ class Broadcast(Generic[T]):
         self._runner = runner
         self._lock = threading.Lock()
         if runner is not None:
-            # A program that iterates makes one in each step, and destroys none.
+            # Iterative programs create a broadcast per step and rarely destroy them.
             weakref.finalize(self, runner.release, id).atexit = False
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -44,23 +43,22 @@ class Broadcast(Generic[T]):
 
     @property
     def value(self) -> T:
-        """In a task, the first time, fetched from other executors or the driver."""
+        """The broadcast value. Tasks fetch it from other executors or the driver on first use."""
         with self._lock:
             if self._value is _GONE:
                 if self._runner is not None:
                     raise RuntimeError(f"Broadcast {self.id} was destroyed")
-                assert source is not None, "no task runs here"
+                assert source is not None, "not running in a task"
                 self._value = source(self.id)
             value: T = self._value
         return value
 
     def unpersist(self, blocking: bool = False) -> None:
-        """Executors may drop it.  They drop what they need room for by themselves; it stays
-        usable, and is sent again when it is needed."""
+        """Do nothing: executors manage their cached copies, and the broadcast remains usable."""
         self._only_in_driver()
 
     def destroy(self, blocking: bool = False) -> None:
-        """It can be used no more, and all its copies are dropped."""
+        """Delete all copies of the value. The broadcast cannot be used afterwards."""
         runner = self._only_in_driver()
         with self._lock:
             if self._value is _GONE:

@@ -1,4 +1,4 @@
-"""`mesos-py rdd`: programs and a shell for data sets in the cluster's memory."""
+"""`mesos-py rdd`: submit PySpark programs or start an interactive shell."""
 
 from __future__ import annotations
 
@@ -23,20 +23,25 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 # -P keeps the working directory off sys.path while our modules load.
 _LAUNCHER: Final = ("-P", "-m", "frameworks.rdd.launcher")
-# Option, property, what it says.
+# (option, property, metavar, help)
 _SHORT: Final = (
-    ("--name", "spark.app.name", "TEXT", "What to call the program."),
+    ("--name", "spark.app.name", "TEXT", "Application name."),
     (
         "--executor-cores",
         "spark.executor.cores",
         "N",
-        "Tasks at once in an executor.  [default: 1]",
+        "Concurrent tasks per executor.  [default: 1]",
     ),
-    ("--executor-memory", "spark.executor.memory", "SIZE", "For each executor.  [default: 1g]"),
-    ("--total-executor-cores", "spark.cores.max", "N", "The most that executors take together."),
-    ("--role", "spark.mesos.role", "ROLE", "The role to use resources of.  [default: *]"),
-    ("--image", "spark.mesos.executor.docker.image", "IMAGE", "Run executors in this image."),
-    ("--python", "spark.pyspark.python", "PATH", "Python on the agents.  [default: as here]"),
+    ("--executor-memory", "spark.executor.memory", "SIZE", "Memory per executor.  [default: 1g]"),
+    ("--total-executor-cores", "spark.cores.max", "N", "Maximum CPUs across all executors."),
+    ("--role", "spark.mesos.role", "ROLE", "Role to request resources for.  [default: *]"),
+    ("--image", "spark.mesos.executor.docker.image", "IMAGE", "Docker image for executors."),
+    (
+        "--python",
+        "spark.pyspark.python",
+        "PATH",
+        "Python interpreter on the agents.  [default: the driver's path]",
+    ),
 )
 _FILE_LISTS: Final = {
     "--py-files": "spark.submit.pyFiles",
@@ -75,7 +80,7 @@ def _refuse(ctx: click.Context, option: click.Parameter, value: str | None) -> N
 
 
 def _options(function: F) -> F:
-    """Those that `submit` and `shell` share."""
+    """Add the options shared by `submit` and `shell`."""
     decorators = [
         click.option(
             "--master",
@@ -89,7 +94,7 @@ def _options(function: F) -> F:
             "--num-executors",
             type=click.IntRange(1),
             metavar="N",
-            help="Exactly so many executors.",
+            help="Fixed number of executors.",
         ),
         click.option(
             "--py-files",
@@ -114,12 +119,12 @@ def _options(function: F) -> F:
             "-c",
             multiple=True,
             metavar="NAME=VALUE",
-            help="A property (docs/reference/configuration.md lists them).  Repeatable.",
+            help="Set a property (see docs/reference/configuration.md).  Repeatable.",
         ),
         click.option(
             "--properties-file",
             type=click.Path(exists=True, dir_okay=False, path_type=Path),
-            help="A file of properties, a name and a value on each line.",
+            help="Properties file with one name and value per line.",
         ),
         click.option(
             "--load-spark-defaults",
@@ -173,7 +178,10 @@ def submit(script: Path, arguments: Sequence[str], **options: Any) -> None:
 @command.command("shell")
 @_options
 def shell(**options: Any) -> None:
-    """Python with a context `sc` and a session `spark`.  Ctrl-C cancels a job, Ctrl-D leaves."""
+    """Start a Python shell with a context `sc` and a session `spark`.
+
+    Ctrl-C cancels the running job; Ctrl-D exits.
+    """
     _become([sys.executable, "-i", *_LAUNCHER], {"spark.app.name": "shell"} | _settings(options))
 
 
@@ -252,12 +260,14 @@ def _paths(option: str, given: Sequence[str]) -> list[str]:
     for path in paths:
         local = submission.local_path(path.partition("#")[0] if option == "--archives" else path)
         if local is not None and not local.is_file():
-            raise InvalidValue(option, path, "is not a file" if local.exists() else "is not there")
+            raise InvalidValue(
+                option, path, "is not a file" if local.exists() else "does not exist"
+            )
     return paths
 
 
 def _become(argv: Sequence[str], conf: dict[str, str]) -> None:
-    """So signals, the terminal and the exit code are the program's own."""
+    """Replace this process with the driver, which then owns signals, terminal and exit code."""
     from frameworks.rdd import submission
 
     sys.stdout.flush()

@@ -1,4 +1,4 @@
-"""The settings of a SparkContext: names and values are texts, as in Spark."""
+"""`SparkConf`, the configuration of a SparkContext."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from mesos_py.errors import InvalidValue
 
 
 class SparkConf:
-    """Setters return the object itself, so that calls can be chained.
+    """Spark properties as string key-value pairs. Setters return `self` for chaining.
 
-    loadDefaults: start with what `mesos-py rdd submit` was given, if that has started the
-    program.
+    Args:
+        loadDefaults: Start with the properties passed to `mesos-py rdd submit`.
     """
 
     def __init__(self, loadDefaults: bool = True) -> None:
@@ -46,7 +46,10 @@ class SparkConf:
         value: str | None = None,
         pairs: Iterable[tuple[str, str]] | None = None,
     ) -> SparkConf:
-        """A variable for executors' environment, or several; raises ValueError for both."""
+        """Set one executor environment variable, or several with `pairs`.
+
+        Raises ValueError unless exactly one of `key` and `pairs` is given.
+        """
         if (key is not None) == (pairs is not None):
             raise ValueError("Either pass one key-value pair or a list of pairs")
         for name, text in pairs if pairs is not None else [(key, value)]:
@@ -68,14 +71,14 @@ class SparkConf:
         return "\n".join(sorted(f"{key}={value}" for key, value in self._values.items()))
 
     def number(self, key: str, default: int, least: int = 1) -> int:
-        """A whole number; raises InvalidValue for anything else or less."""
+        """Return an integer property. Raises InvalidValue if it is malformed or below `least`."""
         text = self._values.get(key)
         if text is None:
             return default
         try:
             number = int(text)
         except ValueError:
-            raise InvalidValue(key, text, "must be a whole number") from None
+            raise InvalidValue(key, text, "must be an integer") from None
         if number < least:
             raise InvalidValue(key, text, f"must be {least} or more")
         return number

@@ -1,4 +1,4 @@
-"""What goes wrong in jobs."""
+"""Exceptions raised by the RDD API."""
 
 from __future__ import annotations
 
@@ -6,26 +6,29 @@ from mesos_py.errors import MesosPyError
 
 
 class JobFailed(MesosPyError):
-    """A job has failed.  Its text begins with the user's own traceback, if there is one; the
-    cause (`__cause__`) is the exception itself, if it could be brought here."""
+    """A job failed.
+
+    If user code raised, the message starts with its traceback, and `__cause__` is the original
+    exception if that could be pickled.
+    """
 
     code = "job-failed"
 
 
 class JobCancelled(MesosPyError):
-    """By cancelJobGroup, cancelAllJobs, Ctrl-C, or since the context was stopped."""
+    """A job was cancelled by a cancel call, by Ctrl-C or because the context stopped."""
 
     code = "job-cancelled"
 
 
 class NotPicklable(MesosPyError):
-    """A function, or what it uses, cannot be sent to workers; the text names the object."""
+    """A function or an object it uses cannot be sent to workers. The message names the object."""
 
     code = "not-picklable"
 
 
 class Unstable(MesosPyError):
-    """A key has no hash that is the same in every process, or none at all."""
+    """A key is unhashable, or its hash differs between processes."""
 
     code = "unstable-key"
 
@@ -45,7 +48,7 @@ def unsupported(what: str) -> str:
 
 
 class FetchFailed(MesosPyError):
-    """What a map has left could not be had: `map_index`, or with -1 nothing of `executor_id`."""
+    """A shuffle map output could not be fetched. `map_index` -1 means all of the executor's."""
 
     code = "fetch-failed"
 

@@ -1,7 +1,7 @@
-"""The properties of a SparkConf that mean something here, each declared once.
+"""Declarations of the Spark properties that this engine reads.
 
-Names are Spark's where it has one for the thing; ours begin with `spark.mesos_py.`.  Other
-names are reported or refused by validation.py.
+Properties without a Spark equivalent start with `spark.mesos_py.`. validation.py reports or refuses
+all other names.
 """
 
 from __future__ import annotations
@@ -91,8 +91,8 @@ def _positive(value: float) -> None:
 
 # ---- Jobs ------------------------------------------------------------------------------------
 
-MASTER: Final = Property("spark.master", kinds.text, "", "local[N], or where the master is")
-APP_NAME: Final = Property("spark.app.name", kinds.text, "", "What the program is called")
+MASTER: Final = Property("spark.master", kinds.text, "", "local[N], or the master's address")
+APP_NAME: Final = Property("spark.app.name", kinds.text, "", "Application name")
 APP_ID: Final = Property("spark.app.id", kinds.text, "", "sc.applicationId; empty: generated")
 LOG_LEVEL: Final = Property(
     "spark.log.level",
@@ -104,49 +104,49 @@ PARALLELISM: Final = Property(
     "spark.default.parallelism",
     kinds.integer,
     0,
-    "How many partitions where nothing says so; 0: as many as slots",
+    "Default number of partitions; 0: the number of slots",
     _none_or_more,
 )
 MAX_FAILURES: Final = Property(
     "spark.task.maxFailures",
     kinds.integer,
     4,
-    "So many failures of one task end its job; with local[N] one does, with local[N,F] F",
+    "Failures of one task that fail its job; 1 with local[N], F with local[N,F]",
     _some,
 )
 STAGE_ATTEMPTS: Final = Property(
     "spark.stage.maxConsecutiveAttempts",
     kinds.integer,
     4,
-    "So often in a row a stage is begun since map outputs were lost",
+    "Maximum consecutive attempts of a stage when map outputs are lost",
     _some,
 )
 SCHEDULER_MODE: Final = Property(
     "spark.scheduler.mode",
     kinds.choice("FIFO", "FAIR"),
     "FIFO",
-    "How jobs that run at once share the slots",
+    "How concurrent jobs share slots",
 )
 ALLOCATION_FILE: Final = Property(
     "spark.scheduler.allocation.file",
     kinds.text,
     "",
-    "An XML file, here, that says of pools of FAIR jobs their weight, minShare and schedulingMode",
+    "XML file on the driver that sets the weight, minShare and schedulingMode of FAIR pools",
 )
 LOCALITY_WAIT_S: Final = Property(
     "spark.locality.wait",
     MILLISECONDS,
     3.0,
-    "How long a task waits for a slot where its data are; a whole number is milliseconds",
+    "How long a task waits for a slot near its data; a bare integer is milliseconds",
 )
 SPECULATION: Final = Property(
-    "spark.speculation", kinds.boolean, False, "Start a second attempt of tasks that are slow"
+    "spark.speculation", kinds.boolean, False, "Start a second attempt of slow tasks"
 )
 SPECULATION_QUANTILE: Final = Property(
     "spark.speculation.quantile",
     DOUBLE,
     0.9,
-    "The share of a stage's tasks that must have ended before",
+    "Fraction of a stage's tasks that must finish before speculation",
     _share,
 )
 SPECULATION_MULTIPLIER: Final = Property(
@@ -160,13 +160,13 @@ EXCLUDE: Final = Property(
     "spark.excludeOnFailure.enabled",
     kinds.boolean,
     True,
-    "Give no tasks to executors on which too many have failed",
+    "Temporarily exclude executors with repeated task failures",
 )
 MAX_RESULT_BYTES: Final = Property(
     "spark.driver.maxResultSize",
     BYTES,
     1 << 30,
-    "The results of one job may be so large in all; 0: any size",
+    "Maximum total size of one job's results; 0: unlimited",
     _none_or_more,
 )
 
@@ -176,24 +176,24 @@ MEMORY_FRACTION: Final = Property(
     "spark.memory.fraction",
     DOUBLE,
     0.6,
-    "The share of an executor's memory for what is persisted",
+    "Fraction of executor memory for persisted partitions",
     _share,
 )
 WORKER_MEMORY: Final = Property(
     "spark.python.worker.memory",
     MEBIBYTES,
     512 << 20,
-    "What a task may hold while it combines or sorts, before it writes to disk",
+    "Memory per task for aggregation and sorting before spilling to disk",
     _some,
 )
 WORKER_REUSE: Final = Property(
-    "spark.python.worker.reuse", kinds.boolean, True, "Run many tasks in one process"
+    "spark.python.worker.reuse", kinds.boolean, True, "Reuse worker processes across tasks"
 )
 LOCAL_DIR: Final = Property(
     "spark.local.dir",
     kinds.text,
     "",
-    "Where local[N] has its files (the first of a list); empty: the system's place",
+    "Scratch directory for local[N] (the first of a list); empty: the system's temporary directory",
 )
 PY_FILES: Final = Property("spark.submit.pyFiles", LIST, (), "Passed to addPyFile at start-up")
 FILES: Final = Property("spark.files", LIST, (), "Passed to addFile at start-up")
@@ -205,8 +205,7 @@ DRIVER_HOST: Final = Property(
     "spark.driver.host",
     kinds.text,
     "",
-    "An address of the driver's machine that executors reach; empty: the one that leads to "
-    "the master",
+    "Driver address that executors connect to; empty: detected from the route to each agent",
 )
 BIND_ADDRESS: Final = Property(
     "spark.driver.bindAddress",
@@ -215,44 +214,46 @@ BIND_ADDRESS: Final = Property(
     "The address on which the driver listens for executors; empty: spark.driver.host, or all",
 )
 DRIVER_PORT: Final = Property(
-    "spark.driver.port", kinds.port_number, 0, "The port that executors call; 0: any"
+    "spark.driver.port", kinds.port_number, 0, "Port that executors connect to; 0: any"
 )
 PROGRESS: Final = Property(
-    "spark.ui.showConsoleProgress", kinds.boolean, True, "Progress of stages, on a terminal"
+    "spark.ui.showConsoleProgress", kinds.boolean, True, "Show stage progress on a terminal"
 )
-UI: Final = Property("spark.ui.enabled", kinds.boolean, True, "Serve a page with what goes on")
+UI: Final = Property("spark.ui.enabled", kinds.boolean, True, "Serve the status page")
 UI_HOST: Final = Property(
-    "spark.ui.host", kinds.text, "127.0.0.1", "The address at which the page is served"
+    "spark.ui.host", kinds.text, "127.0.0.1", "Listen address of the status page"
 )
 UI_PORT: Final = Property(
-    "spark.ui.port", kinds.port_number, 4040, "Its port; if it is taken one of the next 16"
+    "spark.ui.port",
+    kinds.port_number,
+    4040,
+    "Port of the status page; if it is in use, the next 16 are tried",
 )
 
 # ---- Executors on a cluster -----------------------------------------------------------------
 
 EXECUTOR_CORES: Final = Property(
-    "spark.executor.cores", kinds.integer, 1, "So many tasks at once in an executor", _some
+    "spark.executor.cores", kinds.integer, 1, "Concurrent tasks per executor", _some
 )
 EXECUTOR_MEMORY: Final = Property(
     "spark.executor.memory",
     MEBIBYTES,
     1 << 30,
-    "For an executor's tasks together and what they persist",
+    "Memory per executor for tasks and persisted partitions",
     _least_memory,
 )
 EXECUTOR_OVERHEAD: Final = Property(
     "spark.executor.memoryOverhead",
     MEBIBYTES,
     0,
-    "For an executor's processes besides; 0: 64m for each and one more, or a tenth of its "
-    "memory if that is more",
+    "Additional memory per executor; 0: the larger of 64m x (cores + 1) and 10% of its memory",
     _none_or_more,
 )
 MAX_CORES: Final = Property(
     "spark.cores.max",
     kinds.integer,
     0,
-    "The most that all executors take; 0: all there is",
+    "Maximum CPUs across all executors; 0: unlimited",
     _none_or_more,
 )
 INSTANCES: Final = Property(
@@ -272,53 +273,51 @@ MIN_EXECUTORS: Final = Property(
     "spark.dynamicAllocation.minExecutors",
     kinds.integer,
     0,
-    "So many are kept also without work",
+    "Minimum number of executors, even when idle",
     _none_or_more,
 )
 MAX_EXECUTORS: Final = Property(
     "spark.dynamicAllocation.maxExecutors",
     kinds.integer,
     10_000,
-    "Never more than these",
+    "Maximum number of executors",
     _some,
 )
 IDLE_S: Final = Property(
     "spark.dynamicAllocation.executorIdleTimeout",
     SECONDS,
     60.0,
-    "An executor without work and without persisted partitions ends after this",
+    "Idle timeout of executors without persisted partitions",
 )
 CACHED_IDLE_S: Final = Property(
     "spark.dynamicAllocation.cachedExecutorIdleTimeout",
     SECONDS,
     kinds.MAX_DURATION_S,
-    "One with persisted partitions ends after this",
+    "Idle timeout of executors with persisted partitions",
 )
 START_S: Final = Property(
     "spark.mesos_py.executor.startTimeout",
     SECONDS,
     120.0,
-    "An executor that has not called by then is given up",
+    "How long a launched executor has to register with the driver",
     _positive,
 )
-ROLE: Final = Property("spark.mesos.role", kinds.text, "*", "The role whose resources are used")
+ROLE: Final = Property("spark.mesos.role", kinds.text, "*", "Role to request resources for")
 IMAGE: Final = Property(
     "spark.mesos.executor.docker.image",
     kinds.text,
     "",
-    "Run executors in containers of this image, which has Python and mesos-py",
+    "Docker image for executors; must contain Python and mesos-py",
 )
-URIS: Final = Property(
-    "spark.mesos.uris", LIST, (), "What agents fetch into each executor's sandbox"
-)
+URIS: Final = Property("spark.mesos.uris", LIST, (), "URIs to fetch into each executor's sandbox")
 PYTHON: Final = Property(
     "spark.pyspark.python",
     kinds.text,
     "",
-    "Python on the agents; empty: the driver's own path, or python3 of an image",
+    "Python interpreter on the agents; empty: the driver's path, or python3 in an image",
 )
 USER: Final = Property(
-    "spark.mesos_py.user", kinds.text, "", "Who executors run as; empty: the driver's user"
+    "spark.mesos_py.user", kinds.text, "", "User that executors run as; empty: the driver's user"
 )
 
 ALL: Final[tuple[Property[object], ...]] = tuple(
@@ -336,7 +335,7 @@ def is_used(name: str) -> bool:
 
 
 def executor_environment(conf: Mapping[str, str]) -> dict[str, str]:
-    """What spark.executorEnv.NAME gives."""
+    """Return the variables set by `spark.executorEnv.NAME` properties."""
     return {
         name.removeprefix(EXECUTOR_ENV): value
         for name, value in conf.items()

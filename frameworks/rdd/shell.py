@@ -1,4 +1,4 @@
-"""What the shell begins with: `sc`, `spark`, and the names that programs import."""
+"""The initial namespace of the interactive shell: `sc`, `spark` and common classes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.version import VERSION
 
 sc: Final = SparkContext.getOrCreate()
 spark: Final = SparkSession(sc)
-_PAGE: Final = f"\nWhat it does is shown at {sc.uiWebUrl}" if sc.uiWebUrl else ""
+_PAGE: Final = f"\nStatus page: {sc.uiWebUrl}" if sc.uiWebUrl else ""
 
 print(  # noqa: T201
     f"mesos-py {VERSION}, Python {sys.version.split()[0]}.  `sc` is a SparkContext on "

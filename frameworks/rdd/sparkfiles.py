@@ -1,7 +1,6 @@
-"""Files that were added with SparkContext.addFile and addArchive, where they are used.
+"""Access to files added with `SparkContext.addFile` and `addArchive`.
 
-An archive is sent as any file, by a name that says what it is, and unpacked where it is first
-asked for.
+An archive is distributed under a prefixed name and extracted on first access.
 """
 
 from __future__ import annotations
@@ -13,20 +12,20 @@ import zipfile
 from pathlib import Path
 from typing import ClassVar, Final
 
-# Before the names of archives.
 PACKED: Final = ".archive-"
 
 
 class SparkFiles:
-    """In the driver and in tasks alike: the same names, each in its own directory."""
+    """Resolves the names of added files to local paths, in the driver or in a task."""
 
     # Set by the worker before its first task, and by the context in the driver.
     root: ClassVar[str | None] = None
 
     @classmethod
     def get(cls, filename: str) -> str:
-        """The absolute path of a file that was added, or of the directory that has what is
-        in an archive."""
+        """Return the absolute path of an added file, or of an added archive's extracted
+        directory.
+        """
         path = Path(cls.getRootDirectory()) / filename
         packed = path.with_name(PACKED + path.name)
         if not path.exists() and packed.exists():
@@ -35,9 +34,9 @@ class SparkFiles:
 
     @classmethod
     def getRootDirectory(cls) -> str:
-        """Raises RuntimeError where there is no context."""
+        """Return the directory of added files. Raises RuntimeError if there is none."""
         if cls.root is None:
-            raise RuntimeError("there is no SparkContext here, nor a task")
+            raise RuntimeError("not in a task, and no SparkContext has added files")
         return cls.root
 
 
@@ -46,7 +45,7 @@ def is_archive(path: Path) -> bool:
 
 
 def _unpack(packed: Path, path: Path) -> None:
-    """Several processes may do so at once: one of them puts it in place."""
+    """Extract an archive atomically. Safe if several processes do so concurrently."""
     made = Path(tempfile.mkdtemp(prefix=".unpacking-", dir=path.parent))
     try:
         if zipfile.is_zipfile(packed):

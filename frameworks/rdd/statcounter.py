@@ -1,4 +1,4 @@
-"""Count, mean, variance, least and largest of numbers, in one pass, and of several passes."""
+"""Mergeable single-pass statistics."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from typing import Any
 
 
 class StatCounter:
-    """Numbers, or numpy arrays of one shape, element by element.
+    """The count, mean, variance, minimum and maximum of a stream of numbers.
 
-    Means and sums of squares are updated as by Welford (1962), and brought together as by
-    Chan, Golub and LeVeque (1979): nothing is lost where a sum of squares would cancel out.
+    numpy arrays of one shape are handled element-wise. Updates follow Welford (1962) and merges
+    follow Chan, Golub and LeVeque (1979), which avoids catastrophic cancellation.
     """
 
     def __init__(self, values: Iterable[Any] | None = None) -> None:
@@ -25,7 +25,7 @@ class StatCounter:
             self.merge(each)
 
     def merge(self, value: Any) -> StatCounter:
-        """Take in one more."""
+        """Add one value and return `self`."""
         self.n += 1
         delta = value - self.mu
         self.mu = self.mu + delta / self.n
@@ -35,7 +35,7 @@ class StatCounter:
         return self
 
     def mergeStats(self, other: StatCounter) -> StatCounter:
-        """Take in all that another one has.  Raises TypeError for what is none."""
+        """Merge in another StatCounter and return `self`. Raises TypeError for any other type."""
         if not isinstance(other, StatCounter):
             raise TypeError(f"Can only merge StatCounter but got {type(other)}")
         total = self.n + other.n
@@ -69,11 +69,11 @@ class StatCounter:
         return _as_float(self.maxValue)
 
     def variance(self) -> Any:
-        """Of these numbers; NaN if there are none."""
+        """Return the population variance, or NaN if there are no values."""
         return self.m2 / self.n if self.n else math.nan
 
     def sampleVariance(self) -> Any:
-        """Of what they are a sample of; NaN if there are less than two."""
+        """Return the sample variance, or NaN if there are fewer than two values."""
         return self.m2 / (self.n - 1) if self.n > 1 else math.nan
 
     def stdev(self) -> Any:

@@ -1,4 +1,4 @@
-"""Where what is persisted is kept; the names and what they stand for are PySpark's."""
+"""PySpark's storage levels for persisted RDDs."""
 
 from __future__ import annotations
 
@@ -8,8 +8,11 @@ from typing import ClassVar
 
 @dataclass(frozen=True, slots=True, repr=False)
 class StorageLevel:
-    """useDisk, useMemory: where a partition may be.  deserialized: as objects, not pickled.
-    useOffHeap is taken and means nothing here.  replication: on so many executors."""
+    """Specifies where `RDD.persist` stores partitions: in memory, on disk or both.
+
+    `useOffHeap`, `deserialized` and `replication` are accepted for compatibility and have no
+    effect.
+    """
 
     useDisk: bool
     useMemory: bool

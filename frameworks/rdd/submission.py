@@ -1,5 +1,4 @@
-"""A program with its properties: what `mesos-py rdd submit` starts, and how a SparkConf in it
-learns of them."""
+"""Transfer of properties from `mesos-py rdd submit` to the submitted program's SparkConf."""
 
 from __future__ import annotations
 
@@ -14,9 +13,9 @@ from frameworks.rdd import properties, validation
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 
-# A JSON object of texts: the defaults of every SparkConf in a program.
+# A JSON object of strings: the defaults of every SparkConf in the program.
 CONF_VARIABLE: Final = "MESOS_PY_RDD_CONF"
-# Lists, separated by commas: what a context adds (addPyFile, addFile) as it starts.
+# Comma-separated lists that a context passes to addPyFile and addFile at start-up.
 PY_FILES: Final = properties.PY_FILES.name
 FILES: Final = properties.FILES.name
 
@@ -29,16 +28,16 @@ MAX_CONF_BYTES: Final = 120 << 10
 
 
 def defaults(environ: Mapping[str, str]) -> dict[str, str]:
-    """The properties that whoever started this program has set.  Raises InvalidValue."""
+    """Return the properties passed in the environment. Raises InvalidValue."""
     text = environ.get(CONF_VARIABLE, "")
     if not text:
         return {}
     try:
         found = json.loads(text)
     except ValueError as error:
-        raise InvalidValue(CONF_VARIABLE, text, f"is no JSON: {error}") from None
+        raise InvalidValue(CONF_VARIABLE, text, f"is not valid JSON: {error}") from None
     if not isinstance(found, dict) or not all(isinstance(each, str) for each in found.values()):
-        raise InvalidValue(CONF_VARIABLE, text, "must be an object of texts")
+        raise InvalidValue(CONF_VARIABLE, text, "must be an object of strings")
     return found
 
 
@@ -105,7 +104,7 @@ def import_path(py_files: Sequence[str]) -> list[str]:
 def environment(
     environ: Mapping[str, str], conf: Mapping[str, str], py_files: Sequence[str] = ()
 ) -> dict[str, str]:
-    """What the program's process gets: the properties, and its Python files in the path."""
+    """Build the driver's environment, with the properties and `py_files` on PYTHONPATH."""
     made = {**environ, CONF_VARIABLE: json.dumps(dict(conf), sort_keys=True)}
     if py_files:
         names = [*import_path(py_files), environ.get("PYTHONPATH", "")]

@@ -1,4 +1,4 @@
-"""What a user's function may ask about the task in which it runs."""
+"""`TaskContext`, through which user functions inspect the running task."""
 
 from __future__ import annotations
 
@@ -9,10 +9,7 @@ from typing import ClassVar
 
 @dataclass(frozen=True)
 class TaskContext:
-    """As PySpark's.  There is none in the driver.
-
-    The worker calls `enter` before a task and `leave` after it; it runs one at a time.
-    """
+    """Information about the running task. Obtain it with `TaskContext.get`."""
 
     stage_id: int
     split: int
@@ -25,7 +22,7 @@ class TaskContext:
 
     @classmethod
     def get(cls) -> TaskContext | None:
-        """Of the task that runs; None in the driver."""
+        """Return the context of the running task, or None in the driver."""
         return cls._current
 
     @staticmethod
@@ -43,20 +40,20 @@ class TaskContext:
         return self.split
 
     def attemptNumber(self) -> int:
-        """How many attempts at this partition there were before: 0 for the first."""
+        """Return the number of earlier attempts at this partition."""
         return self.attempt
 
     def taskAttemptId(self) -> int:
-        """Given to no other attempt of any task in this context."""
+        """Return an id that is unique among all task attempts of the SparkContext."""
         return self.task_id
 
     def getLocalProperty(self, key: str) -> str | None:
-        """What setLocalProperty had set when the job was started."""
+        """Return the value that `setLocalProperty` had set when the job started, or None."""
         return self.properties.get(key)
 
     def cpus(self) -> int:
         return self.slots
 
     def resources(self) -> dict[str, object]:
-        """Other resources than cpus and memory: none are given to tasks here."""
+        """Return the task's custom resources, such as GPUs. Always empty."""
         return {}

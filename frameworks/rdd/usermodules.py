@@ -38,7 +38,10 @@ def _find(name: str) -> ModuleSpec | None:
 
 
 class _Finder:
-    """Path order is not enough: a directory without __init__.py loses to any regular package."""
+    """Finds the user's `agent` and `master` modules ahead of ours.
+
+    Path order is not enough: a directory without __init__.py loses to any regular package.
+    """
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         return _find(name) if name in ("agent", "master") else None
@@ -94,7 +97,7 @@ def bundle(main: Path, target: Path) -> bool:
                     try:
                         archive.write(directory / each, each)
                     except OSError as error:
-                        log.warning("module is not sent to executors", path=each, error=error)
+                        log.warning("cannot send module to executors", path=each, error=error)
                 pending += [directory / each for each in files]
         return bool(archive.namelist())
 

@@ -1,1 +1,1 @@
-"""What frameworks do in the world in the same way: processes, connections, files."""
+"""Process, thread and network helpers shared by the frameworks."""

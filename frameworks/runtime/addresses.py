@@ -1,4 +1,4 @@
-"""By what address others reach this machine."""
+"""Discovery of the address at which other hosts can reach this machine."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from mesos_py.errors import InvalidValue
 
 
 def address_of(hostname: str) -> str:
-    """An IPv4 address of the host, "" if its name means nothing here."""
+    """Resolve `hostname` to an IPv4 address, or return "" if that fails."""
     try:
         return socket.getaddrinfo(hostname, None, socket.AF_INET)[0][4][0]  # type: ignore[return-value]
     except OSError:
@@ -16,13 +16,15 @@ def address_of(hostname: str) -> str:
 
 
 def own_address(towards: str, option: str) -> str:
-    """The address of this machine from which that one is reached.  Nothing is sent.
+    """Return the local address that routes to the host `towards`, without sending packets.
 
-    Raises InvalidValue, which names the option that would say it, if there is none.
+    If there is no route, raises InvalidValue naming `option`, which sets the address explicitly.
     """
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.connect((towards, 9))
             return str(probe.getsockname()[0])
     except OSError as error:
-        raise InvalidValue(option, "", f"give it: {towards!r} is not reached: {error}") from None
+        raise InvalidValue(
+            option, "", f"must be set because {towards!r} is unreachable: {error}"
+        ) from None

@@ -1,4 +1,4 @@
-"""The one thread that owns a core, and the queue in front of it."""
+"""The single thread that owns a framework's core, and its work queue."""
 
 from __future__ import annotations
 
@@ -18,26 +18,27 @@ log = logs.get("rounds")
 
 T = TypeVar("T")
 
-# So much is taken in before what it causes is written down and done.
+# Maximum number of work items per round.
 MOST: Final = 5000
 LONG_ROUND_S: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class _Item:
-    """answer: of a caller that waits, until what it has caused is done; None if none does."""
+    """A queued call. `answer` is None if no caller waits for it."""
 
     work: Callable[[], Any]
     answer: Future[Any] | None
 
 
 class Rounds:
-    """All that is waiting is run, then `settle`, which writes down and carries out
-    what came of it and says in how many seconds there must be another round (None: when
-    something comes).
+    """Runs queued work in batches, called rounds, on one thread.
 
-    What `settle` raises, or work that nobody waits for, ends them: `failed` is told on their
-    thread, as the last thing, and all who wait get Unavailable.  name: of the thread.
+    After each round, `settle` persists and performs the resulting effects. It returns the seconds
+    until the next round, or None to wait for work.
+
+    An exception from `settle` or from posted work stops the thread. Waiting callers then get
+    Unavailable, and `failed` is called last, on that thread.
     """
 
     def __init__(
@@ -50,7 +51,7 @@ class Rounds:
         self._settle = settle
         self._failed = failed
         self._queue: queue.SimpleQueue[_Item | None] = queue.SimpleQueue()
-        # Of the present round.
+        # The current round.
         self._items: list[_Item] = []
         self._lock = threading.Lock()
         self._open = True
@@ -60,7 +61,7 @@ class Rounds:
         self._thread.start()
 
     def stop(self) -> None:
-        """No more work is taken; what is waiting is still done.  From any thread."""
+        """Reject new work and exit after the queued work is done. Thread-safe."""
         with self._lock:
             if self._open:
                 self._open = False
@@ -71,22 +72,22 @@ class Rounds:
             self._thread.join()
 
     def post(self, work: Callable[[], object]) -> None:
-        """Have it run in the next round; nothing once they have stopped."""
+        """Queue `work` for the next round without waiting. Does nothing after `stop`."""
         self._put(_Item(work, None))
 
     def ask(self, work: Callable[[], T]) -> Future[T]:
-        """As `post`.  The answer comes when what it has caused is durable and done; it raises
-        what the work raised, or Unavailable."""
+        """Queue `work` and return a future that completes once its effects are durable and done.
+
+        The future fails with the work's MesosPyError, or with Unavailable if the thread stops.
+        """
         answer: Future[T] = Future()
         if not self._put(_Item(work, answer)):
             answer.set_exception(self._ended())
         return answer
 
     def call(self, work: Callable[[], T], timeout_s: float | None = None) -> T:
-        """`ask`, and wait for it."""
+        """Run `work` on the core thread and wait for its result."""
         return self.ask(work).result(timeout_s)
-
-    # ---- Inside ----------------------------------------------------------------------------
 
     def _put(self, item: _Item) -> bool:
         with self._lock:
@@ -99,7 +100,7 @@ class Rounds:
         try:
             self._rounds()
         except BaseException as error:
-            log.exception("rounds cannot go on", thread=self._name)
+            log.exception("core thread failed", thread=self._name)
             failure = error
         self._end()
         if failure is not None:
@@ -126,8 +127,7 @@ class Rounds:
             self._items.clear()
 
     def _take(self, pause_s: float | None) -> bool:
-        """Of what is there, after waiting for something, as much as fits; and whether more may
-        come."""
+        """Wait up to `pause_s` for work and dequeue a batch; return False once stopped."""
         try:
             item = self._queue.get(timeout=None if pause_s is None else max(0.0, pause_s))
             while item is not None:
@@ -140,7 +140,7 @@ class Rounds:
         return False
 
     def _end(self) -> None:
-        """Nobody is left to wait."""
+        """Close the queue and fail all waiting callers."""
         with self._lock:
             self._open = False
         while True:
@@ -159,7 +159,7 @@ class Rounds:
 
 
 def _work(item: _Item) -> Callable[[], None] | None:
-    """Do it; what tells the one who waits for it, if somebody does."""
+    """Run an item; return a callback that completes its future, or None if it has none."""
     answer = item.answer
     if answer is None:
         item.work()

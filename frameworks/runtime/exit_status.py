@@ -1,4 +1,4 @@
-"""How processes end, in words."""
+"""Human-readable descriptions of process exit codes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import signal
 
 
 def exit_worded(code: int) -> str:
-    """As subprocess has it: negative is a signal."""
+    """Describe a `subprocess` return code, in which a negative value is a signal."""
     if code < 0:
         return f"was killed by {_signal(-code)}"
     if 128 < code <= 128 + signal.SIGRTMAX and (code - 128) in _known_signals():
@@ -16,7 +16,7 @@ def exit_worded(code: int) -> str:
 
 
 def memory_hint(code: int) -> str:
-    """What is often the cause when nobody has said that he killed it."""
+    """Return an out-of-memory hint if the process was killed by SIGKILL, else ""."""
     killed = code == -signal.SIGKILL
     return "; was the machine or the worker out of memory?" if killed else ""
 

@@ -1,8 +1,7 @@
-"""Fetching a part of a file from an agent's file server: what a map has left for others.
+"""HTTP range fetches of map outputs from agents' file servers.
 
-The standard library's client is used, not the project's aiohttp: who fetches are plain processes
-with a few threads, each of which asks for one part after the other, and an event loop would
-have to hand each block over to such a thread anyway.
+Uses http.client instead of aiohttp because callers are blocking threads that fetch one range at a
+time. An event loop would only add a handoff per block.
 """
 
 from __future__ import annotations
@@ -20,20 +19,20 @@ from mesos_py.errors import MesosPyError
 _READ: Final = 1 << 18
 _OK: Final = 200
 _PART: Final = 206
-# Answers that say that it is not there; a range beyond the end is one of a file cut off.
+# Statuses that mean the data is missing. 416 indicates a truncated file.
 _GONE: Final = (400, 403, 404, 410, 416)
 
 
 class Blame(Enum):
-    """Why an output could not be had."""
+    """The cause of a failed fetch."""
 
-    HOST = auto()  # no connection, or it broke
-    OUTPUT = auto()  # other bytes came than were written
-    GONE = auto()  # the host does not have it
+    HOST = auto()  # the connection failed
+    OUTPUT = auto()  # the data is wrong
+    GONE = auto()  # the host does not have the file
 
 
 class FetchError(MesosPyError):
-    """A part of a file could not be had; `blame` says whose fault it is."""
+    """A byte range could not be fetched. `blame` classifies the cause."""
 
     code = "fetch-failed"
 
@@ -43,25 +42,26 @@ class FetchError(MesosPyError):
 
 
 class Fetcher:
-    """Keeps a connection to each server.  For one thread, which calls `end` at last; `close`
-    may be called by another, and breaks off what is under way."""
+    """An HTTP client with one persistent connection per server.
+
+    One thread uses it and finally calls `end`. Another thread may call `close` to abort a transfer.
+    """
 
     def __init__(self, timeout_s: float) -> None:
-        """timeout_s: for connecting, and for each wait for more bytes."""
+        """Create a client with `timeout_s` as its connect and read timeout."""
         self._timeout_s = timeout_s
         self._connections: dict[str, http.client.HTTPConnection] = {}
         self._sockets: dict[str, socket.socket] = {}
         self._closed = False
 
     def fetch(self, file: str, first: int, left: int) -> Generator[bytes, None, None]:
-        """`left` bytes, one or more, of the file with this URL, from `first` on.
+        """Yield `left` bytes (at least one) of the URL `file`, starting at offset `first`.
 
-        Raises FetchError, also in the midst of it; it is for the caller to check that they are
-        the right ones.
+        Raises FetchError, possibly after yielding data. The caller must verify the content.
         """
         url = urlsplit(file)
         if url.scheme != "http" or not url.netloc:
-            raise FetchError(file, "is no http URL", Blame.GONE)
+            raise FetchError(file, "is not an http URL", Blame.GONE)
         whole = False
         try:
             answer = self._ask(url.netloc, url.path, first, first + left - 1)
@@ -73,13 +73,13 @@ class Fetcher:
                 for _ in _read(answer, first):
                     pass
             elif not answer.getheader("Content-Range", "").startswith(f"bytes {first}-"):
-                raise FetchError(file, "another range came", Blame.OUTPUT)
+                raise FetchError(file, "the server returned the wrong range", Blame.OUTPUT)
             for block in _read(answer, left):
                 left -= len(block)
                 yield block
             whole = not left and answer.isclosed()
             if left:
-                raise FetchError(file, f"broke off {left} bytes before its end", Blame.HOST)
+                raise FetchError(file, f"connection closed {left} bytes before its end", Blame.HOST)
         except (OSError, http.client.HTTPException) as error:
             reason = str(error) or type(error).__name__
             raise FetchError(file, reason, Blame.HOST) from None
@@ -104,7 +104,7 @@ class Fetcher:
             self._drop(host)
             if not kept:
                 raise
-            # The server has closed it after the last answer, as it may.
+            # The server closed the idle connection; retry on a new one.
             return self._ask(host, path, first, last)
 
     def _drop(self, host: str) -> None:
@@ -119,7 +119,7 @@ class Fetcher:
     def close(self) -> None:
         self._closed = True
         for each in list(self._sockets.values()):
-            # Closing alone would not wake who waits for it.
+            # Unlike close, shutdown wakes a blocked reader.
             with contextlib.suppress(OSError):
                 each.shutdown(socket.SHUT_RDWR)
 

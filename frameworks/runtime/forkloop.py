@@ -1,4 +1,4 @@
-"""What a process that forks others on demand does all the time.  It has no thread."""
+"""The event loop and child reaping shared by the single-threaded fork servers."""
 
 from __future__ import annotations
 
@@ -19,10 +19,15 @@ _STEP_S: Final = 0.01
 
 
 class ForkLoop(Generic[K]):
-    """fds: what is its own, and not for those that it forks."""
+    """Waits for requests on a socket and for child exits.
+
+    Attributes:
+        children: Pid -> caller-defined key. The caller adds each child that it forks.
+        fds: The loop's own descriptors, which children must close.
+    """
 
     def __init__(self, link: socket.socket) -> None:
-        """Signals of children wake it from now on."""
+        """Install a SIGCHLD handler that wakes the loop."""
         self._link = link
         self.children: dict[int, K] = {}
         self._wake, wake = os.pipe()
@@ -33,8 +38,10 @@ class ForkLoop(Generic[K]):
         signal.signal(signal.SIGCHLD, lambda *_: None)
 
     def run(self, obey: Callable[[], bool], reap: Callable[[], None]) -> None:
-        """obey: called when something has come on the link, until it says False: the other
-        end is closed.  reap: when children may have ended."""
+        """Call `obey` when the socket is readable and `reap` after SIGCHLD.
+
+        Returns when `obey` returns False, which means that the peer closed the socket.
+        """
         with selectors.DefaultSelector() as selector:
             selector.register(self._link, selectors.EVENT_READ)
             selector.register(self._wake, selectors.EVENT_READ)
@@ -80,15 +87,17 @@ class ForkLoop(Generic[K]):
 
 
 def kill_group(pid: int, which: int = signal.SIGKILL) -> None:
-    """A child that leads a group, or is about to, and all that is in it."""
+    """Signal a child's process group, and the child itself in case it has no group yet."""
     for send in (os.killpg, os.kill):
         with contextlib.suppress(ProcessLookupError, PermissionError):
             send(pid, which)
 
 
 def sweep(limit_s: float, spared: Collection[int] = ()) -> set[int]:
-    """Kill all children but those, also what others have left behind and became this one's.
-    Returns those that do not end: they hang in the kernel."""
+    """Kill and reap all children except `spared`, including adopted orphans.
+
+    Returns the pids still present after `limit_s`, which are stuck in the kernel.
+    """
     until_s = time.monotonic() + limit_s
     while left := processes.own_children() - set(spared):
         for pid in left:

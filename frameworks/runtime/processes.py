@@ -1,4 +1,4 @@
-"""Processes of an attempt: forked or executed, each with a group of its own."""
+"""Helpers for forking and reaping task processes, each in its own process group."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _OWN_CHILDREN: Final = Path("/proc/thread-self/children")
 
 
 class Child:
-    """A child process of this one that leads a process group."""
+    """A child process that leads a process group."""
 
-    # Those that nobody else may wait for.
+    # Pids that reap_orphans must not wait for.
     unreaped: ClassVar[set[int]] = set()
 
     def __init__(self, pid: int) -> None:
@@ -29,7 +29,7 @@ class Child:
         self._code: int | None = None
 
     def ended(self, *, wait: bool = False) -> int | None:
-        """Its exit code, negative for a signal; None while it runs, unless `wait`."""
+        """Return the exit code (negative for a signal), or None if still running and not `wait`."""
         if self._code is None:
             pid, status = os.waitpid(self.pid, 0 if wait else os.WNOHANG)
             if pid:
@@ -39,9 +39,9 @@ class Child:
         return self._code
 
     def kill(self) -> None:
-        """With all of its group, at once; then it has ended."""
+        """Send SIGKILL to the process group and reap the child."""
         for send in (os.killpg, os.kill):
-            # The group is gone with its last process, the process once it was waited for.
+            # The group can outlive the child, whose own pid is invalid once reaped.
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 if self._code is None or send is os.killpg:
                     send(self.pid, signal.SIGKILL)
@@ -54,10 +54,10 @@ class Child:
 
 
 def forked(run: Callable[[], int], *, fds: Iterable[int], std: tuple[int, int, int]) -> Child:
-    """A copy of this process that calls `run` and ends with the code that it returns.
+    """Fork a child that exits with the return value of `run`. The caller must be single-threaded.
 
-    fds: what it keeps open, beside `std`: what are its stdin, stdout and stderr.  Only for
-    processes with one thread.  What `run` raises is written to its stderr, and the code is 1.
+    `std` becomes the child's stdin, stdout and stderr, and all other descriptors except `fds` are
+    closed. If `run` raises, the child prints the traceback and exits with 1.
     """
     sys.stdout.flush()
     sys.stderr.flush()
@@ -65,7 +65,7 @@ def forked(run: Callable[[], int], *, fds: Iterable[int], std: tuple[int, int, i
     if pid == 0:
         _be_child(run, set(fds), std)
     with contextlib.suppress(OSError):
-        # As in the child: whichever comes first.
+        # The child does the same, which avoids a race.
         os.setpgid(pid, pid)
     return Child(pid)
 
@@ -85,7 +85,7 @@ def _be_child(run: Callable[[], int], fds: set[int], std: tuple[int, int, int]) 
         if isinstance(error.code, str):
             sys.stderr.write(f"{error.code}\n")
     except BaseException:
-        # BrokenPipeError of our own stderr and the like: nobody is left to tell.
+        # stderr itself may be broken.
         with contextlib.suppress(BaseException):
             sys.excepthook(*sys.exc_info())
     finally:
@@ -96,7 +96,7 @@ def _be_child(run: Callable[[], int], fds: set[int], std: tuple[int, int, int]) 
 
 
 def _keep_only(fds: set[int], std: tuple[int, int, int]) -> None:
-    # First out of the way of 0, 1 and 2, so that none is overwritten before it is copied.
+    # Move the descriptors above 2 first, so that none is overwritten before it is copied.
     copies = [os.dup(fd) for fd in std]
     moved = [fd if fd > 2 else os.dup(fd) for fd in copies]
     for target, fd in enumerate(moved):
@@ -109,17 +109,17 @@ def _keep_only(fds: set[int], std: tuple[int, int, int]) -> None:
 
 
 def set_parent_death_signal() -> None:
-    """The kernel kills this process when its parent ends."""
+    """Ask the kernel to send SIGKILL to this process when its parent exits."""
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def become_subreaper() -> None:
-    """Orphans among the descendants become children of this process, not of init."""
+    """Make this process adopt its orphaned descendants instead of init."""
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
 def own_children() -> set[int]:
-    """Process ids of the children of this thread, also of those that wait to be reaped."""
+    """Return the pids of this thread's children, including zombies."""
     try:
         return {int(pid) for pid in _OWN_CHILDREN.read_text().split()}
     except FileNotFoundError:
@@ -130,8 +130,10 @@ def own_children() -> set[int]:
 
 
 def reap_orphans() -> None:
-    """Wait for what programs have left behind and has ended: a program that starts others by the
-    thousand would use up the process ids.  What is in the group of this process is its own."""
+    """Reap exited orphans so that zombies do not exhaust the pids.
+
+    Children in this process's own group are left to the code that started them.
+    """
     group = os.getpgrp()
     for pid in own_children() - Child.unreaped:
         with contextlib.suppress(ProcessLookupError, ChildProcessError):

@@ -1,7 +1,7 @@
-"""Functions that travel with the names and the texts of the files that they are from.
+"""Pickling of functions together with their file names and source text.
 
-cloudpickle leaves out from what file code is; tracebacks of users must say it, and show the
-lines, also where there is no such file.
+cloudpickle drops file names, but user tracebacks need names and source lines even on hosts without
+the files.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from typing import IO, Any, Final
 
 import cloudpickle
 
-# What cloudpickle has instead of the name of a file; larger files do not go along.
+# cloudpickle's placeholder file name, and the size limit for source files.
 _NO_FILE: Final = "<dynamic-code>"
 _MAX_TEXT: Final = 256 * 1024
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """files: the names of those that code was from, so far."""
+    """A cloudpickle pickler that preserves code file names and collects them in `files`."""
 
     def __init__(self, file: IO[bytes], **options: Any) -> None:
         super().__init__(file, **options)
@@ -34,8 +34,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 
 class Texts:
-    """Is pickled as a dict of the texts of a pickler's files: after the functions, so that the
-    files are known.  ours: those whose names begin so do not go along."""
+    """Pickles as a dict of file name -> source text, except for paths that start with `ours`.
+
+    Pickle it after the functions, so that `files` is complete.
+    """
 
     def __init__(self, files: set[str], ours: str = "\0") -> None:
         self._files = files
@@ -46,7 +48,7 @@ class Texts:
 
 
 def remember(texts: dict[str, str]) -> None:
-    """For tracebacks in this process; a file of that name here need not be the same."""
+    """Put source text in linecache for tracebacks, overriding local files of the same name."""
     for name, text in texts.items():
         known = linecache.cache.get(name)
         if known is not None and known[0] == len(text):

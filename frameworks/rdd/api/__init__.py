@@ -1,0 +1,1 @@
+"""The user-facing API in the driver: `SparkContext`, `RDD` and their helpers."""

@@ -22,22 +22,24 @@ U = TypeVar("U")
 
 
 class Actions(Elements[T]):
-    # ---- Bring elements --------------------------------------------------------------------
+    # --- Collecting actions ----------------------------------------------------------------------
 
     def collect(self) -> list[T]:
-        """All elements, in the order of partitions.  They must fit the driver's memory."""
+        """Return all elements in partition order. They must fit in the driver's memory."""
         return [each for part in self.ctx.run(self._captured(), _list) for each in part]
 
     def collectWithJobGroup(
         self, groupId: str, description: str, interruptOnCancel: bool = False
     ) -> list[T]:
-        """`collect` as a job of this group."""
+        """Run `collect` as a job in the given job group."""
         with self.ctx.in_group(groupId, description):
             return self.collect()
 
     def toLocalIterator(self, prefetchPartitions: bool = False) -> Generator[T, None, None]:
-        """All elements, of which the driver holds one partition at a time (two, if the next
-        one is fetched meanwhile).  Each partition is a job of its own."""
+        """Iterate over all elements in the driver, running one job per partition.
+
+        The driver holds one partition at a time, or two with `prefetchPartitions`.
+        """
         return self._iterate(self._captured(), prefetchPartitions)
 
     def _iterate(self, node: Node, prefetchPartitions: bool) -> Generator[T, None, None]:
@@ -54,8 +56,11 @@ class Actions(Elements[T]):
                 each.close()
 
     def take(self, num: int) -> list[T]:
-        """The first `num`.  One partition is looked at first, then as many more as what was
-        found lets expect to be enough, four times more at most."""
+        """Return the first `num` elements.
+
+        Scans one partition, then estimates how many more are needed. Each round scans at most four
+        times as many partitions as all earlier rounds.
+        """
         items: list[T] = []
         total, scanned = self.node.partitions, 0
         while len(items) < num and scanned < total:
@@ -72,7 +77,7 @@ class Actions(Elements[T]):
         return items
 
     def first(self) -> T:
-        """Raises ValueError if there is none."""
+        """Return the first element. Raises ValueError if the RDD is empty."""
         found = self.take(1)
         if not found:
             raise ValueError("RDD is empty")
@@ -82,11 +87,14 @@ class Actions(Elements[T]):
         return not self.take(1)
 
     def top(self, num: int, key: Callable[[T], Any] | None = None) -> list[T]:
-        """The largest, in descending order."""
+        """Return the `num` largest elements in descending order."""
         return self._extreme(heapq.nlargest, num, key)
 
     def takeOrdered(self, num: int, key: Callable[[T], Any] | None = None) -> list[T]:
-        """The smallest, in ascending order.  Raises ValueError if `num` is negative."""
+        """Return the `num` smallest elements in ascending order.
+
+        Raises ValueError if `num` is negative.
+        """
         if num < 0:
             raise ValueError("top N cannot be negative.")
         return self._extreme(heapq.nsmallest, num, key)
@@ -96,22 +104,25 @@ class Actions(Elements[T]):
         found: list[T] = pick(num, itertools.chain.from_iterable(parts), key=key)
         return found
 
-    # ---- For what they do ------------------------------------------------------------------
+    # --- Side effects ----------------------------------------------------------------------------
 
     def foreach(self, f: Callable[[T], Any]) -> None:
         self.ctx.run(self.node, partial(_foreach, f))
 
     def foreachPartition(self, f: Callable[[Iterator[T]], Any]) -> None:
-        """`f` may be a generator: it is run to its end."""
+        """Call `f` with an iterator over each partition. If `f` is a generator, exhaust it."""
         self.ctx.run(self.node, partial(_foreach_partition, f))
 
-    # ---- Bring them together ---------------------------------------------------------------
+    # --- Aggregation -----------------------------------------------------------------------------
 
     def count(self) -> int:
         return sum(self.ctx.run(self.node, count_elements))
 
     def reduce(self, f: Callable[[T, T], T]) -> T:
-        """Raises ValueError if there is nothing."""
+        """Reduce the elements with the associative function `f`.
+
+        Raises ValueError if the RDD is empty.
+        """
         parts: list[T] = []
         for part in self.ctx.run(self.node, partial(_reduce, f)):
             parts += part
@@ -120,17 +131,23 @@ class Actions(Elements[T]):
         return functools.reduce(f, parts)
 
     def fold(self, zeroValue: T, op: Callable[[T, T], T]) -> T:
-        """As `aggregate` with one operation."""
+        """Aggregate the elements, using `op` both within and across partitions."""
         return self.aggregate(zeroValue, op, op)
 
     def aggregate(self, zeroValue: U, seqOp: Callable[[U, T], U], combOp: Callable[[U, U], U]) -> U:
-        """Each partition starts with `zeroValue`, and so does what brings their results
-        together, in the order of partitions.  The operations may change their first argument."""
+        """Aggregate each partition with `seqOp`, then merge the results with `combOp`.
+
+        Each partition and the final merge start from a copy of `zeroValue`. Results are merged in
+        partition order. Both functions may modify their first argument.
+        """
         parts = self.ctx.run(self.node, partial(_aggregate, zeroValue, seqOp))
         return functools.reduce(combOp, parts, copy.deepcopy(zeroValue))
 
     def treeReduce(self, f: Callable[[T, T], T], depth: int = 2) -> T:
-        """`reduce` in tasks, in `depth` levels; raises ValueError if there is nothing."""
+        """Reduce the elements in a tree of `depth` levels of tasks.
+
+        Raises ValueError if the RDD is empty.
+        """
         _check_depth(depth)
         levels = self.mapPartitions(partial(_reduced, f))
         found = levels._tree(partial(_both, f), depth)
@@ -145,7 +162,10 @@ class Actions(Elements[T]):
         combOp: Callable[[U, U], U],
         depth: int = 2,
     ) -> U:
-        """`aggregate` in tasks, in `depth` levels; `zeroValue` starts partitions only."""
+        """Aggregate the elements in a tree of `depth` levels of tasks.
+
+        Unlike in `aggregate`, the final merge does not start from `zeroValue`.
+        """
         _check_depth(depth)
         if not self.node.partitions:
             return zeroValue
@@ -153,7 +173,7 @@ class Actions(Elements[T]):
         return levels._tree(partial(_both, combOp), depth)[0]  # type: ignore[no-any-return]
 
     def _tree(self, both: Callable[[Any, Any], Any], depth: int) -> list[Any]:
-        """Of lists of one element or none, one for each partition: what all have become."""
+        """Merge per-partition results, each a list of at most one value, in a tree of shuffles."""
         parts = self.node.partitions
         scale = max(math.ceil(parts ** (1 / depth)), 2)
         level = self._self()
@@ -163,14 +183,14 @@ class Actions(Elements[T]):
             level = tagged.reduceByKey(both, parts).values()
         return functools.reduce(both, level.collect(), [])
 
-    # ---- Count them ------------------------------------------------------------------------
+    # --- Counting --------------------------------------------------------------------------------
 
     def countByValue(self) -> dict[T, int]:
-        """How often each is there, as a defaultdict."""
+        """Return the number of occurrences of each element, as a defaultdict."""
         return self._counts(_counts)
 
     def countByKey(self) -> dict[Any, int]:
-        """How often each key is there, as a defaultdict."""
+        """Return the number of pairs with each key, as a defaultdict."""
         return self._counts(_key_counts)
 
     def _counts(self, function: Callable[[int, Iterator[Any]], dict[Any, int]]) -> dict[Any, int]:
@@ -181,12 +201,12 @@ class Actions(Elements[T]):
         return total
 
     def collectAsMap(self) -> dict[Any, Any]:
-        """The pairs as a dict; of several values of a key it has the last."""
+        """Return the pairs as a dict. The last value of a duplicate key wins."""
         pairs: list[Any] = self.collect()
         return dict(pairs)
 
     def reduceByKeyLocally(self, func: Callable[[Any, Any], Any]) -> dict[Any, Any]:
-        """As reduceByKey, brought together in the driver, as a dict."""
+        """Merge the values of each key with `func` and return a dict, without a shuffle."""
         merged: dict[Any, Any] = {}
         for part in self.ctx.run(self.node, partial(_reduce_by_key, func)):
             for key, value in part.items():
@@ -200,11 +220,8 @@ def _check_depth(depth: int) -> None:
         raise ValueError(f"Depth cannot be smaller than 1 but got {depth}.")
 
 
-# ---- What runs in tasks ----------------------------------------------------------------------
-
-
 def _only(coming: Coming[U]) -> U:
-    """Of a job with one partition."""
+    """Return the result of a single-partition job."""
     [(_, value)] = coming
     return value
 

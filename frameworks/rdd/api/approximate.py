@@ -1,4 +1,4 @@
-"""Answers in limited time: what is known when it is over, and how far off it may be."""
+"""Approximate actions: estimates with confidence intervals, computed within a timeout."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _AGAIN_S: Final = 0.1
 
 
 class BoundedFloat(float):
-    """A number that lies between `low` and `high` with this confidence."""
+    """An estimate whose true value is between `low` and `high` with probability `confidence`."""
 
     confidence: float
     low: float
@@ -51,9 +51,9 @@ def within(
     function: Callable[[int, Iterator[Any]], Any],
     timeout_ms: float,
 ) -> list[Any]:
-    """The results of those partitions that were done in time; the job is cancelled then.
+    """Run a job until the timeout and return the results of the finished partitions.
 
-    Raises what the job raises within that time.
+    The rest of the job is cancelled. Errors raised before the timeout propagate.
     """
     arrived: queue.Queue[Any] = queue.Queue()
     group = f"approximate-{uuid.uuid4().hex}"
@@ -66,7 +66,7 @@ def within(
         except BaseException as error:
             arrived.put(error)
 
-    with ctx.in_group(group, "an approximate answer"):
+    with ctx.in_group(group, "approximate action"):
         job = threading.Thread(target=ctx.inherited(run), name="rdd-approximate", daemon=True)
         job.start()
     found: list[Any] = []
@@ -83,14 +83,14 @@ def within(
                 raise came
             found.append(came[0])
     finally:
-        # More than once: the job may not have begun when it is cancelled first.
+        # Retry, because the job may not have been submitted at the first cancellation.
         while job.is_alive():
-            ctx.runner.cancel(group, "its time is over")
+            ctx.runner.cancel(group, "the timeout expired")
             job.join(_AGAIN_S)
 
 
 def total(stats: StatCounter, done: int, of: int, confidence: float) -> BoundedFloat:
-    """The sum, of `done` of `of` partitions: count and mean are both uncertain."""
+    """Estimate the sum from `done` finished partitions; count and mean are both uncertain."""
     if done == of:
         return BoundedFloat(stats.sum(), 1.0, stats.sum(), stats.sum())
     if not stats.n or not done:
@@ -108,7 +108,7 @@ def total(stats: StatCounter, done: int, of: int, confidence: float) -> BoundedF
 
 
 def mean(stats: StatCounter, done: int, of: int, confidence: float) -> BoundedFloat:
-    """The mean, of `done` of `of` partitions."""
+    """Estimate the mean from the statistics of `done` finished partitions."""
     if done == of:
         return BoundedFloat(stats.mean(), 1.0, stats.mean(), stats.mean())
     if not stats.n:

@@ -31,7 +31,7 @@ class Base(Generic[T]):
 
     @property
     def node(self) -> Node:
-        """The node that derived RDDs and most actions build on: live unless it is persisted."""
+        """The lineage node that derived RDDs and most actions use; captured only if persisted."""
         if self._capture is not None and self._capture.storage:
             return self._capture
         return self._pipeline
@@ -42,7 +42,7 @@ class Base(Generic[T]):
             self._capture = capture(self.ctx, self._pipeline, keep_id=True)
         return self._capture
 
-    # ---- Who it is -------------------------------------------------------------------------
+    # --- Identity --------------------------------------------------------------------------------
 
     @property
     def context(self) -> SparkContext:
@@ -50,7 +50,7 @@ class Base(Generic[T]):
 
     @property
     def partitioner(self) -> Partitioner | None:
-        """What has placed its keys, if anything has."""
+        """The partitioner that assigned keys to partitions, or None."""
         return self.node.partitioner
 
     def id(self) -> int:
@@ -71,20 +71,18 @@ class Base(Generic[T]):
 
     def __reduce__(self) -> NoReturn:
         raise NotPicklable(
-            f"{self!r} is used inside a task. An RDD is known to the driver only: transformations "
-            "and actions cannot be called in a function that is given to another "
-            "transformation. Use join, or collect the one first and broadcast it",
+            f"{self!r} is used inside a task. An RDD exists only in the driver: transformations "
+            "and actions cannot be called from a function passed to another transformation. Use "
+            "join, or collect the RDD first and broadcast the result",
             rdd=self.node.id,
         )
-
-    # ---- How others are made of it ---------------------------------------------------------
 
     def _self(self) -> RDD[T]:
         this: Any = self
         return this  # type: ignore[no-any-return]
 
     def _mapped(self, function: PartitionFunction, keeps: bool = False) -> RDD[Any]:
-        """`function` over each partition; `keeps`: keys stay in their partitions."""
+        """Return an RDD that applies `function` to each partition."""
         node = Mapped(
             self.ctx.next_id(),
             self.node.partitions,
@@ -96,7 +94,7 @@ class Base(Generic[T]):
         )
         return self.ctx.rdd(node)
 
-    # ---- Keeping it ------------------------------------------------------------------------
+    # --- Persistence -----------------------------------------------------------------------------
 
     @property
     def is_cached(self) -> bool:
@@ -106,9 +104,9 @@ class Base(Generic[T]):
         return self.persist()
 
     def persist(self, storageLevel: StorageLevel = StorageLevel.MEMORY_ONLY) -> RDD[T]:
-        """Partitions are kept as they are computed; none is computed by this.
+        """Cache partitions at `storageLevel` when they are next computed. Runs no job.
 
-        Raises Conflict if it has another level already: unpersist it first.
+        Raises Conflict if the RDD already has a different level; unpersist it first.
         """
         if not isinstance(storageLevel, StorageLevel):
             raise TypeError(f"storageLevel should be a StorageLevel, got {storageLevel!r}")
@@ -122,7 +120,10 @@ class Base(Generic[T]):
         return self._self()
 
     def unpersist(self, blocking: bool = False) -> RDD[T]:
-        """blocking: return only when all executors have dropped it."""
+        """Stop persisting this RDD and remove its cached partitions.
+
+        With `blocking`, wait until the removal has been sent to all executors.
+        """
         if self._captured().storage:
             self._captured().storage = NONE
             self.ctx.runner.unpersist(self.node.id, blocking=blocking)
@@ -131,14 +132,14 @@ class Base(Generic[T]):
     def getStorageLevel(self) -> StorageLevel:
         return self._captured().storage
 
-    # ---- Lineage ---------------------------------------------------------------------------
+    # --- Lineage ---------------------------------------------------------------------------------
 
     def toDebugString(self) -> bytes:
-        """Its lineage, a line for each data set; indented where a shuffle is between."""
+        """Describe the lineage with one line per RDD, indented at each shuffle."""
         return "\n".join(_lineage(self._captured())).encode()
 
 
-# What Spark calls the kinds of nodes, for people who know its lineages.
+# Node class -> the name that Spark shows in lineages.
 _KINDS = {
     "Coalesced": "CoalescedRDD",
     "Mapped": "PythonRDD",
@@ -159,7 +160,7 @@ def _described(node: Node) -> str:
 
 
 def _lineage(node: Node) -> Iterator[str]:
-    """Without recursion: a lineage of thousands is no rarity in iterative programs."""
+    """Yield the lines of `toDebugString`. Iterative, as lineages can be thousands of nodes deep."""
     pending = [(node, "", f"({node.partitions}) ")]
     seen = set()
     while pending:

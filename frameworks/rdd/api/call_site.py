@@ -1,4 +1,4 @@
-"""Where in the user's program something was called: for names of jobs and lineages."""
+"""Call sites in the user's program, used to name jobs and RDDs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _OURS = f"{Path(__file__).parents[1]}{os.sep}"
 
 
 def caller() -> tuple[str, str]:
-    """The method of ours that the user has called, and where: ("count", "script.py:12")."""
+    """Return the API method that the user called and its location: ("count", "script.py:12")."""
     frame = sys._getframe(1)
     name = frame.f_code.co_name
     while frame.f_back is not None and frame.f_code.co_filename.startswith(_OURS):
@@ -20,6 +20,6 @@ def caller() -> tuple[str, str]:
 
 
 def place() -> str:
-    """As people read it: "map at script.py:12"."""
+    """Return the user's call site for display, such as "map at script.py:12"."""
     name, where = caller()
     return f"{name} at {where}"

@@ -1,4 +1,4 @@
-"""Data sets that were written to files, so that what they were computed from can be forgotten."""
+"""RDD checkpoints: partitions saved to files so that the lineage can be truncated."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def write(ctx: Jobs, node: Node, directory: str) -> None:
-    """All its partitions; then its lineage is cut: it is read from there from now on."""
+    """Save all partitions of `node` to `directory` and truncate its lineage."""
     output_commit.save(ctx, node, directory, partial(output_commit.pickles, 0), "")
     node.checkpoint = directory
     node.parents = ()
@@ -23,13 +23,13 @@ def write(ctx: Jobs, node: Node, directory: str) -> None:
 
 
 def read(directory: str, split: int) -> Iterator[Any]:
-    """The elements of a partition, in a task, instead of computing it."""
+    """Read the elements of one checkpointed partition."""
     url = f"{directory}/{output_commit.part_name(split)}"
     return file_input.unpickled(file_input.Piece(url, 0, 0))
 
 
 def marked(node: Node, wanted: set[int]) -> list[Node]:
-    """Of those wanted the ones in the lineage of a node, the first made first."""
+    """Return the nodes in the lineage of `node` whose ids are in `wanted`, oldest first."""
     found, seen = [], set()
     pending = [node]
     while pending:

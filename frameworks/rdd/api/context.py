@@ -1,4 +1,4 @@
-"""SparkContext: the driver's entry to everything."""
+"""`SparkContext`, the entry point of a driver program."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ T = TypeVar("T")
 
 log = logs.get("rdd.context")
 
-# Spark's levels, and ours.
+# Spark log level -> mesos-py log level.
 _LEVELS = {
     "ALL": "debug",
     "DEBUG": "debug",
@@ -50,12 +50,26 @@ _LEVELS = {
 
 
 class SparkContext(Sources):
-    """As PySpark's; one at a time in a process.
+    """The entry point for creating RDDs and running jobs. A process can have one at a time.
 
-    serializer and what follows are taken for programs that give them.
-    runner: for tests and embedders; otherwise `master` says what runs jobs.
+    Methods that read files accept any path or URL that fsspec supports, including comma-separated
+    lists, globs and directories. They list the files immediately and raise InvalidValue if a path
+    does not exist. Job groups, tags and local properties apply to the thread that sets them.
 
-    Raises ValueError if there is a context already, InvalidValue for a bad master.
+    Args:
+        master: `local[N]`, `HOST:PORT` or a `zk://` URL. Defaults to `local[*]`.
+        appName: The application name. Defaults to the script name.
+        sparkHome: Accepted for compatibility.
+        pyFiles: Files to pass to `addPyFile`.
+        environment: Environment variables for executors.
+        batchSize: The maximum batch size of `parallelize`; 0 means 1,024.
+        serializer: Ignored; elements are always pickled.
+        conf: Properties. The other arguments override them.
+        runner: Runs jobs in place of `master`; for tests and embedding.
+
+    Raises:
+        ValueError: Another context is active.
+        InvalidValue: The master or a property is invalid.
     """
 
     PACKAGE_EXTENSIONS: ClassVar[tuple[str, ...]] = (".zip", ".egg", ".jar")
@@ -144,8 +158,11 @@ class SparkContext(Sources):
 
     @classmethod
     def getOrCreate(cls, conf: SparkConf | None = None) -> SparkContext:
-        """The one that there is, whatever `conf` says, or a new one: after the end of one that
-        another thread stops just now."""
+        """Return the active context, or create one from `conf`.
+
+        `conf` does not affect an existing context. If another thread is stopping the context, wait
+        for that and create a new one.
+        """
         while True:
             with SparkContext._lock:
                 there = SparkContext._active
@@ -157,21 +174,20 @@ class SparkContext(Sources):
                         validation.report_late(given, dict(there.conf.getAll()))
                     return there
             if not there._await_end():
-                raise Conflict("this thread is just stopping the context", app=there.appName)
+                raise Conflict("this thread is currently stopping the context", app=there.appName)
 
     @classmethod
     def active(cls) -> SparkContext | None:
-        """The one that there is, and is not being stopped."""
+        """Return the active context, or None if there is none or it is stopping."""
         there = SparkContext._active
         return None if there is None or there._runner is None else there
 
     @classmethod
     def setSystemProperty(cls, key: str, value: str) -> None:
-        """There is no JVM whose property it could be: raises InvalidValue that says what to
-        use."""
-        raise InvalidValue("key", key, "there is no JVM here; give SparkConf the property")
+        """Raise InvalidValue, because there is no JVM. Use `SparkConf.set` instead."""
+        raise InvalidValue("key", key, "there is no JVM; set the property on SparkConf")
 
-    # ---- Its life --------------------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     def __enter__(self) -> SparkContext:
         return self
@@ -180,7 +196,7 @@ class SparkContext(Sources):
         self.stop()
 
     def stop(self) -> None:
-        """Ends what runs, and waits for it.  May be called twice, also by two at once."""
+        """Cancel all jobs and wait for the executors to exit. Idempotent and thread-safe."""
         with SparkContext._lock:
             runner, self._runner = self._runner, None
             if runner is not None:
@@ -201,32 +217,34 @@ class SparkContext(Sources):
             self._stopped.set()
 
     def _await_end(self) -> bool:
-        """Of `stop`.  False at once in the thread that is in it: a handler of signals, say."""
+        """Wait for `stop` to finish.
+
+        Returns False immediately if this thread is inside `stop`, for example in a signal handler.
+        """
         return self._stopper != threading.get_ident() and self._stopped.wait()
 
     @property
     def runner(self) -> Runner:  # type: ignore[override]
-        """Raises Conflict once the context was stopped."""
+        """The engine that runs jobs. Raises Conflict after the context has stopped."""
         if self._runner is None:
             raise Conflict("Cannot call methods on a stopped SparkContext", app=self.appName)
         return self._runner
 
     def __reduce__(self) -> NoReturn:
         raise NotPicklable(
-            "The SparkContext is used inside a task. It is known to the driver only: a function "
-            "that is given to a transformation or an action can use broadcast variables and "
-            "accumulators, but not the context from which they came, nor an object that has it "
-            "as an attribute"
+            "The SparkContext is used inside a task. It exists only in the driver: a function "
+            "passed to a transformation or action can use broadcast variables and accumulators, "
+            "but not the context or an object that refers to it"
         )
 
     def __repr__(self) -> str:
         return f"<SparkContext master={self.master} appName={self.appName}>"
 
-    # ---- What is known of it ---------------------------------------------------------------
+    # --- Attributes ------------------------------------------------------------------------------
 
     @property
     def version(self) -> str:
-        """Of mesos-py."""
+        """The mesos-py version."""
         return importlib.metadata.version("mesos-py")
 
     @property
@@ -239,7 +257,7 @@ class SparkContext(Sources):
 
     @property
     def _conf(self) -> SparkConf:
-        """Private in PySpark, but widely used."""
+        """An alias of `conf` that is private in PySpark but widely used."""
         return self.conf
 
     @property
@@ -248,58 +266,63 @@ class SparkContext(Sources):
 
     @property
     def uiWebUrl(self) -> str | None:
-        """Of the page with what goes on, if there is one."""
+        """The URL of the status page, or None if it is not served."""
         return self.runner.page_url
 
     def sparkUser(self) -> str:
         return self._text("spark.mesos_py.user") or getpass.getuser()
 
     def getConf(self) -> SparkConf:
-        """A copy: what is set there changes nothing here."""
+        """Return a copy of the configuration. Changing it does not affect the context."""
         return SparkConf(False).setAll(self.conf.getAll())
 
     @property
     def resources(self) -> dict[str, object]:
-        """Of the driver, other than its processors and memory: it has none here."""
+        """The driver's custom resources, such as GPUs. Always empty."""
         return {}
 
     def statusTracker(self) -> StatusTracker:
         return StatusTracker(self.runner)
 
     def setLogLevel(self, logLevel: str) -> None:
-        """ALL, DEBUG, INFO, WARN, ERROR, FATAL, OFF or TRACE: for the driver's own logs.
-        Raises InvalidValue for another one."""
+        """Set the driver's log level: ALL, TRACE, DEBUG, INFO, WARN, ERROR, FATAL or OFF.
+
+        Raises InvalidValue for any other level.
+        """
         level = _LEVELS.get(logLevel.upper())
         if level is None:
-            raise InvalidValue("logLevel", logLevel, f"is none of {', '.join(_LEVELS)}")
+            raise InvalidValue("logLevel", logLevel, f"is not one of {', '.join(_LEVELS)}")
         if level in ("debug", "info") and not logging.getLogger(logs.ROOT).hasHandlers():
             # Python's fallback handler drops everything below warnings.
             logs.setup(level)
         logs.set_level(level)
 
-    # ---- What tasks share ------------------------------------------------------------------
+    # --- Shared variables and files --------------------------------------------------------------
 
     def broadcast(self, value: T) -> Broadcast[T]:
-        """Sent to each executor once, when a task there first needs it."""
+        """Create a read-only variable that is sent to each executor once, on first use."""
         return Broadcast(self.runner.broadcast(value), value, self.runner)
 
     def accumulator(
         self, value: T, accum_param: AccumulatorParam[T] | None = None
     ) -> Accumulator[T]:
-        """Raises TypeError if `value` is no number and no param says how to add."""
+        """Create an accumulator with the initial `value`.
+
+        Raises TypeError if `value` is not a number and `accum_param` is None.
+        """
         return accumulators.registered(value, accum_param)
 
     def addFile(self, path: str, recursive: bool = False) -> None:
-        """Tasks of later jobs find it as SparkFiles.get(its name).
+        """Distribute a file to the tasks of later jobs, which find it with `SparkFiles.get`.
 
-        path: of a file that the driver can read, or a URL that fsspec knows; added again it
-        changes nothing.  Raises InvalidValue if there is none, also for a directory.
+        `path` is a local path or fsspec URL. Adding it again has no effect. Raises InvalidValue if
+        it does not exist or is a directory.
         """
         fs, source = opened(path)
         self._add(fs, source, python=False)
 
     def addPyFile(self, path: str) -> None:
-        """A module, or a zip of them, that tasks of later jobs can import, and the driver."""
+        """Make a module or zip file importable in the driver and in the tasks of later jobs."""
         fs, source = opened(path)
         name = PurePosixPath(source).name
         self._add(fs, source, python=True)
@@ -311,10 +334,10 @@ class SparkContext(Sources):
         importlib.invalidate_caches()
 
     def addArchive(self, path: str) -> None:
-        """A zip or tar file: tasks of later jobs find the directory with what is in it as
-        SparkFiles.get(its name), or the name that follows a `#` in `path`.
+        """Distribute a zip or tar file to the tasks of later jobs.
 
-        Raises InvalidValue if there is none.
+        `SparkFiles.get(name)` returns the extracted directory, where `name` is the file name or the
+        part of `path` after `#`. Raises InvalidValue if the file is missing or not an archive.
         """
         url, _, name = path.partition("#")
         fs, source = opened(url)
@@ -323,18 +346,18 @@ class SparkContext(Sources):
             return
         copy = self._copied(fs, source, PACKED + (name or PurePosixPath(source).name))
         if not is_archive(copy):
-            raise InvalidValue("path", path, "is no zip or tar file")
+            raise InvalidValue("path", path, "is not a zip or tar file")
         self.runner.add_file(self._kept(copy), python=False)
         self._archives.append(listed)
 
     @property
     def listArchives(self) -> list[str]:
-        """What was added with addArchive: URLs."""
+        """The URLs added with `addArchive`."""
         return list(self._archives)
 
     @property
     def listFiles(self) -> list[str]:
-        """What was added: its URLs."""
+        """The URLs added with `addFile` and `addPyFile`."""
         return list(self._added)
 
     def _add(self, fs: Any, source: str, *, python: bool) -> None:
@@ -345,7 +368,9 @@ class SparkContext(Sources):
             self._added.append(url)
 
     def _copied(self, fs: Any, source: str, name: str) -> Path:
-        """Of this name, in the driver's own directory; one that is there gives way."""
+        """Copy `source` into the driver's files directory as `name`, replacing any existing
+        file.
+        """
         if fs.isdir(source):
             raise InvalidValue("path", source, "is a directory; addArchive takes an archive of it")
         if not fs.exists(source):
@@ -353,43 +378,43 @@ class SparkContext(Sources):
         with SparkContext._lock:
             if self._files is None:
                 self._files = Path(tempfile.mkdtemp(prefix="spark-files-"))
-                # Of a program that ends without `stop`, too.
+                # Clean up even if the program exits without calling `stop`.
                 weakref.finalize(self, _remove, self._files, os.getpid())
                 SparkFiles.root = str(self._files)
             copy = self._files / name
             unfinished = self._files / f".{name}.part"
             fs.get_file(source, str(unfinished))
-            # What is there may be on its way to executors.
+            # Rename, because executors may still be fetching the previous file.
             unfinished.rename(copy)
         return copy
 
     def _kept(self, copy: Path) -> str:
-        """Another path of the file, which stays when the next one of this name comes."""
+        """Return a hard link to `copy` that survives replacement by a file of the same name."""
         kept = Path(tempfile.mkdtemp(prefix=".added-", dir=copy.parent)) / copy.name
         os.link(copy, kept)
         return str(kept)
 
-    if not TYPE_CHECKING:  # or every name would be taken for an attribute
+    if not TYPE_CHECKING:  # otherwise mypy accepts any attribute
 
         def __getattr__(self, name: str) -> NoReturn:
             if name in ABSENT:
                 raise Unsupported(f"SparkContext.{name} is not supported: {ABSENT[name]}")
-            raise AttributeError(f"a SparkContext has no {name!r}", name=name, obj=self)
+            raise AttributeError(f"SparkContext has no attribute {name!r}", name=name, obj=self)
 
 
 def _remove(directory: Path, pid: int) -> None:
-    # A process that the program has forked ends too: it is not that one's.
+    # Forked children also run finalizers but do not own the directory.
     if os.getpid() == pid:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-_HADOOP = "it needs Hadoop's classes, and there is no JVM here; textFile and pickleFile read files"
+_HADOOP = "it needs Hadoop's classes, and there is no JVM; use textFile or pickleFile"
 
-# Of PySpark's SparkContext what is not here, and why: for programs that try it.
+# Unsupported PySpark attributes -> the reason shown in the error.
 ABSENT = {
     **dict.fromkeys(("_gateway", "_jsc", "_jvm"), "there is no JVM"),
-    "dump_profiles": "tasks are not profiled here",
-    "show_profiles": "tasks are not profiled here",
+    "dump_profiles": "tasks are not profiled",
+    "show_profiles": "tasks are not profiled",
     **dict.fromkeys(
         ("hadoopFile", "hadoopRDD", "newAPIHadoopFile", "newAPIHadoopRDD", "sequenceFile"),
         _HADOOP,

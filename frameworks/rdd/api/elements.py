@@ -22,14 +22,14 @@ U = TypeVar("U")
 
 
 class Elements(Base[T]):
-    # ---- Of partitions ---------------------------------------------------------------------
+    # --- Partition transformations ---------------------------------------------------------------
 
     def mapPartitionsWithIndex(
         self,
         f: Callable[[int, Iterator[T]], Iterable[U]],
         preservesPartitioning: bool = False,
     ) -> RDD[U]:
-        """`f` gets the number of the partition and an iterator over it."""
+        """Return an RDD of the results of `f(index, iterator)` for each partition."""
         return self._mapped(f, preservesPartitioning)
 
     def mapPartitionsWithSplit(
@@ -37,7 +37,7 @@ class Elements(Base[T]):
         f: Callable[[int, Iterator[T]], Iterable[U]],
         preservesPartitioning: bool = False,
     ) -> RDD[U]:
-        """The old name of mapPartitionsWithIndex."""
+        """Call `mapPartitionsWithIndex`. Deprecated."""
         warnings.warn(
             "mapPartitionsWithSplit is deprecated; use mapPartitionsWithIndex instead",
             FutureWarning,
@@ -51,12 +51,15 @@ class Elements(Base[T]):
         return self._mapped(partial(_whole, f), preservesPartitioning)
 
     def glom(self) -> RDD[list[T]]:
-        """Each partition as one list."""
+        """Return an RDD in which each partition becomes a single list."""
         return self._mapped(_glom)
 
     def coalesce(self, numPartitions: int, shuffle: bool = False) -> RDD[T]:
-        """Neighbouring partitions become one, until there are `numPartitions`.  Without
-        `shuffle` their number does not grow.  Raises ValueError if that is to be none."""
+        """Merge adjacent partitions into `numPartitions` partitions.
+
+        The count can increase only with `shuffle`. Raises ValueError if `numPartitions` is less
+        than 1.
+        """
         if numPartitions < 1:
             raise ValueError("Number of partitions must be positive.")
         if shuffle:
@@ -72,12 +75,16 @@ class Elements(Base[T]):
     def pipe(
         self, command: str, env: dict[str, str] | None = None, checkCode: bool = False
     ) -> RDD[str]:
-        """The lines that `command` writes, to which each partition's elements are written as
-        lines.  env: variables besides those of the executor.  checkCode: an exit code other
-        than 0 fails the task."""
+        """Pipe each partition through a program and return its output lines.
+
+        Args:
+            command: The command line. It receives one element per line on stdin.
+            env: Variables to add to the executor's environment.
+            checkCode: Whether a non-zero exit code fails the task.
+        """
         return self._mapped(partial(piping.through, command, dict(env or {}), checkCode))
 
-    # ---- Of elements -----------------------------------------------------------------------
+    # --- Element transformations -----------------------------------------------------------------
 
     def map(self, f: Callable[[T], U], preservesPartitioning: bool = False) -> RDD[U]:
         return self._mapped(partial(_map, f), preservesPartitioning)
@@ -89,10 +96,8 @@ class Elements(Base[T]):
         return self._mapped(partial(_filter, f), True)
 
     def keyBy(self, f: Callable[[T], U]) -> RDD[tuple[U, T]]:
-        """Pairs (f(element), element)."""
+        """Return an RDD of `(f(element), element)` pairs."""
         return self._mapped(partial(_key_by, f))
-
-    # ---- Of pairs --------------------------------------------------------------------------
 
     def keys(self) -> RDD[Any]:
         return self._mapped(_keys)
@@ -106,19 +111,19 @@ class Elements(Base[T]):
     def flatMapValues(self, f: Callable[[Any], Iterable[Any]]) -> RDD[Any]:
         return self._mapped(partial(_flat_map_values, f), True)
 
-    # ---- Of several ------------------------------------------------------------------------
+    # --- Combining RDDs --------------------------------------------------------------------------
 
     def union(self, other: RDD[Any]) -> RDD[Any]:
-        """All elements of both, duplicates too."""
+        """Return the elements of both RDDs, including duplicates."""
         return self.ctx.union([self._self(), other])
 
     def __add__(self, other: RDD[Any]) -> RDD[Any]:
         if not isinstance(other, Base):
-            raise TypeError(f"an RDD is wanted, not {type(other).__name__}")
+            raise TypeError(f"expected an RDD, not {type(other).__name__}")
         return self.union(other)
 
     def cartesian(self, other: RDD[U]) -> RDD[tuple[T, U]]:
-        """All pairs of an element here and one of `other`."""
+        """Return all pairs `(a, b)` with `a` in this RDD and `b` in `other`."""
         node = Product(
             self.ctx.next_id(),
             self.node.partitions * other.node.partitions,
@@ -128,9 +133,11 @@ class Elements(Base[T]):
         return self.ctx.rdd(node)
 
     def zip(self, other: RDD[U]) -> RDD[tuple[T, U]]:
-        """Pairs of the first elements, the second, ...  Both are to have as many partitions,
-        with as many elements in each: raises ValueError for the former now, in tasks for the
-        latter."""
+        """Pair each element with the element at the same position in `other`.
+
+        Raises ValueError if the partition counts differ. Tasks fail if corresponding partitions
+        differ in length.
+        """
         if self.node.partitions != other.node.partitions:
             raise ValueError("Can only zip with RDD which has the same number of partitions")
         node = Zipped(
@@ -143,24 +150,23 @@ class Elements(Base[T]):
         return self.ctx.rdd(node)
 
     def zipWithUniqueId(self) -> RDD[tuple[T, int]]:
-        """The elements of partition k of n get k, k + n, k + 2n, ...; no job is run for it."""
+        """Pair each element with a unique id, without running a job.
+
+        The elements of partition k of n get the ids k, k + n, k + 2n and so on.
+        """
         return self._mapped(partial(_with_unique_id, self.node.partitions))
 
     def zipWithIndex(self) -> RDD[tuple[T, int]]:
-        """The elements with their numbers from 0 up, in the order of partitions.  If there
-        are several partitions, a job counts them first."""
+        """Pair each element with its zero-based index, in partition order.
+
+        Runs a counting job if there is more than one partition.
+        """
         starts = [0]
         if self.node.partitions > 1:
             before = list(range(self.node.partitions - 1))
             for count in self.ctx.run(self.node, count_elements, before):
                 starts.append(starts[-1] + count)
         return self._mapped(partial(_with_index, starts))
-
-
-# ---- What runs in tasks: functions of modules, that are pickled by name -----------------------
-
-# Generators where a `map` would do: a StopIteration that the user's function lets out would end
-# a `map` in silence, and with it the partition; a generator makes a RuntimeError of it.
 
 
 def _whole(f: Callable[..., Any], split: int, elements: Iterator[Any]) -> Iterable[Any]:

@@ -17,22 +17,22 @@ T = TypeVar("T")
 
 
 class Figures(Sampling[T]):
-    # ---- Exact -----------------------------------------------------------------------------
+    # --- Statistics ------------------------------------------------------------------------------
 
     def max(self, key: Callable[[T], Any] | None = None) -> T:
-        """Raises ValueError if there is nothing."""
+        """Return the largest element. Raises ValueError if the RDD is empty."""
         return self.reduce(partial(_most, key))
 
     def min(self, key: Callable[[T], Any] | None = None) -> T:
-        """Raises ValueError if there is nothing."""
+        """Return the smallest element. Raises ValueError if the RDD is empty."""
         return self.reduce(partial(_least, key))
 
     def sum(self) -> Any:
-        """0 if there is nothing."""
+        """Return the sum of the elements, or 0 if the RDD is empty."""
         return sum(self.ctx.run(self.node, _sum))
 
     def stats(self) -> StatCounter:
-        """Count, mean, variance, least and largest in one job."""
+        """Compute the count, mean, variance, minimum and maximum in one job."""
         parts = self.ctx.run(self.node, _stats)
         return reduce(StatCounter.mergeStats, parts, StatCounter())
 
@@ -46,20 +46,21 @@ class Figures(Sampling[T]):
         return self.stats().stdev()
 
     def sampleVariance(self) -> Any:
-        """Of what the elements are a sample of: divided by their number less one."""
+        """Return the sample variance, which divides by N - 1."""
         return self.stats().sampleVariance()
 
     def sampleStdev(self) -> Any:
         return self.stats().sampleStdev()
 
     def histogram(self, buckets: int | Sequence[Any]) -> tuple[Sequence[Any], list[int]]:
-        """The bounds of ranges, and how many elements are in each: those from its lower
-        bound to before its upper one, and in the last that as well.  None, NaN and what is
-        outside are not counted.
+        """Return the bucket boundaries and the number of elements in each bucket.
 
-        buckets: bounds in ascending order; or how many ranges of one width, from the least
-        element to the largest.
-        Raises ValueError and TypeError for buckets, or elements, of which none can be made.
+        `buckets` is either a list of ascending boundaries or a number of equal-width buckets
+        between the minimum and maximum. Only the last bucket includes its upper boundary. None, NaN
+        and out-of-range elements are ignored.
+
+        Raises ValueError or TypeError if the buckets are invalid or cannot be derived from the
+        elements.
         """
         if isinstance(buckets, int):
             if buckets < 1:
@@ -82,10 +83,10 @@ class Figures(Sampling[T]):
             len(bounds) - 1
         )
 
-    # ---- Approximate -----------------------------------------------------------------------
+    # --- Approximate actions ---------------------------------------------------------------------
 
     def countApprox(self, timeout: int, confidence: float = 0.95) -> int:
-        """About how many there are, by what is known after `timeout` milliseconds."""
+        """Estimate the count from the partitions finished within `timeout` milliseconds."""
         approximate.checked(timeout, confidence)
         counts = approximate.within(self.ctx, self.node, count_elements, timeout)
         if len(counts) == self.node.partitions:
@@ -93,12 +94,12 @@ class Figures(Sampling[T]):
         return round(sum(counts) * self.node.partitions / len(counts)) if counts else 0
 
     def sumApprox(self, timeout: int, confidence: float = 0.95) -> BoundedFloat:
-        """As `sum`, by what is known after `timeout` milliseconds."""
+        """Estimate the sum from the partitions finished within `timeout` milliseconds."""
         stats, done = self._stats_within(timeout, confidence)
         return approximate.total(stats, done, self.node.partitions, confidence)
 
     def meanApprox(self, timeout: int, confidence: float = 0.95) -> BoundedFloat:
-        """As `mean`, by what is known after `timeout` milliseconds."""
+        """Estimate the mean from the partitions finished within `timeout` milliseconds."""
         stats, done = self._stats_within(timeout, confidence)
         return approximate.mean(stats, done, self.node.partitions, confidence)
 
@@ -108,8 +109,10 @@ class Figures(Sampling[T]):
         return reduce(StatCounter.mergeStats, parts, StatCounter()), len(parts)
 
     def countApproxDistinct(self, relativeSD: float = 0.05) -> int:
-        """About how many different elements there are; relativeSD: the standard deviation of
-        the answer, as a part of it.  Raises ValueError if that is less than can be."""
+        """Estimate the number of distinct elements with HyperLogLog.
+
+        `relativeSD` is the relative standard error. Raises ValueError if it is below 0.000017.
+        """
         bits = hyperloglog.precision(relativeSD)
         parts = self.ctx.run(self.node, partial(hyperloglog.count_of, bits))
         return hyperloglog.estimate(bits, hyperloglog.merged(parts))

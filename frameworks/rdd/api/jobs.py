@@ -37,7 +37,7 @@ class Jobs:
         self._marked: dict[int, Node] = {}
         self._marking = threading.RLock()
 
-    # ---- What the thread has set -----------------------------------------------------------
+    # --- Thread-local job properties -------------------------------------------------------------
 
     @property
     def _local(self) -> dict[str, str]:
@@ -47,7 +47,7 @@ class Jobs:
         return values
 
     def setLocalProperty(self, key: str, value: str | None) -> None:
-        """For jobs from this thread; tasks find it in their TaskContext.  None unsets it."""
+        """Set a property for this thread's jobs, visible in `TaskContext`. None unsets it."""
         if value is None:
             self._local.pop(key, None)
         else:
@@ -57,24 +57,25 @@ class Jobs:
         return self._local.get(key)
 
     def setJobGroup(self, groupId: str, description: str, interruptOnCancel: bool = False) -> None:
-        """Jobs from this thread belong to the group from now on, for cancelJobGroup.  Tasks
-        that are cancelled are always interrupted."""
+        """Assign this thread's future jobs to a group, for use with `cancelJobGroup`.
+
+        `interruptOnCancel` is ignored: cancelled tasks are always interrupted.
+        """
         self.setLocalProperty(_GROUP, groupId)
         self.setLocalProperty(_DESCRIPTION, description)
 
     def setInterruptOnCancel(self, interruptOnCancel: bool) -> None:
-        """Taken for programs that call it: tasks that are cancelled are always interrupted."""
+        """Do nothing: cancelled tasks are always interrupted."""
 
     def setJobDescription(self, value: str | None) -> None:
         self.setLocalProperty(_DESCRIPTION, value)
 
     def addJobTag(self, tag: str) -> None:
-        """For jobs from this thread, besides those that it has.  Raises ValueError for an
-        empty one, or one with a comma."""
+        """Add a tag to this thread's jobs. Raises ValueError if it is empty or contains a comma."""
         self._set_tags(self.getJobTags() | {_checked(tag)})
 
     def removeJobTag(self, tag: str) -> None:
-        """Nothing if it is not there."""
+        """Remove a tag from this thread's future jobs, if it is set."""
         self._set_tags(self.getJobTags() - {_checked(tag)})
 
     def getJobTags(self) -> set[str]:
@@ -88,7 +89,7 @@ class Jobs:
 
     @contextlib.contextmanager
     def in_group(self, group: str, description: str) -> Iterator[None]:
-        """setJobGroup, and back to what it was."""
+        """Set the job group for the duration of a `with` block."""
         before = dict(self._local)
         self.setJobGroup(group, description)
         try:
@@ -97,8 +98,11 @@ class Jobs:
             self._thread.values = before
 
     def inherited(self, function: Callable[[], U], *, named: bool = True) -> Callable[[], U]:
-        """`function` for another thread, where jobs will be as from this one; `named`: also
-        in their names, since nothing in that thread is the user's."""
+        """Wrap `function` to run in another thread with this thread's job properties.
+
+        With `named`, its jobs also use the current call site, because the other thread has no user
+        frames.
+        """
         values, called = dict(self._local), caller() if named else None
 
         def run() -> U:
@@ -108,20 +112,20 @@ class Jobs:
 
         return run
 
-    # ---- Cancelling ------------------------------------------------------------------------
+    # --- Cancellation ----------------------------------------------------------------------------
 
     def cancelJobGroup(self, groupId: str) -> None:
-        """Those that run; later ones of the group are not touched."""
+        """Cancel the running jobs of a group. Later jobs in the group are not affected."""
         self.runner.cancel(groupId, f"job group {groupId} was cancelled")
 
     def cancelJobsWithTag(self, tag: str) -> None:
-        """Those that run and have it."""
+        """Cancel the running jobs that have `tag`."""
         self.runner.cancel_tag(_checked(tag), f"jobs with the tag {tag} were cancelled")
 
     def cancelAllJobs(self) -> None:
         self.runner.cancel(None, "all jobs were cancelled")
 
-    # ---- Running ---------------------------------------------------------------------------
+    # --- Running jobs ----------------------------------------------------------------------------
 
     def runJob(
         self,
@@ -130,8 +134,10 @@ class Jobs:
         partitions: Sequence[int] | None = None,
         allowLocal: bool = False,
     ) -> list[Any]:
-        """What `partitionFunc` makes of these partitions, or all, in one list.  allowLocal is
-        taken for programs that give it."""
+        """Run `partitionFunc` on `partitions` (default: all) and concatenate the results.
+
+        `allowLocal` is ignored.
+        """
         parts = self.run(rdd.node, _Elements(partitionFunc), partitions)
         return [each for part in parts for each in part]
 
@@ -141,7 +147,7 @@ class Jobs:
         function: Callable[[int, Iterator[Any]], U],
         splits: Sequence[int] | None = None,
     ) -> list[U]:
-        """function(split, elements) of these partitions, or all; in their order."""
+        """Run `function(split, elements)` on `splits` (default: all); return results in order."""
         return [value for _, value in sorted(self.results(node, function, splits), key=_index)]
 
     def results(
@@ -150,11 +156,13 @@ class Jobs:
         function: Callable[[int, Iterator[Any]], U],
         splits: Sequence[int] | None = None,
     ) -> Coming[U]:
-        """Starts the job."""
+        """Start a job and return an iterator over its results in completion order."""
         wanted = list(range(node.partitions) if splits is None else splits)
         for each in wanted:
             if not 0 <= each < node.partitions:
-                raise InvalidValue("partitions", each, f"there are {node.partitions}")
+                raise InvalidValue(
+                    "partitions", each, f"is out of range: there are {node.partitions}"
+                )
         action, where = getattr(self._thread, "called", None) or caller()
         properties = dict(self._local)
         job = Job(
@@ -170,11 +178,13 @@ class Jobs:
         results = self.runner.run(job) if wanted else None
         return Coming(results, wanted, functools.partial(self._write_checkpoints, node))
 
-    # ---- Checkpoints -----------------------------------------------------------------------
+    # --- Checkpoints -----------------------------------------------------------------------------
 
     def setCheckpointDir(self, dirName: str) -> None:
-        """Where checkpoints are written: a directory that all executors reach.  They go into
-        one of its own for each context, and stay there."""
+        """Set the checkpoint directory, which all executors must be able to access.
+
+        Each context writes to its own subdirectory. Checkpoints are not deleted.
+        """
         fs, path = opened(dirName)
         path = f"{path.rstrip('/')}/{uuid.uuid4()}"
         fs.makedirs(path)
@@ -184,7 +194,7 @@ class Jobs:
         return self._checkpoint_dir
 
     def mark(self, node: Node) -> None:
-        """It is to be written after the next job that needs it."""
+        """Mark `node` to be checkpointed after the next job that uses it."""
         with self._marking:
             if not node.checkpoint:
                 self._marked[node.id] = node
@@ -199,9 +209,9 @@ class Jobs:
 
 
 class Coming(Iterator[tuple[int, U]]):
-    """(index in splits, result) of a job that runs, as they come.
+    """An iterator of (index in `splits`, result) for a running job, in completion order.
 
-    results: of the job; None if there are to be none.  ended: called after the last.
+    `results` is None for a job without partitions. `ended` is called after the last result.
     """
 
     def __init__(
@@ -218,7 +228,7 @@ class Coming(Iterator[tuple[int, U]]):
         return next(self._pairs)
 
     def close(self) -> None:
-        """Before the end it cancels the job, also if nobody has asked for a result yet."""
+        """Cancel the job if it is unfinished, even if iteration has not started."""
         self._pairs.close()
         if self._results is not None:
             self._results.close()
@@ -235,7 +245,7 @@ class Coming(Iterator[tuple[int, U]]):
 
 
 class _Elements:
-    """The function of runJob, which is not told what partition it has."""
+    """Adapts a `runJob` function, which does not take the partition index."""
 
     def __init__(self, function: Callable[[Iterator[Any]], Any]) -> None:
         self.function = function
@@ -246,7 +256,7 @@ class _Elements:
 
 def _checked(tag: str) -> str:
     if not tag or "," in tag:
-        raise ValueError("Spark job tag cannot be an empty string, nor have a comma in it")
+        raise ValueError("Spark job tag cannot be an empty string or contain a comma")
     return tag
 
 

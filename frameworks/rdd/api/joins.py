@@ -18,14 +18,16 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Of one key: for each data set the list of its values.
+# The values of one key: one list per input RDD.
 Lists = list[list[Any]]
 
 
 class Joins(Pairs[T]):
     def _lists(self, others: Sequence[RDD[Any]], numPartitions: int | None) -> RDD[Any]:
-        """Pairs (key, Lists).  Those that are placed already as the result is to be stay
-        where they are."""
+        """Group values by key into one list per input RDD. All joins are built on this.
+
+        Inputs that already have the target partitioner are not shuffled.
+        """
         every = [self._self(), *others]
         tagged = [each._mapped(partial(_tag, i), True) for i, each in enumerate(every)]
         together = self.ctx.union(tagged)
@@ -37,68 +39,67 @@ class Joins(Pairs[T]):
         lists = Aggregator(partial(_lists_of, width), _listed, _merged)
         return together._combined(lists, partitioner.numPartitions, portable_hash, map_side=False)
 
-    # ---- Groups ----------------------------------------------------------------------------
+    # --- Cogroups --------------------------------------------------------------------------------
 
     def groupWith(self, other: RDD[Any], *others: RDD[Any]) -> RDD[Any]:
-        """`cogroup` of as many as you like."""
+        """Cogroup this RDD with any number of others."""
         return self._lists([other, *others], None).mapValues(_iterables)
 
     def cogroup(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
-        """For each key that is in either: (key, (values here, values there)), both as
-        ResultIterable."""
+        """Return `(key, (values, other_values))` for each key in either RDD.
+
+        Both groups of values are ResultIterables.
+        """
         return self._lists([other], numPartitions).mapValues(_iterables)
 
-    # ---- Joins -----------------------------------------------------------------------------
+    # --- Joins -----------------------------------------------------------------------------------
 
     def join(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
-        """(key, (value here, value there)) for all pairs of values of a key."""
+        """Return `(key, (value, other_value))` for every pair of values with the same key."""
         return self._joined(other, numPartitions, False, False)
 
     def leftOuterJoin(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
-        """As `join`, and None for the value there if there is none."""
+        """Join with `other`, yielding `(key, (value, None))` for keys that `other` lacks."""
         return self._joined(other, numPartitions, False, True)
 
     def rightOuterJoin(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
-        """As `join`, and None for the value here if there is none."""
+        """Join with `other`, yielding `(key, (None, other_value))` for keys that this RDD lacks."""
         return self._joined(other, numPartitions, True, False)
 
     def fullOuterJoin(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
-        """As `join`, and None for the value on the side that has none."""
+        """Join with `other`, using None for the side that lacks a key."""
         return self._joined(other, numPartitions, True, True)
 
     def _joined(
         self, other: RDD[Any], numPartitions: int | None, left_may: bool, right_may: bool
     ) -> RDD[Any]:
-        """May the values of the left, of the right be missing?"""
+        """Join with `other`, substituting None when an optional side has no values."""
         lists = self._lists([other], numPartitions)
         return lists.flatMapValues(partial(_pairs, left_may, right_may))
 
-    # ---- As sets ---------------------------------------------------------------------------
+    # --- Set operations --------------------------------------------------------------------------
 
     def intersectByKey(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
-        """The pairs here whose keys are there as well."""
+        """Return the pairs whose keys also occur in `other`."""
         return self._lists([other], numPartitions).flatMapValues(partial(_kept, True))
 
     def subtractByKey(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
-        """The pairs here whose keys are not there."""
+        """Return the pairs whose keys do not occur in `other`."""
         return self._lists([other], numPartitions).flatMapValues(partial(_kept, False))
 
     def subtract(self, other: RDD[T], numPartitions: int | None = None) -> RDD[T]:
-        """The elements here that are not there, as often as they are here."""
+        """Return the elements that do not occur in `other`, keeping duplicates."""
         here, there = self.map(_alone), other.map(_alone)
         return here.subtractByKey(there, numPartitions).keys()
 
     def intersection(self, other: RDD[T]) -> RDD[T]:
-        """The elements that are in both, each once."""
+        """Return the distinct elements that occur in both RDDs."""
         here, there = self.map(_alone), other.map(_alone)
         return here._lists([there], None).filter(_in_all).keys()
 
 
 def _some_placed(every: Sequence[RDD[Any]], partitioner: Partitioner) -> bool:
     return any(each.partitioner == partitioner for each in every)
-
-
-# ---- What runs in tasks ----------------------------------------------------------------------
 
 
 def _tag(index: int, split: int, pairs: Iterator[Any]) -> Iterator[Any]:

@@ -1,4 +1,4 @@
-"""The name of a master, as users write it: what carries out the jobs of a SparkContext."""
+"""Master URL parsing and start-up of the matching backend."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ _LOCAL = re.compile(r"local(?:\[\s*(\*|[0-9]{1,9})\s*(?:,\s*([0-9]{1,9})\s*)?\])
 
 @dataclass(frozen=True, slots=True)
 class Local:
-    """slots: tasks at once on this machine.  failures: of a task until its job has failed."""
+    """A parsed `local[N, F]` master: N concurrent tasks, and F failures of a task fail its job."""
 
     slots: int
     failures: int = 1
 
 
 def local(master: str) -> Local | None:
-    """What `local`, `local[4]`, `local[*]`, `local[4, 2]` mean; None for other masters.
+    """Parse `local`, `local[4]`, `local[*]` or `local[4, 2]`; return None for other masters.
 
-    Raises InvalidValue for one that begins so and is none of these.
+    Raises InvalidValue for a malformed local master.
     """
     if not re.match(r"local($|[\s\[(]|-cluster\[)", master):
         return None
@@ -47,7 +47,7 @@ def local(master: str) -> Local | None:
     slots = len(os.sched_getaffinity(0)) if found[1] == "*" else int(found[1] or 1)
     failures = int(found[2] or 1)
     if slots < 1 or failures < 1:
-        raise InvalidValue("master", master, "slots and failures are to be 1 or more")
+        raise InvalidValue("master", master, "slots and failures must be 1 or more")
     return Local(slots, failures)
 
 
@@ -68,17 +68,17 @@ def _page(values: Mapping[str, str]) -> Page | None:
 def _bars(values: Mapping[str, str]) -> Bars | None:
     if not properties.PROGRESS.of(values) or sys.stderr is None or not sys.stderr.isatty():
         return None
-    # It brings what draws on terminals, which others do without.
+    # Imported lazily: only terminals need rich.
     from frameworks.rdd.ui.progress import Bars
 
     return Bars()
 
 
 def start(conf: SparkConf) -> Runner:
-    """For what `spark.master` says.
+    """Start an engine on the backend that `spark.master` selects.
 
-    Raises InvalidValue that names a property, PortInUse, and MesosPyError if what is needed on
-    this machine cannot be started.  That a master does not answer fails jobs, not this.
+    Raises InvalidValue for an invalid property, PortInUse, or MesosPyError if local start-up fails.
+    An unreachable master fails jobs later, not this call.
     """
     values = dict(conf.getAll())
     master = properties.MASTER.of(values)
@@ -89,7 +89,7 @@ def start(conf: SparkConf) -> Runner:
         backend = LocalBackend(here.slots, values)
         rules = rules_of(values, max_failures=here.failures)
     else:
-        # It brings gRPC and the SDK, which local[N] does without.
+        # Imported lazily: local[N] does not need the scheduler SDK.
         from frameworks.rdd.backends.mesos import MesosBackend
 
         backend = MesosBackend(master.removeprefix("mesos://"), values)

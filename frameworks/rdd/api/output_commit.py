@@ -1,10 +1,8 @@
-"""Data sets into files: each is there once and whole, or nothing is.
+"""All-or-nothing output of an RDD to a directory.
 
-Tasks write into `DIRECTORY/_temporary/JOB`, each attempt a file of its own, and return its
-name.  Of several attempts at a partition the engine takes one result; the driver moves the
-file of that one to its place, and when all are there puts `_SUCCESS` beside them.  So two
-attempts never write one file, and what an attempt leaves that does not count is removed with
-the temporary directory.
+Each task attempt writes its own file in `DIRECTORY/_temporary/JOB`. The driver moves the file of
+each partition's accepted attempt into place and then writes `_SUCCESS`. Files of other attempts are
+removed with the temporary directory.
 """
 
 from __future__ import annotations
@@ -30,15 +28,14 @@ SUCCESS: Final = "_SUCCESS"
 TEMPORARY: Final = "_temporary"
 _BATCH: Final = 256
 
-# (file, elements): writes all of a partition.
+# Writes the elements of one partition to a file.
 Writer = Callable[[IO[bytes], Iterator[Any]], None]
 
 
 def save(ctx: Jobs, node: Node, directory: str, writer: Writer, extension: str) -> None:
-    """Each partition as a file `part-NNNNN`.
+    """Write each partition to a `part-NNNNN` file in a new directory.
 
-    Raises AlreadyExists if something is at `directory`; what the job raises, with nothing
-    left then.
+    Raises AlreadyExists if `directory` exists. If the job fails, the directory is removed.
     """
     fs, root = opened(directory)
     try:
@@ -55,7 +52,7 @@ def save(ctx: Jobs, node: Node, directory: str, writer: Writer, extension: str) 
         function = partial(_write, directory, attempts, writer, extension)
         for split, written in enumerate(ctx.run(node, function)):
             fs.mv(written, f"{root}/{part_name(split)}{extension}")
-        with contextlib.suppress(FileNotFoundError):  # there are no directories in object stores
+        with contextlib.suppress(FileNotFoundError):  # object stores have no directories
             fs.rm(f"{root}/{TEMPORARY}", recursive=True)
         fs.makedirs(root, exist_ok=True)
         with fs.open(f"{root}/{SUCCESS}", "wb"):
@@ -70,7 +67,7 @@ def part_name(split: int) -> str:
     return f"part-{split:05}"
 
 
-# ---- What runs in tasks ----------------------------------------------------------------------
+# --- Task side -----------------------------------------------------------------------------------
 
 
 def _write(
@@ -81,10 +78,10 @@ def _write(
     split: int,
     elements: Iterator[Any],
 ) -> str:
-    """The path of the file that has them."""
+    """Write a partition to this attempt's temporary file and return its path."""
     fs, _ = opened(directory)
     context = TaskContext.get()
-    assert context is not None, "no task runs here"
+    assert context is not None, "not running in a task"
     path = f"{attempts}/{part_name(split)}-{context.taskAttemptId()}{extension}"
     with fs.open(path, "wb") as file:
         with wrapped(file, extension, "wb") as packed:
@@ -93,14 +90,14 @@ def _write(
 
 
 def text(file: IO[bytes], elements: Iterator[Any]) -> None:
-    """A line for each: a text, bytes as they are, or what str makes of it."""
+    """Write one line per element: bytes unchanged, anything else converted with `str`."""
     for each in elements:
         line = each if isinstance(each, bytes) else str(each).encode()
         file.write(line + b"\n")
 
 
 def pickles(batch: int, file: IO[bytes], elements: Iterator[Any]) -> None:
-    """Lists of `batch` elements (0: of 256), pickled one after the other."""
+    """Write the elements as consecutive pickled lists of `batch` elements (0 means 256)."""
     size = batch if batch > 0 else _BATCH
     while items := list(itertools.islice(elements, size)):
         file.write(cloudpickle.dumps(items, protocol=5))

@@ -27,13 +27,15 @@ T = TypeVar("T")
 
 
 class Pairs(Actions[T]):
-    # ---- How keys are brought together -----------------------------------------------------
+    # --- Shuffles --------------------------------------------------------------------------------
 
     def partitionBy(
         self, numPartitions: int | None, partitionFunc: Callable[[Any], int] = portable_hash
     ) -> RDD[Any]:
-        """Each pair goes to the partition partitionFunc(key) modulo their number.  Nothing
-        happens if it is placed so already."""
+        """Move each pair to partition `partitionFunc(key) % numPartitions`.
+
+        Returns this RDD if it is already partitioned that way.
+        """
         partitioner = self._partitioner(numPartitions, partitionFunc)
         if self.partitioner == partitioner:
             return self._self()
@@ -47,7 +49,7 @@ class Pairs(Actions[T]):
         return Partitioner(numPartitions, partitionFunc)
 
     def _default_partitions(self) -> int:
-        """Of a shuffle for which the user has named none."""
+        """Return the partition count for a shuffle that does not specify one."""
         if self.ctx.conf.contains("spark.default.parallelism"):
             return self.ctx.defaultParallelism
         return inherited_partitions(self.node)
@@ -92,9 +94,12 @@ class Pairs(Actions[T]):
         numPartitions: int | None = None,
         partitionFunc: Callable[[Any], int] = portable_hash,
     ) -> RDD[Any]:
-        """The values of each key become one combiner: made of the first by `createCombiner`,
-        others of the same partition are added by `mergeValue`, those of other partitions by
-        `mergeCombiners`.  The latter two may change and return their first argument."""
+        """Combine the values of each key into one result.
+
+        `createCombiner` starts a result from a key's first value in a partition, `mergeValue` adds
+        further values, and `mergeCombiners` merges results across partitions. Both merge functions
+        may modify and return their first argument.
+        """
         return self._combined(
             Aggregator(createCombiner, mergeValue, mergeCombiners), numPartitions, partitionFunc
         )
@@ -114,15 +119,14 @@ class Pairs(Actions[T]):
         return self._shuffled(partitioner, aggregator, map_side=map_side)
 
     def _spread(self, numPartitions: int) -> RDD[T]:
-        """Evenly over so many partitions: those of each partition in turns, the first of
-        them somewhere else for each."""
+        """Shuffle elements round-robin, from a different starting point in each input partition."""
         placed = self._mapped(partial(_placed, numPartitions))
         return placed._shuffled(Partitioner(numPartitions, _as_it_is)).values()
 
     def repartition(self, numPartitions: int) -> RDD[T]:
         return self.coalesce(numPartitions, shuffle=True)
 
-    # ---- What is made of the values of a key -----------------------------------------------
+    # --- Aggregation by key ----------------------------------------------------------------------
 
     def reduceByKey(
         self,
@@ -130,7 +134,7 @@ class Pairs(Actions[T]):
         numPartitions: int | None = None,
         partitionFunc: Callable[[Any], int] = portable_hash,
     ) -> RDD[Any]:
-        """`func` is to be associative and commutative."""
+        """Merge the values of each key with `func`, which must be associative and commutative."""
         return self.combineByKey(_as_it_is, func, func, numPartitions, partitionFunc)
 
     def aggregateByKey(
@@ -141,7 +145,10 @@ class Pairs(Actions[T]):
         numPartitions: int | None = None,
         partitionFunc: Callable[[Any], int] = portable_hash,
     ) -> RDD[Any]:
-        """Each key starts with a copy of `zeroValue` in each partition where it is."""
+        """Aggregate each key's values with `seqFunc` within partitions and `combFunc` across them.
+
+        Each key starts from a copy of `zeroValue` in each partition.
+        """
         create = partial(_from_zero, zeroValue, seqFunc)
         return self.combineByKey(create, seqFunc, combFunc, numPartitions, partitionFunc)
 
@@ -152,7 +159,7 @@ class Pairs(Actions[T]):
         numPartitions: int | None = None,
         partitionFunc: Callable[[Any], int] = portable_hash,
     ) -> RDD[Any]:
-        """As aggregateByKey with one function."""
+        """Aggregate each key's values, using `func` both within and across partitions."""
         return self.aggregateByKey(zeroValue, func, func, numPartitions, partitionFunc)
 
     def groupByKey(
@@ -160,8 +167,10 @@ class Pairs(Actions[T]):
         numPartitions: int | None = None,
         partitionFunc: Callable[[Any], int] = portable_hash,
     ) -> RDD[Any]:
-        """The values of each key, all together in memory as a ResultIterable.  For sums and
-        the like reduceByKey sends much less."""
+        """Group the values of each key into a ResultIterable, which must fit in memory.
+
+        For aggregations such as sums, `reduceByKey` shuffles much less data.
+        """
         lists = Aggregator(_list_of, _appended, _extended)
         grouped = self._combined(lists, numPartitions, partitionFunc, map_side=False)
         return grouped.mapValues(ResultIterable)
@@ -172,15 +181,15 @@ class Pairs(Actions[T]):
         numPartitions: int | None = None,
         partitionFunc: Callable[[Any], int] = portable_hash,
     ) -> RDD[Any]:
-        """The elements for which `f` gives the same key, as groupByKey has them."""
+        """Group the elements by `f(element)` into `(key, ResultIterable)` pairs."""
         return self.keyBy(f).groupByKey(numPartitions, partitionFunc)
 
     def distinct(self, numPartitions: int | None = None) -> RDD[T]:
-        """Of equal elements the first one met."""
+        """Return the distinct elements, keeping the first of equal ones."""
         return self._mapped(_keyed).reduceByKey(_first, numPartitions).keys()
 
     def lookup(self, key: Any) -> list[Any]:
-        """All values of `key`; only its partition is looked at if keys were placed."""
+        """Return all values of `key`. Scans only one partition if the RDD has a partitioner."""
         splits = None
         if self.partitioner is not None:
             splits = [self.partitioner(key)]
@@ -189,7 +198,7 @@ class Pairs(Actions[T]):
 
 
 class ResultIterable(Generic[T]):
-    """The values of a key: can be iterated over, again and again, and has a length."""
+    """The grouped values of one key. Supports `len` and repeated iteration."""
 
     def __init__(self, data: Sequence[Any]) -> None:
         self.data = data
@@ -201,9 +210,6 @@ class ResultIterable(Generic[T]):
 
     def __len__(self) -> int:
         return len(self.data)
-
-
-# ---- What runs in tasks ----------------------------------------------------------------------
 
 
 def _as_it_is(value: Any) -> Any:
@@ -243,7 +249,7 @@ def _extended(values: list[Any], others: list[Any]) -> list[Any]:
 
 
 def _of_key(key: Any, split: int, pairs: Iterator[Any]) -> list[Any]:
-    # As members of tuples: those are equal if they are the same object, be it NaN.
+    # Tuples compare their members by identity first, so the canonical NaN matches itself.
     wanted = (_lookup_key(key),)
     return [pair[1] for pair in pairs if (_lookup_key(pair[0]),) == wanted]
 
@@ -256,7 +262,7 @@ def _lookup_key(key: Any) -> Any:
 
 
 def _combine(aggregator: Aggregator, split: int, pairs: Iterator[Any]) -> Iterable[Any]:
-    """For pairs of which each key is in one partition."""
+    """Combine values by key in a partition that holds all values of its keys."""
     found: dict[Any, Any] = {}
     create, merge = aggregator.create, aggregator.merge_value
     for key, value in pairs:

@@ -1,4 +1,7 @@
-"""The data set that users hold."""
+"""`RDD`: the transformations and actions of the PySpark API.
+
+The functions that tasks run on partitions are in the `compute` package.
+"""
 
 from __future__ import annotations
 
@@ -11,35 +14,32 @@ T = TypeVar("T")
 
 
 class RDD(Saving[T]):
-    """A data set in partitions, which tasks compute when an action needs them.
+    """An immutable, partitioned collection that is computed when an action needs it.
 
-    Its methods are PySpark's, with the same names, parameters and defaults: docs/frameworks/rdd.md says
-    where they differ.  They stand by theme in the classes that this one is made of.
+    Create RDDs with a `SparkContext` or by transforming another RDD. Methods have PySpark's names,
+    parameters and defaults; docs/frameworks/rdd.md lists the differences.
     """
 
-    if not TYPE_CHECKING:  # or every name would be taken for an attribute
+    if not TYPE_CHECKING:  # otherwise mypy accepts any attribute
 
         def __getattr__(self, name: str) -> NoReturn:
             if name in ABSENT:
                 raise Unsupported(f"RDD.{name} is not supported: {ABSENT[name]}")
-            raise AttributeError(f"an RDD has no {name!r}", name=name, obj=self)
+            raise AttributeError(f"RDD has no attribute {name!r}", name=name, obj=self)
 
 
 # PySpark's class for transformed RDDs, which programs use in type checks.
 PipelinedRDD = RDD
 
-_HADOOP = (
-    "it needs Hadoop's classes, and there is no JVM here; there are saveAsTextFile and "
-    "saveAsPickleFile"
-)
+_HADOOP = "it needs Hadoop's classes, and there is no JVM; use saveAsTextFile or saveAsPickleFile"
 
-# Of PySpark's RDD what is not here, and why: for programs that try it.
+# Unsupported PySpark attributes -> the reason shown in the error.
 ABSENT = {
-    "barrier": "tasks of a stage are not started together here; the MPI framework does that",
-    "cleanShuffleDependencies": "what no data set needs any more is removed by itself",
-    "getResourceProfile": "all executors of a context are alike",
-    "withResources": "all executors of a context are alike",
-    "toDF": "there are no DataFrames here",
+    "barrier": "stages are not gang-scheduled; use the MPI framework",
+    "cleanShuffleDependencies": "unused shuffle files are removed automatically",
+    "getResourceProfile": "all executors of a context have the same resources",
+    "withResources": "all executors of a context have the same resources",
+    "toDF": "there are no DataFrames",
     **dict.fromkeys(
         (
             "saveAsHadoopDataset",

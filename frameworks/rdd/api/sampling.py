@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# What the size of a sample may be, so that its square root can still be added ten times.
+# Leaves room for oversampling by ten standard deviations.
 _MOST: Final = sys.maxsize - int(10 * math.sqrt(sys.maxsize))
 
 # From this mean on, PySpark draws Poisson counts from exponential waiting times.
@@ -29,15 +29,20 @@ _MEAN: Final = 20.0
 
 class Sampling(Sorting[T]):
     def sample(self, withReplacement: bool, fraction: float, seed: int | None = None) -> RDD[T]:
-        """Each element with the probability `fraction`; with replacement each so often on
-        average.  Raises ValueError if that is negative."""
+        """Return a random sample that includes each element with probability `fraction`.
+
+        With replacement, `fraction` is the expected number of copies of each element. Raises
+        ValueError if it is negative.
+        """
         if not fraction >= 0:
             raise ValueError("Fraction must be nonnegative.")
         return self._mapped(partial(_sample, withReplacement, fraction, _seed(seed)), True)
 
     def randomSplit(self, weights: Sequence[float], seed: int | None = None) -> list[RDD[T]]:
-        """Each element is in one of the parts, with a probability in proportion to its
-        weight.  Raises ValueError if one is negative, or none positive."""
+        """Randomly split the elements into RDDs with sizes proportional to `weights`.
+
+        Raises ValueError if a weight is negative or all are zero.
+        """
         if not all(weight >= 0 for weight in weights):
             raise ValueError("Weights must be nonnegative")
         total = float(sum(weights))
@@ -51,9 +56,9 @@ class Sampling(Sorting[T]):
         ]
 
     def takeSample(self, withReplacement: bool, num: int, seed: int | None = None) -> list[T]:
-        """`num` elements, or all if there are fewer and none is to be taken twice.
+        """Return `num` random elements. Without replacement, a smaller RDD is returned whole.
 
-        Raises ValueError if `num` is negative, or larger than any sample can be.
+        Raises ValueError if `num` is negative or too large.
         """
         if num < 0:
             raise ValueError("Sample size cannot be negative.")
@@ -77,7 +82,7 @@ class Sampling(Sorting[T]):
     def sampleByKey(
         self, withReplacement: bool, fractions: Mapping[Any, float], seed: int | None = None
     ) -> RDD[Any]:
-        """As `sample`, with a fraction for each key: all keys must have one."""
+        """Sample pairs with a separate fraction per key. `fractions` must contain every key."""
         for fraction in fractions.values():
             assert fraction >= 0.0, f"Negative fraction value: {fraction}"
         function = partial(_sample_by_key, withReplacement, dict(fractions), _seed(seed))
@@ -89,10 +94,10 @@ def _seed(given: int | None) -> int:
 
 
 def _fraction(num: int, total: int, replacement: bool) -> float:
-    """With which `sample` finds at least `num` of `total` in all but one of 10,000 times.
+    """Return a sampling rate that yields at least `num` of `total` with probability 99.99%.
 
-    Without replacement the size is binomial, and Chernoff's bound for its lower tail says
-    how much more to ask for; with replacement it is Poisson's, and standard deviations do.
+    Without replacement the sample size is binomial, and the margin is the Chernoff bound. With
+    replacement it is Poisson, and the margin is a number of standard deviations.
     """
     fraction = num / total
     if replacement:
@@ -100,9 +105,6 @@ def _fraction(num: int, total: int, replacement: bool) -> float:
         return fraction + deviations * math.sqrt(fraction / total)
     gamma = -math.log(0.00005) / total
     return min(1.0, fraction + gamma + math.sqrt(gamma * gamma + 2 * gamma * fraction))
-
-
-# ---- What runs in tasks ----------------------------------------------------------------------
 
 
 def _chance(seed: object, split: int) -> random.Random:

@@ -24,36 +24,44 @@ class Saving(Figures[T]):
         self.is_checkpointed = False
         self._locally = False
 
-    # ---- Files -----------------------------------------------------------------------------
+    # --- Output ----------------------------------------------------------------------------------
 
     def saveAsTextFile(self, path: str, compressionCodecClass: str | None = None) -> None:
-        """A line for each element, as str has it, in a file for each partition of a new
-        directory; `_SUCCESS` is there when all are.
+        """Save the elements as lines of text, with one file per partition.
 
-        compressionCodecClass: Hadoop's GzipCodec, BZip2Codec, DefaultCodec or ZStandardCodec.
-        Raises AlreadyExists if something is at `path`, InvalidValue for another codec.
+        Args:
+            path: The directory to create. `_SUCCESS` marks it as complete.
+            compressionCodecClass: GzipCodec, BZip2Codec, DefaultCodec or ZStandardCodec.
+
+        Raises:
+            AlreadyExists: `path` exists.
+            InvalidValue: The codec is not supported.
         """
         extension = extension_of(compressionCodecClass)
         output_commit.save(self.ctx, self.node, path, output_commit.text, extension)
 
     def saveAsPickleFile(self, path: str, batchSize: int = 10) -> None:
-        """As saveAsTextFile; for SparkContext.pickleFile to read.  batchSize: elements that
-        are pickled together; 0: as many as is good."""
+        """Save the elements to a new directory that `SparkContext.pickleFile` can read.
+
+        `batchSize` elements are pickled together; 0 means 256. Raises AlreadyExists if `path`
+        exists.
+        """
         output_commit.save(self.ctx, self.node, path, partial(output_commit.pickles, batchSize), "")
 
-    # ---- Checkpoints -----------------------------------------------------------------------
+    # --- Checkpoints -----------------------------------------------------------------------------
 
     def checkpoint(self) -> None:
-        """After the next job that needs it, it is written to the directory of
-        SparkContext.setCheckpointDir, by a job of its own: persist it, or it is computed
-        twice.  From then on it is read from there, and what it was made of is forgotten.
+        """Save this RDD to the checkpoint directory after the next job that uses it.
 
-        Raises Conflict if no directory was set.
+        A separate job writes the files, so persist the RDD to avoid computing it twice. Later jobs
+        read the files, and the lineage is discarded.
+
+        Raises Conflict if `SparkContext.setCheckpointDir` was not called.
         """
         if self.ctx.getCheckpointDir() is None:
             raise Conflict(
-                "Checkpoint directory has not been set in the SparkContext: setCheckpointDir "
-                "comes first",
+                "Checkpoint directory has not been set in the SparkContext: call "
+                "setCheckpointDir first",
                 rdd=self.node.id,
             )
         self._pipeline = self._captured()
@@ -61,16 +69,18 @@ class Saving(Figures[T]):
         self.ctx.mark(self.node)
 
     def isCheckpointed(self) -> bool:
-        """Whether it was written."""
+        """Return whether a checkpoint has been written or `localCheckpoint` was called."""
         return bool(self._captured().checkpoint) or self._locally
 
     def getCheckpointFile(self) -> str | None:
-        """The directory that has it, once it was written."""
+        """Return the directory of the checkpoint, or None if it has not been written."""
         return self._captured().checkpoint or None
 
     def localCheckpoint(self) -> None:
-        """Kept by the executors, in memory or on disk.  Unlike Spark's it can still be
-        computed again if they are lost: its lineage is not cut."""
+        """Persist this RDD on the executors, in memory or on disk.
+
+        Unlike in Spark, the lineage is retained, so lost partitions can be recomputed.
+        """
         if self.node.storage == NONE:
             self.persist(StorageLevel.MEMORY_AND_DISK)
         self._locally = True

@@ -19,8 +19,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Keys that are looked at for each range, over all partitions; three times that of any one, so
-# that one which is fuller than others is seen as such.
+# Keys sampled per range. Input partitions are oversampled threefold to handle skew.
 _SAMPLE: Final = 20
 
 
@@ -32,7 +31,7 @@ class Sorting(Joins[T]):
         ascending: bool = True,
         keyfunc: Callable[[Any], Any] | None = None,
     ) -> RDD[Any]:
-        """As partitionBy, with each partition sorted by keyfunc(key)."""
+        """Partition the pairs as `partitionBy` does and sort each partition by `keyfunc(key)`."""
         partitioner = self._partitioner(numPartitions, partitionFunc)
         return self._shuffled(partitioner, ordering=Ordering(keyfunc, ascending))
 
@@ -42,8 +41,11 @@ class Sorting(Joins[T]):
         numPartitions: int | None = None,
         keyfunc: Callable[[Any], Any] | None = None,
     ) -> RDD[Any]:
-        """By keyfunc(key), over all partitions: those of the first are the least.  A job
-        looks at the keys first, unless there is to be one partition only."""
+        """Sort the pairs by `keyfunc(key)` across all partitions.
+
+        Unless the result has one partition, a job first samples the keys to choose ranges of
+        similar size.
+        """
         if numPartitions is None:
             numPartitions = self._default_partitions()
         ordering = Ordering(keyfunc, bool(ascending))
@@ -63,12 +65,11 @@ class Sorting(Joins[T]):
         ascending: bool = True,
         numPartitions: int | None = None,
     ) -> RDD[T]:
-        """By keyfunc(element), as sortByKey does."""
+        """Sort the elements by `keyfunc(element)` across all partitions."""
         return self.keyBy(keyfunc).sortByKey(ascending, numPartitions).values()
 
     def _bounds(self, numPartitions: int, keyfunc: Callable[[Any], Any] | None) -> list[Any] | None:
-        """Where one range ends and the next begins, numPartitions - 1 sort keys; None if
-        there are no pairs."""
+        """Sample the keys and return `numPartitions - 1` range boundaries, or None if empty."""
         wanted = _SAMPLE * numPartitions
         most = -(-3 * wanted // self.node.partitions)
         parts = self.ctx.run(self.node, partial(_sketch, most, keyfunc))
@@ -86,7 +87,7 @@ class Sorting(Joins[T]):
             ):
                 bounds.append(key)
             passed += weight
-        while len(bounds) < numPartitions - 1:  # what rounding has left
+        while len(bounds) < numPartitions - 1:  # compensate for rounding
             bounds.append(weighed[-1][0])
         return bounds
 
@@ -102,14 +103,14 @@ def _first(key: Any) -> int:
 def _sketch(
     most: int, keyfunc: Callable[[Any], Any] | None, split: int, pairs: Iterator[Any]
 ) -> tuple[int, list[Any]]:
-    """How many pairs there are, and `most` of their sort keys, each as likely as any other."""
+    """Return a partition's size and a reservoir sample of at most `limit` sort keys."""
     chance = random.Random(split)
     sample: list[Any] = []
     count = 0
     for count, pair in enumerate(pairs, 1):
         if len(sample) < most:
             sample.append(pair[0])
-        # Twice as fast as randrange(count), and as good.
+        # Twice as fast as randrange(count).
         elif (place := int(chance.random() * count)) < most:
             sample[place] = pair[0]
     return count, sample if keyfunc is None else list(map(keyfunc, sample))

@@ -43,14 +43,13 @@ class Sources(Jobs):
         return next(self._shuffle_ids)
 
     def rdd(self, node: Node) -> RDD[Any]:
-        """The data set that users see of a node."""
+        """Wrap a lineage node in an RDD."""
         context: Any = self
         return RDD(node, context)
 
     @property
     def defaultParallelism(self) -> int:
-        """`spark.default.parallelism`, or how many tasks can run at once now, at least 2 on
-        a cluster."""
+        """`spark.default.parallelism`, else the current slot count, or 2 without executors."""
         given = self.conf.number("spark.default.parallelism", 0, 0)
         return given or self.runner.slots or 2
 
@@ -58,10 +57,13 @@ class Sources(Jobs):
     def defaultMinPartitions(self) -> int:
         return min(self.defaultParallelism, 2)
 
-    # ---- From the driver -------------------------------------------------------------------
+    # --- Creating RDDs ---------------------------------------------------------------------------
 
     def parallelize(self, c: Iterable[T], numSlices: int | None = None) -> RDD[T]:
-        """The elements of `c`, pickled now.  Raises NotPicklable, naming the element."""
+        """Distribute a local collection as an RDD with `numSlices` partitions.
+
+        The elements are pickled immediately. Raises NotPicklable, naming the offending element.
+        """
         count = _count("numSlices", numSlices, self.defaultParallelism)
         parts = slices(c, count, self._batch)
         made = self.rdd(Slices(self.next_id(), count, place=place(), slices=parts))
@@ -70,19 +72,16 @@ class Sources(Jobs):
     def range(
         self, start: int, end: int | None = None, step: int = 1, numSlices: int | None = None
     ) -> RDD[int]:
-        """As Python's range: 0 to `start`, if no `end` is given."""
+        """Create an RDD of integers. The arguments work as in the built-in `range`."""
         numbers = range(start) if end is None else range(start, end, step)
         return self.parallelize(numbers, numSlices)
 
     def emptyRDD(self) -> RDD[Any]:
-        """Without elements and without partitions."""
+        """Create an RDD with no elements and no partitions."""
         return self.rdd(Slices(self.next_id(), 0, place=place(), slices=()))
 
-    # ---- From others -----------------------------------------------------------------------
-
     def union(self, rdds: Sequence[RDD[Any]]) -> RDD[Any]:
-        """All elements of all; the partitions of all, one after the other.  If all have
-        placed their keys alike, each partition is those with its number of all."""
+        """Concatenate RDDs. If all have the same partitioner, merge them partition by partition."""
         if not rdds:
             raise InvalidValue("rdds", rdds, "must not be empty")
         parents = tuple(each._captured() for each in rdds)
@@ -95,13 +94,16 @@ class Sources(Jobs):
         count = sum(each.partitions for each in parents)
         return self.rdd(Union(self.next_id(), count, parents, place=place()))
 
-    # ---- From files ------------------------------------------------------------------------
+    # --- Reading files ---------------------------------------------------------------------------
 
     def textFile(
         self, name: str, minPartitions: int | None = None, use_unicode: bool = True
     ) -> RDD[Any]:
-        """Its lines, without their ends.  Files are cut into at least `minPartitions` parts,
-        but packed ones (.gz, .bz2 and others) are not.  use_unicode: texts; otherwise bytes."""
+        """Read text files as an RDD of lines without line terminators.
+
+        The input is split into at least `minPartitions` parts, but compressed files are never
+        split. With `use_unicode=False`, lines are bytes.
+        """
         files = paths.listed(name)
         wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
         read = file_input.text if use_unicode else file_input.lines
@@ -110,27 +112,27 @@ class Sources(Jobs):
     def wholeTextFiles(
         self, path: str, minPartitions: int | None = None, use_unicode: bool = True
     ) -> RDD[Any]:
-        """Pairs (path, all that is in the file), for many small files."""
+        """Read text files as `(path, content)` pairs. Intended for many small files."""
         files = paths.listed(path, skip_directories=True)
         wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
         read = file_input.whole_text if use_unicode else file_input.whole_bytes
         return self._pieces(file_input.whole(files, wanted), read)
 
     def binaryFiles(self, path: str, minPartitions: int | None = None) -> RDD[tuple[str, bytes]]:
-        """Pairs (path, all bytes of the file)."""
+        """Read binary files as `(path, bytes)` pairs."""
         files = paths.listed(path, skip_directories=True)
         wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
         return self._pieces(file_input.whole(files, wanted), file_input.content_of)
 
     def binaryRecords(self, path: str, recordLength: int) -> RDD[bytes]:
-        """The records of files that have nothing but such, each `recordLength` bytes."""
+        """Read binary files as fixed-length records of `recordLength` bytes."""
         size = _count("recordLength", recordLength, 1)
         files = paths.listed(path)
         pieces = file_input.split_evenly(files, self.defaultMinPartitions, size)
         return self._pieces(pieces, partial(file_input.records, size))
 
     def pickleFile(self, name: str, minPartitions: int | None = None) -> RDD[Any]:
-        """What saveAsPickleFile has saved; a partition for each file."""
+        """Read the output of `RDD.saveAsPickleFile`, with one partition per file."""
         return self._pieces(file_input.each_alone(paths.listed(name)), file_input.unpickled)
 
     def _pieces(

@@ -1,4 +1,4 @@
-"""How jobs and stages stand, as PySpark's StatusTracker tells it."""
+"""Job and stage progress through PySpark's StatusTracker API."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from frameworks.rdd.core.views import JobView, StageView
 
 
 class SparkJobInfo(NamedTuple):
-    """status: RUNNING, SUCCEEDED or FAILED."""
+    """A job's id, stages and status: RUNNING, SUCCEEDED or FAILED."""
 
     jobId: int
     stageIds: list[int]
@@ -27,13 +27,13 @@ class SparkStageInfo(NamedTuple):
 
 
 class StatusTracker:
-    """What is known now; jobs and stages that ended long ago are forgotten."""
+    """Reports the progress of running and recently finished jobs and stages."""
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
 
     def getJobIdsForGroup(self, jobGroup: str | None = None) -> list[int]:
-        """None: those that belong to no group."""
+        """Return the ids of the jobs in `jobGroup`, or of ungrouped jobs if it is None."""
         return [each.number for each in self._jobs() if each.group == (jobGroup or "")]
 
     def getActiveStageIds(self) -> list[int]:
@@ -49,7 +49,7 @@ class StatusTracker:
         return None
 
     def getStageInfo(self, stageId: int) -> SparkStageInfo | None:
-        """Of its last attempt."""
+        """Return the latest attempt of a stage, or None if the stage is unknown."""
         found = [each for each in self._stages() if each.id == stageId]
         if not found:
             return None

@@ -1,4 +1,4 @@
-"""Threads of the driver's program whose jobs are as from the thread that has made them."""
+"""Driver threads that inherit their parent's job properties."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from frameworks.rdd.api.context import SparkContext
 
 
 class InheritableThread(threading.Thread):
-    """With the group, the tags and the other properties that the thread had which calls
-    `start`."""
+    """A thread that inherits the job group, tags and local properties of the caller of `start`."""
 
     def __init__(self, target: Callable[..., Any], *args: Any, **kwargs: Any) -> None:
         super().__init__(None, target, *args, **kwargs)

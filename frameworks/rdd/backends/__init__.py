@@ -1,1 +1,1 @@
-"""What brings executors: one module for each way."""
+"""Backends that launch executors locally or on a cluster."""

@@ -1,7 +1,7 @@
-"""`local[N]`: one executor of N slots, a child process of the driver.
+"""The `local[N]` backend: one executor with N slots, run as a child of the driver.
 
-The executor ends with the driver, however that ends: it watches its parent's process, and its
-link.  An executor that dies is replaced by another, with another id.
+The executor watches its parent process and its link, so it always exits with the driver. A dead
+executor is replaced by one with a new id.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ _IP: Final = "127.0.0.1"
 _HOST: Final = "localhost"
 _LEAVE_S: Final = 10.0
 _TERM_S: Final = 5.0
-# So many in a row that end before they have joined: there will be none.
+# Give up after this many consecutive executors exit without registering.
 _MAX_FALSE_STARTS: Final = 3
 _log = logs.get("rdd.local")
 
 
 class LocalBackend:
-    """Implements backend.Backend."""
+    """A `Backend` that runs one executor on the driver's machine."""
 
     elastic = False
 
     def __init__(self, slots: int, conf: Mapping[str, str] | None = None) -> None:
-        """Raises InvalidValue for a property that is wrong."""
+        """Read the configuration. Raises InvalidValue for an invalid property."""
         conf = conf or {}
         self._slots = slots
         self._storage_bytes = int(
@@ -61,7 +61,7 @@ class LocalBackend:
         self._process: subprocess.Popen[bytes] | None = None
         self._keeper: threading.Thread | None = None
         self._number = 0
-        self._here = ""  # the executor that has joined
+        self._here = ""  # id of the registered executor
         self._dropped: dict[str, str] = {}
         self._stopping = False
 
@@ -70,7 +70,9 @@ class LocalBackend:
         return self._link
 
     def start(self, listener: Listener) -> None:
-        """Raises MesosPyError if no process can be started, or there is no place for files."""
+        """Launch the executor. Raises MesosPyError if its process or directory cannot be
+        created.
+        """
         self._listener = listener
         try:
             self._directory = Path(tempfile.mkdtemp(prefix="mesos-py-rdd-", dir=self._base))
@@ -78,7 +80,7 @@ class LocalBackend:
             process = self._begin()
         except OSError as error:
             self.stop()
-            raise MesosPyError(f"no executor can be started: {error}") from error
+            raise MesosPyError(f"cannot start an executor: {error}") from error
         except BaseException:
             self.stop()
             raise
@@ -91,7 +93,7 @@ class LocalBackend:
         self._link.send(executor_id, message)
 
     def want(self, slots: int) -> None:
-        """There is one executor, always."""
+        """Ignore demand: this backend always has one executor."""
 
     def drop(self, executor_id: str, reason: str) -> None:
         with self._lock:
@@ -107,7 +109,7 @@ class LocalBackend:
             if here:
                 self._link.send(here, Leave("the context was stopped"))
             else:
-                # It may be about to join: told by a signal, which waits for it.
+                # The executor has no link yet, so use a signal.
                 process.terminate()
             _wait_for(process)
         if self._keeper is not None and self._keeper is not threading.current_thread():
@@ -116,7 +118,7 @@ class LocalBackend:
         if self._directory is not None:
             shutil.rmtree(self._directory, ignore_errors=True)
 
-    # ---- the link's thread -----------------------------------------------------------------
+    # --- LinkHandler: called on the link thread --------------------------------------------------
 
     def joined(self, hello: Hello) -> str:
         with self._lock:
@@ -130,19 +132,19 @@ class LocalBackend:
         self._listener.heard(executor_id, message)
 
     def left(self, executor_id: str, reason: str) -> None:
-        """Its process ends too, which is what counts: then all is known."""
+        """Terminate a disconnected executor. The supervisor thread reports the loss on exit."""
         with self._lock:
             process = self._process
             if executor_id != str(self._number) or process is None or self._stopping:
                 return
-            # One that hangs is to end as well.
+            # A hung executor would not exit by itself.
             with contextlib.suppress(ProcessLookupError):
                 process.terminate()
 
-    # ---- the executor's process ------------------------------------------------------------
+    # --- Executor process ------------------------------------------------------------------------
 
     def _begin(self) -> subprocess.Popen[bytes] | None:
-        """None if it is being stopped.  Raises OSError."""
+        """Start an executor process, or return None during shutdown. Raises OSError."""
         assert self._directory is not None
         with self._lock:
             if self._stopping:
@@ -168,19 +170,19 @@ class LocalBackend:
                 pyspark=importer.is_installed(),
             )
             self._process = subprocess.Popen(
-                # -P: what lies in the user's directory is not taken for a module of ours.
+                # -P: files in the working directory must not shadow our modules.
                 [sys.executable, "-P", "-m", "frameworks.rdd.executor"],
                 env={**HASHES, **os.environ, **self._env, **settings.variables(self._secret)},
                 stdin=subprocess.DEVNULL,
-                # What tasks print is seen where the driver's errors are.
+                # Task output goes to the driver's stderr.
                 stdout=2,
-                # A Ctrl-C at the terminal is for the driver, which then cancels its job.
+                # Ctrl-C must reach only the driver, which cancels the job.
                 start_new_session=True,
             )
         return self._process
 
     def _keep(self, process: subprocess.Popen[bytes] | None) -> None:
-        """In a thread: one after the other, as long as they are wanted."""
+        """Report executor exits and start replacements until the backend stops."""
         false_starts = 0
         while process is not None:
             code = process.wait()
@@ -190,7 +192,7 @@ class LocalBackend:
                 if self._stopping:
                     return
             how = f"the executor {exit_status.exit_worded(code)}{exit_status.memory_hint(code)}"
-            _log.info("executor has ended", executor=number, code=code)
+            _log.info("executor exited", executor=number, code=code)
             false_starts = 0 if here else false_starts + 1
             if here:
                 dropped = self._dropped.pop(number, "")
@@ -198,19 +200,19 @@ class LocalBackend:
                     number, dropped or how, outputs_lost=True, blame=not dropped
                 )
             if false_starts >= _MAX_FALSE_STARTS:
-                self._listener.refused(f"{how}, {false_starts} times before it could do anything")
+                self._listener.refused(f"{how}, {false_starts} times before registering")
                 return
             assert self._directory is not None
             shutil.rmtree(self._directory / number, ignore_errors=True)
             try:
                 process = self._begin()
             except OSError as error:
-                self._listener.refused(f"no executor can be started: {shortened(str(error))}")
+                self._listener.refused(f"cannot start an executor: {shortened(str(error))}")
                 return
 
 
 def _wait_for(process: subprocess.Popen[bytes]) -> None:
-    """Until it has ended, which it was told to do."""
+    """Wait for the executor to exit, escalating to SIGTERM and then SIGKILL."""
     for send, wait_s in ((None, _LEAVE_S), (signal.SIGTERM, _TERM_S), (signal.SIGKILL, None)):
         if send is not None:
             process.send_signal(send)

@@ -1,7 +1,6 @@
-"""Executors on a cluster: each is a task, started as there is work and room for it.
+"""The cluster backend: each executor is a Mesos task, launched on demand.
 
-The link between driver and executors is their own: while there is no master, what runs goes
-on, and only new executors have to wait.
+Executors connect directly to the driver, so a master outage only delays new executors.
 """
 
 from __future__ import annotations
@@ -48,11 +47,11 @@ from mesos_py.telemetry import logs
 
 log = logs.get("rdd.mesos")
 
-# Without a driver the executors end by themselves: nothing is to be taken over.
+# Short, because executors exit without their driver and leave nothing to recover.
 _FAILOVER_S: Final = 60.0
 _CONNECT_S: Final = 30.0
 _KILL_GRACE_S: Final = 5.0
-# After the end of a link, for the agent to say how the executor has ended.
+# How long to wait for the agent's status update after an executor disconnects.
 _HOW_S: Final = 3.0
 _LEAVE_S: Final = 10.0
 _EXPLAIN_EVERY_S: Final = 10.0
@@ -62,7 +61,7 @@ _MODULE: Final = ["-P", "-m", "frameworks.rdd.executor"]
 
 
 def shape_of(conf: Mapping[str, str]) -> Shape:
-    """Of the executors.  Raises InvalidValue."""
+    """Return the configured executor size. Raises InvalidValue."""
     slots = properties.EXECUTOR_CORES.of(conf)
     mem_mb = properties.EXECUTOR_MEMORY.of(conf) // _MB
     overhead_mb = properties.EXECUTOR_OVERHEAD.of(conf) // _MB
@@ -70,7 +69,7 @@ def shape_of(conf: Mapping[str, str]) -> Shape:
 
 
 def rules_of(conf: Mapping[str, str]) -> PoolRules:
-    """How many executors.  Raises InvalidValue."""
+    """Return the configured limits on the number of executors. Raises InvalidValue."""
     if instances := properties.INSTANCES.of(conf):
         bounds = [properties.MIN_EXECUTORS.name]
         if not (properties.DYNAMIC.name in conf and properties.DYNAMIC.of(conf)):
@@ -89,7 +88,7 @@ def rules_of(conf: Mapping[str, str]) -> PoolRules:
 
 
 class _Callbacks(Scheduler):
-    """Each returns at once: what it says is taken in by the thread of the rounds."""
+    """Scheduler callbacks that forward events to the backend's core thread without blocking."""
 
     def __init__(self, backend: MesosBackend) -> None:
         self._backend = backend
@@ -132,12 +131,12 @@ class _Callbacks(Scheduler):
 
 
 class MesosBackend:
-    """Implements backend.Backend, and link.Ends."""
+    """A `Backend` that runs executors as cluster tasks. Also implements `LinkHandler`."""
 
     elastic = True
 
     def __init__(self, master: str, conf: Mapping[str, str]) -> None:
-        """Starts nothing.  Raises InvalidValue that names the property."""
+        """Configure the backend without starting it. Raises InvalidValue for a bad property."""
         self.listener: Listener
         name = properties.APP_NAME.of(conf) or "rdd"
         self._conf = conf
@@ -152,7 +151,7 @@ class MesosBackend:
         self._python = properties.PYTHON.of(conf) or own
         self._uris = properties.URIS.of(conf)
         word = "".join(letter if letter.isalnum() else "-" for letter in name)[:40].strip("-")
-        # Ids of tasks are of one framework: no other has these.
+        # Task ids only need to be unique within the framework.
         self.fleet = Fleet(word or "rdd", self._shape, rules_of(conf))
         self._link = Link(self._secret, self)
         self._rounds = Rounds(self._settle, self._failed, "rdd cluster")
@@ -171,7 +170,7 @@ class MesosBackend:
             election_timeout_s=ELECTION_TIMEOUT_S,
         )
         self._env = properties.executor_environment(conf)
-        # Executors that have said hello: id -> when the link ended, None while it holds.
+        # Registered executor id -> time of disconnection, or None while connected.
         self._joined: dict[str, float | None] = {}
         self._left_why: dict[str, str] = {}
         self._master_host = ""
@@ -184,7 +183,7 @@ class MesosBackend:
         self._none_left = threading.Event()
         self._none_left.set()
 
-    # ---- backend.Backend: any thread -----------------------------------------------------
+    # --- Backend: called on any thread -----------------------------------------------------------
 
     @property
     def blocks(self) -> BlockServer:
@@ -194,7 +193,7 @@ class MesosBackend:
         self.listener = listener
         host = self._host
         port = properties.DRIVER_PORT.of(self._conf)
-        # Without a word of the user's: whatever address leads to the agent that is to call.
+        # By default, listen on all interfaces and choose the advertised address per agent.
         self._link.start(self._bind or host or "0.0.0.0", host or "127.0.0.1", port)
         self._started = True
         self._rounds.start()
@@ -217,7 +216,7 @@ class MesosBackend:
         if self._started:
             for executor_id in list(self._joined):
                 self._link.send(executor_id, Leave("the context was stopped", for_good=True))
-            # So that they remove what they have; the rest the master ends with the framework.
+            # Let executors remove their files. Teardown kills any that remain.
             self._none_left.wait(_LEAVE_S)
             self._driver.stop()
             with contextlib.suppress(MesosPyError):
@@ -226,7 +225,7 @@ class MesosBackend:
             self._rounds.join()
         self._link.stop()
 
-    # ---- link.Ends: the link's thread ------------------------------------------------------
+    # --- LinkHandler: called on the link thread --------------------------------------------------
 
     def joined(self, hello: Hello) -> str:
         if self._stopping:
@@ -236,20 +235,20 @@ class MesosBackend:
         return ""
 
     def heard(self, executor_id: str, message: FromExecutor) -> None:
-        # Told in the order in which things came, of which its joining was the first.
+        # Queue it, so that it cannot overtake the executor's registration.
         self.post(lambda: self.listener.heard(executor_id, message))
 
     def left(self, executor_id: str, reason: str) -> None:
         self.post(lambda: self._left(executor_id, reason))
 
-    # ---- The thread of the rounds ---------------------------------------------------------------
+    # --- Core thread -----------------------------------------------------------------------------
 
     def post(self, work: Callable[[], object]) -> None:
         self._rounds.post(work)
 
     def subscribed(self, master_host: str) -> None:
         self._master_host = master_host
-        # What has happened meanwhile.
+        # Catch up on status updates missed while disconnected.
         self._driver.reconcile_tasks()
         self.fleet.subscribed(time.monotonic())
 
@@ -275,7 +274,7 @@ class MesosBackend:
             driver.launch_tasks(starts[0].offer, tasks)
             for task in tasks:
                 log.info(
-                    "executor starts", executor=task.task_id.value, host=starts[0].offer.hostname
+                    "launching executor", executor=task.task_id.value, host=starts[0].offer.hostname
                 )
         if orders.declined:
             driver.decline_offers(orders.declined, REFUSE_S)
@@ -284,7 +283,7 @@ class MesosBackend:
         if orders.reconcile:
             driver.reconcile_tasks(orders.reconcile)
         for executor_id in orders.leaving:
-            self.listener.executor_leaving(executor_id, "its place is wanted back")
+            self.listener.executor_leaving(executor_id, "its resources are being revoked")
         if orders.needs_offers is not None:
             driver.set_needs_offers(orders.needs_offers)
         if orders.given_up:
@@ -296,7 +295,7 @@ class MesosBackend:
             self.carry_out(self.fleet.look(now_s))
         for executor_id, since_s in list(self._joined.items()):
             if since_s is not None and now_s >= since_s + _HOW_S:
-                # Its agent has not said how it has ended; perhaps it has not.
+                # No status update arrived; the executor may still be running.
                 self.carry_out(self.fleet.drop(executor_id, now_s))
                 self._tell_lost(executor_id, self._left_why[executor_id], False, False)
         self._say_what_is_waited_for(now_s)
@@ -314,12 +313,12 @@ class MesosBackend:
 
     def _join(self, hello: Hello) -> None:
         if not self.fleet.joined(hello.executor_id, time.monotonic()):
-            self._link.send(hello.executor_id, Leave("it is not wanted any more"))
+            self._link.send(hello.executor_id, Leave("the executor is no longer needed"))
             if not self._joined:
                 self._none_left.set()
             return
         self._joined[hello.executor_id] = None
-        log.info("executor has joined", executor=hello.executor_id, host=hello.host)
+        log.info("executor registered", executor=hello.executor_id, host=hello.host)
         self.listener.executor_joined(hello)
 
     def _left(self, executor_id: str, reason: str) -> None:
@@ -341,7 +340,7 @@ class MesosBackend:
         if not self._joined:
             self._none_left.set()
 
-    # ---- What is waited for -----------------------------------------------------------------
+    # --- Unmet demand ----------------------------------------------------------------------------
 
     def _say_what_is_waited_for(self, now_s: float) -> None:
         lacking = self.fleet.missing_executors
@@ -362,12 +361,12 @@ class MesosBackend:
             self.listener.waiting(text)
 
     def _explain(self) -> None:
-        """What keeps us from getting more, in the master's words."""
+        """Ask the master why this framework is not getting more resources."""
         try:
             with OperatorClient(self._master, timeout_s=_EXPLAIN_EVERY_S / 2) as master:
                 told = master.explain(self._driver.framework_id)
         except MesosPyError as error:
-            log.debug("reasons are not known", why=error.message)
+            log.debug("cannot get an explanation from the master", why=error.message)
             return
         found = next((text for each in told for text in each.findings), "")
 
@@ -376,10 +375,10 @@ class MesosBackend:
 
         self.post(keep)
 
-    # ---- One executor -----------------------------------------------------------------------
+    # --- Executor tasks --------------------------------------------------------------------------
 
     def _worker_memory_bytes(self, shape: Shape) -> int:
-        """What is kept and what all tasks hold is to fit into the executor's memory."""
+        """Return a per-task memory limit such that all tasks and the cache fit in the executor."""
         beside = shape.mem_mb * _MB * (1 - properties.MEMORY_FRACTION.of(self._conf))
         return min(properties.WORKER_MEMORY.of(self._conf), max(int(beside / shape.slots), _MB))
 
@@ -388,7 +387,7 @@ class MesosBackend:
         settings = Settings(
             executor_id=start.executor_id,
             driver=self._address_for(offer.hostname),
-            # In its sandbox, wherever that is.
+            # Use the sandbox.
             directory="",
             slots=shape.slots,
             storage_bytes=int(shape.mem_mb * _MB * properties.MEMORY_FRACTION.of(self._conf)),
@@ -409,7 +408,7 @@ class MesosBackend:
             resources=shape.resources,
             env={**HASHES, **self._env, **settings.variables(self._secret)},
             uris=self._uris,
-            # What is executed takes the place of what the image would start by itself.
+            # Override the image's entry point.
             container=docker_container(self._image, parameters=[("entrypoint", self._python)])
             if self._image
             else None,
@@ -417,11 +416,11 @@ class MesosBackend:
         )
 
     def _address_for(self, hostname: str) -> str:
-        """Of the link, as that host reaches it."""
+        """Return the driver address that an executor on `hostname` should connect to."""
         if self._host:
             return self._link.address
         port = self._link.address.rpartition(":")[2]
-        # A name that means nothing here: as the master is reached.
+        # If the name does not resolve, use the route to the master.
         towards = address_of(hostname) or self._master_host
         return f"{own_address(towards, properties.DRIVER_HOST.name)}:{port}"
 

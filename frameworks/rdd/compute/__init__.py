@@ -1,0 +1,1 @@
+"""Lineage nodes and the functions that tasks run on partitions."""

@@ -1,4 +1,4 @@
-"""Data sets of files: how files are cut into partitions, and how tasks read those."""
+"""File input: splitting files into partitions and reading them in tasks."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from mesos_py.errors import InvalidValue
 
 _CHUNK: Final = 1 << 20
 
-# The most that is one partition of a text file: the block sizes that Hadoop takes for these.
+# Maximum split sizes: Hadoop's local and remote block sizes.
 _BLOCK: Final = 32 << 20
 _REMOTE_BLOCK: Final = 128 << 20
-# The last part of a file may be so much larger than the others.
+# A file's last split may exceed the split size by this factor.
 _SLOP: Final = 1.1
 _SURROGATE: Final = re.compile(rb"\xed[\xa0-\xbf][\x80-\xbf]?")
 
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """Of a file, from byte `begin` to before `end`."""
+    """The byte range [begin, end) of a file."""
 
     url: str
     begin: int
@@ -35,13 +35,13 @@ class Piece:
 
 @dataclass(slots=True, eq=False)
 class Pieces(Node):
-    """`pieces[i]` is what partition i reads, with `read`."""
+    """A source node whose partition i applies `read` to each file split in `pieces[i]`."""
 
     pieces: Sequence[Sequence[Piece]] = field(kw_only=True)
     read: Callable[[Piece], Iterator[Any]] = field(kw_only=True)
 
     def __getstate__(self) -> tuple[None, dict[str, Any]]:
-        # They go with the tasks, each with its own.
+        # Each task receives its own splits as a payload.
         state = {each.name: getattr(self, each.name) for each in fields(self)}
         return None, {**state, "pieces": ()}
 
@@ -53,12 +53,14 @@ class Pieces(Node):
             yield from self.read(piece)
 
 
-# ---- How files are cut -----------------------------------------------------------------------
+# --- Splitting -----------------------------------------------------------------------------------
 
 
 def split_evenly(files: Sequence[File], wanted: int, record: int = 1) -> list[list[Piece]]:
-    """About `wanted` partitions, more if they would be larger than a block; one piece in
-    each, of whole records of `record` bytes.  Packed files are not cut."""
+    """Split files into about `wanted` partitions, or more if they would exceed a block.
+
+    Splits are aligned to `record` bytes. Compressed files are not split.
+    """
     goal = sum(file.size for file in files) // max(wanted, 1)
     found = []
     for file in files:
@@ -75,7 +77,7 @@ def split_evenly(files: Sequence[File], wanted: int, record: int = 1) -> list[li
 
 
 def whole(files: Sequence[File], wanted: int) -> list[list[Piece]]:
-    """At most `wanted` partitions of whole files, about equally large."""
+    """Group whole files into at most `wanted` partitions of similar size."""
     most = -(-sum(file.size for file in files) // max(wanted, 1))
     found: list[list[Piece]] = []
     size = most + 1
@@ -92,7 +94,7 @@ def each_alone(files: Sequence[File]) -> list[list[Piece]]:
     return [[Piece(file.url, 0, file.size)] for file in files]
 
 
-# ---- What runs in tasks ----------------------------------------------------------------------
+# --- Task side -----------------------------------------------------------------------------------
 
 
 def _open(url: str) -> IO[bytes]:
@@ -119,7 +121,7 @@ def _decode_invalid(data: bytes) -> str:
 
 
 def text(piece: Piece) -> Iterator[str]:
-    """Its lines, decoded; what is no UTF-8 becomes U+FFFD."""
+    """Yield the split's lines as strings, replacing invalid UTF-8 with U+FFFD."""
     for line in lines(piece):
         try:
             yield line.decode()
@@ -148,10 +150,10 @@ def lines(piece: Piece) -> Iterator[bytes]:
 
 
 def _broken(file: IO[bytes]) -> Iterator[bytes]:
-    """Lines with what ends them."""
+    """Yield the file's lines, including their terminators."""
     rest: list[bytes] = []
     while chunk := file.read(_CHUNK):
-        # Whether a CR ends a line, or an LF does that comes next, is seen with the next chunk.
+        # A trailing CR may be half of a CR LF; the next chunk decides.
         if b"\n" not in chunk and b"\r" not in chunk and not (rest and rest[-1].endswith(b"\r")):
             rest.append(chunk)
             continue
@@ -177,32 +179,38 @@ def whole_bytes(piece: Piece) -> Iterator[tuple[bytes, bytes]]:
 
 
 def content_of(piece: Piece) -> Iterator[tuple[str, bytes]]:
-    """(url, all that is in it), as it is."""
+    """Yield (URL, content) for a whole file, without decompressing it."""
     with _open(piece.url) as file:
         yield piece.url, file.read()
 
 
 def records(size: int, piece: Piece) -> Iterator[bytes]:
-    """Raises InvalidValue if the last one is not whole."""
+    """Yield records of `size` bytes. Raises InvalidValue if the last one is incomplete."""
     with _open(piece.url) as file:
         file.seek(piece.begin)
         left = piece.end - piece.begin
         while left > 0:
             data = file.read(min(left, max(_CHUNK // size, 1) * size))
             if not data:
-                raise InvalidValue("path", piece.url, "is shorter than it was")
+                raise InvalidValue("path", piece.url, "was truncated after it was listed")
             for begin in range(0, len(data), size):
                 record = data[begin : begin + size]
                 if len(record) < size:
                     raise InvalidValue(
-                        "recordLength", size, f"{piece.url} is no whole number of records long"
+                        "recordLength",
+                        size,
+                        f"the size of {piece.url} is not a multiple of the record length",
                     )
                 yield record
             left -= len(data)
 
 
 def unpickled(piece: Piece) -> Iterator[Any]:
-    """The elements of lists that were pickled one after the other."""
+    """Yield the elements of a pickle file or checkpoint, which is a sequence of pickled lists.
+
+    A pickled dict is a header with the format version. Version 1 files need no header. Raises
+    UnsupportedFormat for a newer version and InvalidValue for a truncated file.
+    """
     with _open(piece.url) as file:
         while True:
             start = file.tell()

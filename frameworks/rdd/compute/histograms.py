@@ -1,4 +1,4 @@
-"""Histograms: how many elements are in each of some ranges."""
+"""Bucket boundaries and counts for `RDD.histogram`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 
 def checked(buckets: Sequence[Any]) -> None:
-    """Raises ValueError if they are not two or more different values in order."""
+    """Raise ValueError unless `buckets` has at least two strictly increasing values."""
     if len(buckets) < 2:
         raise ValueError("buckets should have more than one value")
     if any(not comparable(each) for each in buckets):
@@ -21,9 +21,9 @@ def checked(buckets: Sequence[Any]) -> None:
 
 
 def evenly(low: Any, high: Any, count: int) -> list[Any]:
-    """Bounds of `count` ranges of one width, whole numbers where that comes out even.
+    """Return the boundaries of `count` equal-width buckets, as integers if they divide evenly.
 
-    Raises TypeError for what are no numbers, ValueError for infinite ones.
+    Raises TypeError for non-numbers and ValueError for infinite bounds.
     """
     try:
         width = (high - low) / count
@@ -37,12 +37,12 @@ def evenly(low: Any, high: Any, count: int) -> list[Any]:
 
 
 def comparable(element: Any) -> bool:
-    """Neither None nor NaN."""
+    """Return whether `element` is neither None nor NaN."""
     return element is not None and not (isinstance(element, float) and math.isnan(element))
 
 
 def span(split: int, elements: Iterator[Any]) -> list[Any]:
-    """The least and the largest of a partition; nothing, if it has none that compare."""
+    """Return a partition's [minimum, maximum], or [] if it has no comparable elements."""
     low = high = None
     for each in filter(comparable, elements):
         if low is None:
@@ -53,7 +53,7 @@ def span(split: int, elements: Iterator[Any]) -> list[Any]:
 
 
 def counts(buckets: Sequence[Any], split: int, elements: Iterator[Any]) -> list[int]:
-    """How many of a partition are in each range; its upper bound belongs to the last only."""
+    """Count a partition's elements per bucket. Only the last bucket includes its upper bound."""
     found = [0] * len(buckets)
     low, high = buckets[0], buckets[-1]
     for each in elements:

@@ -1,4 +1,4 @@
-"""How many different elements there are, about: HyperLogLog (Flajolet and others, 2007)."""
+"""Approximate distinct counts with HyperLogLog (Flajolet et al., 2007)."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from frameworks.rdd.compute.hashing import portable_hash
 _ERROR: Final = 1.054
 _BITS: Final = 64
 
-# Finer than this the registers would be more than 2**32.
+# A smaller error would need more than 2**32 registers.
 LEAST: Final = 0.000017
 
 
 def precision(relative: float) -> int:
-    """Bits of a hash that choose a register, for this standard error.
+    """Return the number of register index bits needed for a relative standard error.
 
-    Raises ValueError if it is less than can be.
+    Raises ValueError if the error is too small.
     """
     if relative < LEAST:
         raise ValueError(f"relativeSD should be greater than {LEAST:f}")
@@ -27,8 +27,7 @@ def precision(relative: float) -> int:
 
 
 def registers(bits: int, elements: Iterable[Any]) -> dict[int, int]:
-    """For each register that was met the highest rank: only those are kept, so that little
-    is sent for few elements."""
+    """Return the maximum rank per register. Empty registers are omitted to keep results small."""
     found: dict[int, int] = {}
     rest = _BITS - bits
     for each in elements:
@@ -50,7 +49,7 @@ def merged(parts: Iterable[Mapping[int, int]]) -> dict[int, int]:
 
 
 def estimate(bits: int, found: Mapping[int, int]) -> int:
-    """Few elements are counted by the registers that are still empty."""
+    """Estimate the cardinality, using linear counting for small values."""
     size = 1 << bits
     empty = size - len(found)
     alpha = {4: 0.673, 5: 0.697, 6: 0.709}.get(bits, 0.7213 / (1 + 1.079 / size))
@@ -61,12 +60,12 @@ def estimate(bits: int, found: Mapping[int, int]) -> int:
 
 
 def count_of(bits: int, split: int, elements: Iterator[Any]) -> dict[int, int]:
-    """What a task makes of its partition."""
+    """Return the registers of one partition."""
     return registers(bits, elements)
 
 
 def _spread(value: int) -> int:
-    """The finaliser of splitmix64: numbers are their own hashes, and would fill few registers."""
+    """Apply the splitmix64 finalizer: integers hash to themselves and would fill few registers."""
     value &= 0xFFFF_FFFF_FFFF_FFFF
     value = (value + 0x9E37_79B9_7F4A_7C15) & 0xFFFF_FFFF_FFFF_FFFF
     value = (value ^ value >> 30) * 0xBF58_476D_1CE4_E5B9 & 0xFFFF_FFFF_FFFF_FFFF

@@ -1,9 +1,7 @@
-"""Data sets as tasks know them: how each partition is computed from its parents.
+"""Lineage nodes, which define how each partition is computed from its parents.
 
-An `RDD` (rdd.py) is what users hold, in the driver; it has a context and is never sent
-anywhere.  The node behind it is sent to workers, as part of a stage: the nodes from the
-last shuffle (or source) to the stage's end.  A parent across a shuffle is not sent along:
-what it has made is read from where the stage before has left it.
+An `RDD` stays in the driver. Its node is sent to workers as part of a stage, which extends back to
+the nearest shuffles or sources. Nodes before a shuffle are not sent; tasks read their map outputs.
 """
 
 from __future__ import annotations
@@ -17,31 +15,30 @@ from typing import Any, Final, Protocol
 from frameworks.rdd.compute.snapshots import Snapshot
 from frameworks.rdd.storage import NONE, StorageLevel
 
-# (number of the partition, its elements) -> elements.
+# (partition index, elements) -> elements
 PartitionFunction = Callable[[int, Iterator[Any]], Iterable[Any]]
 
 _SHUFFLE_FUNCTIONS: Final = ("partitioner", "aggregator", "ordering")
 
 
 class Partitioner(Protocol):
-    """Says in what partition a key is.  Equal partitioners place equal keys alike, so that
-    data sets that have them can be joined without a shuffle."""
+    """Assigns keys to partitions. RDDs with equal partitioners can be joined without a shuffle."""
 
     @property
     def partitions(self) -> int: ...
 
     def __call__(self, key: Any) -> int:
-        """0 to partitions - 1, the same in every process."""
+        """Return the key's partition index, which must be the same in every process."""
         ...
 
     def places(self, keys: Sequence[Any]) -> list[int]:
-        """Of many keys at once."""
+        """Return the partition index of each key."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Aggregator:
-    """How the values of a key become one: as combineByKey's three functions."""
+    """The three functions with which `combineByKey` merges the values of a key."""
 
     create: Callable[[Any], Any]
     merge_value: Callable[[Any, Any], Any]
@@ -50,7 +47,7 @@ class Aggregator:
 
 @dataclass(frozen=True, slots=True)
 class Ordering:
-    """What a partition is sorted by, after the shuffle: `key` of the pair's key."""
+    """The sort order within partitions after a shuffle. `key` is applied to each pair's key."""
 
     key: Callable[[Any], Any] | None = None
     ascending: bool = True
@@ -58,13 +55,13 @@ class Ordering:
 
 @dataclass(slots=True, eq=False, weakref_slot=True)
 class ShuffleDependency:
-    """Pairs of `parent` are sent to the partitions that `partitioner` names.
+    """A shuffle that redistributes the pairs of `parent` according to `partitioner`.
 
-    parent: None once it was sent to a worker.
-    aggregator: None if the pairs are to arrive as they are.
-    map_side: whether values are combined before they are sent as well; without, the reading
-      side creates combiners from values.
-    captured: partitioner, aggregator and ordering as they were when the shuffle was defined.
+    Attributes:
+        parent: The map-side node; None in workers.
+        aggregator: Combines values by key; None passes pairs through.
+        map_side: Whether map tasks also combine values before writing them.
+        captured: The partitioner, aggregator and ordering when the shuffle was defined.
     """
 
     shuffle_id: int
@@ -73,7 +70,7 @@ class ShuffleDependency:
     aggregator: Aggregator | None = None
     map_side: bool = True
     ordering: Ordering | None = None
-    maps: int = 0  # how many partitions the parent has
+    maps: int = 0  # the parent's partition count
     captured: Snapshot | None = None
 
     def __getstate__(self) -> dict[str, Any]:
@@ -89,40 +86,42 @@ class ShuffleDependency:
             setattr(self, name, value)
 
     def functions(self) -> list[Any]:
-        """Return what `captured` must contain."""
+        """Return the partitioner, aggregator and ordering, in the order of `captured`."""
         return [getattr(self, name) for name in _SHUFFLE_FUNCTIONS]
 
 
 class Environment(Protocol):
-    """What a node finds around it while a task computes it."""
+    """The services available to a node while a task computes it."""
 
     def iterate(self, node: Node, split: int) -> Iterator[Any]:
-        """The elements of a partition: from the store, a checkpoint, or computed now."""
+        """Iterate over a partition from the cache or a checkpoint, or compute it."""
         ...
 
     def payload(self, node: Node) -> Any:
-        """What `node.payload` gave for the partition that this task computes of it."""
+        """Return the driver's `node.payload` value for the partition being computed."""
         ...
 
     def read_shuffle(self, dependency: ShuffleDependency, split: int) -> Iterator[Any]:
-        """The pairs of one partition behind a shuffle, combined and sorted as it says.
+        """Read one reduce partition, combined and sorted as `dependency` specifies.
 
-        Raises FetchFailed if what a map has made is gone.
+        Raises FetchFailed if a map output is missing.
         """
         ...
 
 
 @dataclass(slots=True, eq=False, weakref_slot=True)
 class Node:
-    """One data set.
+    """One RDD in the lineage graph.
 
-    id: given once by the driver.  partitions: how many it has.
-    parents: those that are computed in the same task; `splits` says which of their partitions.
-    shuffle: what it reads, if it stands behind a shuffle.
-    storage: changes in the driver as users persist and unpersist; a stage is sent with what
-      holds when it starts.  checkpoint: the directory that has it, "" if none.
-    name and place (file:line in the user's program) are for people.
-    live: its closure is not captured yet (see capture.py).
+    Attributes:
+        id: A unique id assigned by the driver.
+        partitions: The number of partitions.
+        parents: Narrow dependencies, which are computed in the same task.
+        shuffle: The shuffle that this node reads, if any.
+        storage: The storage level. A stage uses the level in effect when it starts.
+        checkpoint: The checkpoint directory, or "".
+        place: The call site in the user's program, for display.
+        live: Whether the closure is still uncaptured (see api/capture.py).
     """
 
     id: int
@@ -137,25 +136,25 @@ class Node:
     live: bool = field(default=False, kw_only=True)
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
-        """The elements of a partition, made as they are taken."""
+        """Return a lazy iterator over the elements of a partition."""
         raise NotImplementedError
 
     def splits(self, split: int) -> Sequence[tuple[int, int]]:
-        """What `compute(split)` takes: pairs (index in parents, partition of that parent)."""
+        """Return the inputs of a partition as (index in `parents`, parent partition) pairs."""
         return [(index, split) for index in range(len(self.parents))]
 
     def payload(self, split: int) -> Any:
-        """What a task that computes this partition is sent besides the stage, or None."""
+        """Return the data to send with the task for this partition, or None."""
         return None
 
     def hosts(self, split: int) -> Sequence[str]:
-        """Host names where this partition's input is, if it reads some."""
+        """Return the hosts that store this partition's input."""
         return ()
 
 
 @dataclass(slots=True, eq=False)
 class Mapped(Node):
-    """`function` over each partition of the one parent."""
+    """A node that applies `function` to each partition of its parent."""
 
     function: PartitionFunction = field(kw_only=True)
 
@@ -165,12 +164,12 @@ class Mapped(Node):
 
 @dataclass(slots=True, eq=False)
 class Slices(Node):
-    """What was in the driver: `slices[i]` is partition i, pickled."""
+    """A collection from the driver. `slices[i]` is the pickled partition i."""
 
     slices: Sequence[bytes] = field(kw_only=True)
 
     def __getstate__(self) -> tuple[None, dict[str, Any]]:
-        # The slices go with the tasks, each with its own.
+        # Each task receives its own slice as a payload.
         state = {each.name: getattr(self, each.name) for each in fields(self)}
         return None, {**state, "slices": ()}
 
@@ -183,7 +182,7 @@ class Slices(Node):
 
 @dataclass(slots=True, eq=False)
 class Union(Node):
-    """All partitions of all parents, one after the other."""
+    """The concatenation of the partitions of all parents."""
 
     def splits(self, split: int) -> Sequence[tuple[int, int]]:
         for index, parent in enumerate(self.parents):
@@ -199,7 +198,7 @@ class Union(Node):
 
 @dataclass(slots=True, eq=False)
 class Together(Node):
-    """Partition i is the partitions i of all parents, which are partitioned alike."""
+    """A union of co-partitioned parents: partition i chains partition i of each parent."""
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
         return itertools.chain.from_iterable(env.iterate(each, split) for each in self.parents)
@@ -207,7 +206,7 @@ class Together(Node):
 
 @dataclass(slots=True, eq=False)
 class Coalesced(Node):
-    """groups[i]: the partitions of the one parent that make partition i."""
+    """A node whose partition i concatenates the parent partitions in `groups[i]`."""
 
     groups: Sequence[Sequence[int]] = field(kw_only=True)
 
@@ -221,13 +220,13 @@ class Coalesced(Node):
         )
 
 
-# Elements of which a Product makes pairs at once.
+# Batch size of cartesian products.
 _LOT: Final = 1000
 
 
 @dataclass(slots=True, eq=False)
 class Product(Node):
-    """Each element of the first parent with each of the second."""
+    """The cartesian product of two parents."""
 
     def splits(self, split: int) -> Sequence[tuple[int, int]]:
         first, second = divmod(split, self.parents[1].partitions)
@@ -236,7 +235,7 @@ class Product(Node):
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
         (_, first), (_, second) = self.splits(split)
         lefts = env.iterate(self.parents[0], first)
-        # Some at a time: the second is computed again for each of these lots, not each element.
+        # Recompute the second parent once per batch instead of once per element.
         while some := list(itertools.islice(lefts, _LOT)):
             rights = env.iterate(self.parents[1], second)
             while others := list(itertools.islice(rights, _LOT)):
@@ -245,7 +244,7 @@ class Product(Node):
 
 @dataclass(slots=True, eq=False)
 class Zipped(Node):
-    """`function` of the iterators of the partitions i of all parents."""
+    """A node that applies `function` to the corresponding partitions of all parents."""
 
     function: Callable[[Sequence[Iterator[Any]]], Iterable[Any]] = field(kw_only=True)
 
@@ -255,10 +254,10 @@ class Zipped(Node):
 
 @dataclass(slots=True, eq=False)
 class Shuffled(Node):
-    """What comes out of a shuffle.
+    """The reduce side of a shuffle.
 
-    function: substitutes the reduce side's functions, which are captured later than the map
-      side's.
+    `function` substitutes the reduce side's functions, which are captured later than the map
+    side's.
     """
 
     function: Callable[[ShuffleDependency], ShuffleDependency] | None = None

@@ -1,4 +1,4 @@
-"""How what is in the driver is cut into partitions: in the same places as PySpark does."""
+"""Partitioning of driver collections, at the same boundaries as in PySpark."""
 
 from __future__ import annotations
 
@@ -11,17 +11,18 @@ import cloudpickle
 from frameworks.rdd.errors import NotPicklable
 from mesos_py.errors import shown
 
-# So many elements, at most, are never cut apart.
+# Maximum batch size. A batch is never split across partitions.
 _BATCH = 1024
 
 
 def slices(elements: Iterable[Any], count: int, batch: int = 0) -> list[bytes]:
-    """Pickled partitions, `count` of them.
+    """Split `elements` into `count` pickled partitions.
 
-    A range is cut evenly, and each partition has one element, its part.  Others are taken in
-    batches of len // count elements, between 1 and `batch` (or 1,024), and the batches are
-    cut evenly.
-    Raises NotPicklable, naming the element.
+    A range is split evenly, and each partition holds one subrange. Other collections are grouped
+    into batches of `len // count` elements (at least 1, at most `batch` or 1,024), which are
+    distributed evenly.
+
+    Raises NotPicklable, naming the offending element.
     """
     if isinstance(elements, range):
         bounds = [len(elements) * i // count for i in range(count + 1)]

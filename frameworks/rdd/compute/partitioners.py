@@ -1,4 +1,4 @@
-"""Which partition a key belongs to."""
+"""Hash and range partitioners."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from mesos_py.errors import InvalidValue
 
 
 class Partitioner:
-    """`partitionFunc(key)` modulo the number of partitions.  Equal ones place keys alike."""
+    """Assigns each key to partition `partitionFunc(key) % numPartitions`."""
 
     def __init__(
         self, numPartitions: int, partitionFunc: Callable[[Any], int] = portable_hash
@@ -29,7 +29,7 @@ class Partitioner:
         return self.partitionFunc(key) % self.numPartitions
 
     def places(self, keys: Sequence[Any]) -> list[int]:
-        """Of many at once."""
+        """Return the partition index of each key."""
         if self.partitionFunc is portable_hash:
             return portable_places(keys, self.numPartitions)
         return [self(key) for key in keys]
@@ -46,9 +46,9 @@ class Partitioner:
 
 
 class Ranges:
-    """The partition function of sorting: bounds[i] is the last sort key of partition i.
+    """A range partition function for sorting.
 
-    keyfunc: makes sort keys of keys; None if they are the same.
+    `bounds[i]` is the largest sort key in range i. `keyfunc`, if given, maps a key to its sort key.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Files and directories by path or URL, on whatever file system fsspec knows."""
+"""Path resolution, globbing and compression for files on any fsspec file system."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ _INNERMOST_BRACES: Final = re.compile(r"(?<!\\)\{([^{}]*)\}")
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """path: as its file system has it; `url` says which that is, for people and for tasks."""
+    """An input file's URL and size in bytes."""
 
     url: str
     size: int
 
 
 def opened(url: str) -> tuple[Any, str]:
-    """The file system of a path or URL, and the path there."""
+    """Resolve a path or URL to (file system, path within it)."""
     from fsspec.core import url_to_fs
 
     url = os.fspath(url)
     if not url or "\0" in url:
         raise InvalidValue("path", url, "is not a valid path")
     url = re.sub("^local:/(?!/)", "file:/", url)
-    # Hadoop's way to write a local one.
+    # Hadoop writes local URLs with a single slash.
     if url.startswith("file:/") and not url.startswith("file://"):
         url = url.removeprefix("file:")
     try:
@@ -49,7 +49,7 @@ def opened(url: str) -> tuple[Any, str]:
 
 
 def url_of(fs: Any, path: str) -> str:
-    """As `opened` takes it.  Local ones as Hadoop writes them: file:/directory/name."""
+    """Return the URL of `path`. Local files use Hadoop's form, `file:/directory/name`."""
     full = str(fs.unstrip_protocol(path))
     return f"file:{full.removeprefix('file://')}" if full.startswith("file:///") else full
 
@@ -59,12 +59,11 @@ def is_local(url: str) -> bool:
 
 
 def listed(paths: str, *, skip_directories: bool = False) -> list[File]:
-    """What these paths, with commas between, stand for: files, those in directories, and
-    those that patterns (`*`, `?`, `[ab]`, `{a,b}`) match; by name within each.  Names that
-    begin with `_` or `.` are left out, unless they are given as they are.
+    """List the files in comma-separated paths, directories and globs, each sorted by name.
 
-    Raises InvalidValue for a path where nothing is, and for a directory in a directory
-    unless `skip_directories`.
+    Globs support `*`, `?`, `[ab]` and `{a,b}`. Names starting with `_` or `.` are skipped unless
+    given literally. Raises InvalidValue for a missing path, and for a nested directory unless
+    `skip_directories` is set.
     """
     found: list[File] = []
     for path in _separate(os.fspath(paths)):
@@ -73,7 +72,7 @@ def listed(paths: str, *, skip_directories: bool = False) -> list[File]:
 
 
 def _separate(paths: str) -> list[str]:
-    """At commas that are not within braces."""
+    """Split a list of paths at the commas outside braces."""
     parts, depth, begin = [], 0, 0
     for at, letter in enumerate(paths):
         depth += (letter == "{") - (letter == "}")
@@ -134,17 +133,15 @@ def _within(fs: Any, directory: str, skip_directories: bool) -> list[File]:
         if each["type"] == "directory":
             # Spark SQL reads KEY=VALUE directories as a partitioned table.
             if skip_directories and "=" not in each["name"].rstrip("/").rpartition("/")[2]:
-                log.warning("subdirectory is skipped, as in spark", path=each["name"])
+                log.warning("skipping subdirectory, as in spark", path=each["name"])
                 continue
-            raise InvalidValue(
-                "path", directory, f"has a directory in it, not only files: {each['name']}"
-            )
+            raise InvalidValue("path", directory, f"contains a subdirectory: {each['name']}")
         files.append(File(url_of(fs, each["name"]), each["size"] or 0))
     return files
 
 
 def _alternatives(pattern: str) -> list[str]:
-    """The patterns that one with {a,b} stands for."""
+    """Expand the `{a,b}` groups of a pattern into a sorted list of patterns."""
     found, pending = set(), [pattern]
     count = 1
     while pending:
@@ -171,25 +168,25 @@ def _unsupported(file: Any, mode: str) -> Any:
     raise ValueError("this compression format is not supported")
 
 
-# The extension -> what wraps an open file.
+# Extension -> function that wraps an open file.
 _PACKED: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     ".gz": lambda file, mode: gzip.GzipFile(fileobj=file, mode=mode),
     ".bz2": bz2.BZ2File,
     ".xz": lzma.LZMAFile,
     ".zst": compression.zstd,
     ".deflate": compression.deflate,
-    # Not to be mistaken for text.
+    # Reject these instead of reading them as text.
     **dict.fromkeys((".snappy", ".lz4", ".lzo"), _unsupported),
 }
 
 
 def is_packed(url: str) -> bool:
-    """By its extension: such a file can only be read from its beginning."""
+    """Return whether the extension indicates a compressed file, which cannot be split."""
     return url.endswith(tuple(_PACKED))
 
 
 def wrapped(file: IO[bytes], url: str, mode: str) -> IO[bytes]:
-    """The file, packed or unpacked as its extension says.  Closing it leaves `file` open."""
+    """Wrap `file` in the codec for the URL's extension. Closing a codec leaves `file` open."""
     for extension, wrap in _PACKED.items():
         if url.endswith(extension):
             packed: IO[bytes] = wrap(file, mode)
@@ -198,7 +195,7 @@ def wrapped(file: IO[bytes], url: str, mode: str) -> IO[bytes]:
 
 
 def extension_of(codec: str | None) -> str:
-    """For the name of one of Hadoop's classes; "" for None.  Raises InvalidValue."""
+    """Return the file extension of a Hadoop codec class, or "" for None. Raises InvalidValue."""
     if codec is None:
         return ""
     extension = CODEC_EXTENSIONS.get(codec.rsplit(".", 1)[-1])

@@ -1,4 +1,4 @@
-"""A partition through another program: elements as lines to it, its lines as elements."""
+"""Piping of a partition through an external program, for `RDD.pipe`."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _READ_BYTES: Final = 1 << 16
 def through(
     command: str, env: Mapping[str, str], check: bool, split: int, elements: Iterator[Any]
 ) -> Iterator[str]:
-    """The lines that it writes, as it writes them.
+    """Write the elements to `command` as lines and yield its output lines.
 
-    It may read as little as it likes, and write before it has read all.  One thread does
-    both: where elements come from is not made for two.  The program has ended when this
-    has, also if nobody wants the rest.  Raises RuntimeError for an exit code, if `check`.
+    The program may interleave reads and writes or ignore its input. One thread does all I/O because
+    `elements` is not thread-safe. Closing the generator kills the program. With `check`, a non-zero
+    exit code raises RuntimeError.
     """
-    # What is ours alone (the secret of the link) is not for other programs.
+    # Do not leak internal variables such as the link secret.
     inherited = {k: v for k, v in os.environ.items() if not k.startswith("MESOS_PY_")}
     # Another Python would load our site-packages instead of its own.
     entries = inherited.pop("PYTHONPATH", "").split(os.pathsep)
@@ -66,7 +66,7 @@ def _lines(elements: Iterator[Any]) -> Iterator[bytes]:
 
 
 def _exchanged(to: IO[bytes], source: IO[bytes], lines: Iterator[bytes]) -> Iterator[bytes]:
-    """Writes lines and yields what comes back, whichever is possible."""
+    """Write `lines` to one pipe while yielding data from the other, without deadlock."""
     os.set_blocking(to.fileno(), False)
     with selectors.DefaultSelector() as selector:
         selector.register(to, selectors.EVENT_WRITE)
@@ -90,7 +90,7 @@ def _exchanged(to: IO[bytes], source: IO[bytes], lines: Iterator[bytes]) -> Iter
 
 
 def _bite(lines: Iterator[bytes]) -> bytes:
-    """Some lines together; nothing at their end."""
+    """Join the next lines into one write buffer; return b"" when none remain."""
     bite = bytearray()
     for line in lines:
         bite += line
@@ -100,7 +100,7 @@ def _bite(lines: Iterator[bytes]) -> bytes:
 
 
 def _write(to: IO[bytes], data: bytes) -> int | None:
-    """How many bytes it has taken; None if it will take no more."""
+    """Write without blocking; return the byte count, or None if the pipe is closed."""
     try:
         return os.write(to.fileno(), data)
     except BlockingIOError:

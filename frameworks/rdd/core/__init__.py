@@ -1,1 +1,1 @@
-"""The pure part of the engine: stages, tasks, where they go, and what a loss costs."""
+"""The I/O-free scheduler core: stages, task placement and failure recovery."""

@@ -1,4 +1,4 @@
-"""Who has which blocks, for executors that need them."""
+"""The driver's directory of which executors hold which blocks."""
 
 from __future__ import annotations
 
@@ -9,26 +9,28 @@ from frameworks.rdd.core.cache_locations import Kept
 from frameworks.rdd.core.state import Executor
 from frameworks.rdd.protocol.messages import BlockId
 
-# So many others are named to one that asks: some may be gone, or busy.
+# Several holders are returned because some may be dead or busy.
 MOST_NAMED: Final = 4
 
 
 class Where:
-    """Chunks of broadcasts spread among executors: each that has got one serves it to others.
-    The driver, who has all and is known to everybody, is not named."""
+    """Tracks the holders of blocks, so that executors can fetch them from each other.
+
+    The driver has all broadcasts and files and is never listed.
+    """
 
     def __init__(self, kept: Kept, executors: Mapping[str, Executor]) -> None:
         self._kept = kept
         self._executors = executors
-        # (kind, id) -> chunk -> executor ids, who was named longest ago first.
+        # (kind, id) -> chunk -> executor ids, least recently returned first.
         self._holders: dict[tuple[str, int], dict[int, dict[str, None]]] = {}
 
     def add(self, kind: str, number: int) -> None:
-        """The driver has it."""
+        """Start tracking a broadcast or file that the driver serves."""
         self._holders.setdefault((kind, number), {})
 
     def remove(self, kind: str, number: int) -> None:
-        """Nobody is to have it any more."""
+        """Stop tracking a broadcast or file."""
         self._holders.pop((kind, number), None)
 
     def known(self, kind: str, number: int) -> bool:
@@ -46,7 +48,7 @@ class Where:
                 holders.pop(executor_id, None)
 
     def answer(self, executor_id: str, wanted: Iterable[BlockId]) -> dict[BlockId, tuple[str, ...]]:
-        """Addresses for each, the best first; none of what nobody else has, or was removed."""
+        """Return the addresses of other executors that hold each block, best first."""
         return {block: self._addresses(executor_id, block) for block in wanted}
 
     def _addresses(self, executor_id: str, block: BlockId) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Where the partitions of persisted data sets are kept."""
+"""The locations of cached RDD partitions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from frameworks.rdd.protocol.messages import BlockId
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """What is kept of one data set: how many partitions, and the bytes of all copies."""
+    """The number of cached partitions of one RDD and the total size of all copies."""
 
     partitions: int = 0
     memory_bytes: int = 0
@@ -22,8 +22,7 @@ _NOWHERE: Final[Mapping[str, tuple[int, bool]]] = {}
 
 
 class Kept:
-    """Told of what executors have and no longer have; only of data sets that are persisted
-    (`persist`) is anything remembered."""
+    """Tracks the partitions that executors report as cached, for persisted RDDs only."""
 
     def __init__(self) -> None:
         # rdd id -> split -> executor id -> (bytes, whether in memory)
@@ -31,12 +30,12 @@ class Kept:
         self._of_executor: dict[str, set[tuple[int, int]]] = {}
 
     def persist(self, rdd_ids: Iterable[int]) -> None:
-        """Those are to be kept."""
+        """Start tracking these RDDs."""
         for rdd_id in rdd_ids:
             self._places.setdefault(rdd_id, {})
 
     def unpersist(self, rdd_id: int) -> list[str]:
-        """It is not to be kept any more.  Returns the executors that had some of it."""
+        """Stop tracking an RDD and return the executors that cached any part of it."""
         places = self._places.pop(rdd_id, {})
         executors: dict[str, None] = {}
         for split, by_executor in places.items():
@@ -48,7 +47,9 @@ class Kept:
     def update(
         self, executor_id: str, blocks: Mapping[BlockId, tuple[int, bool] | None]
     ) -> set[int]:
-        """What an executor says.  Returns the data sets that it keeps and need not."""
+        """Apply an executor's cache report; return the ids of reported RDDs that are not
+        persisted.
+        """
         needless: set[int] = set()
         for (kind, rdd_id, split), size in blocks.items():
             if kind != "rdd":
@@ -66,16 +67,16 @@ class Kept:
         return needless
 
     def lost(self, executor_id: str) -> None:
-        """With all that it kept."""
+        """Forget all partitions cached on an executor."""
         for rdd_id, split in self._of_executor.pop(executor_id, ()):
             self._lose(executor_id, rdd_id, split)
 
     def complete(self, rdd_id: int, partitions: int) -> bool:
-        """Whether each of its partitions is kept somewhere."""
+        """Return whether every partition of the RDD is cached on some executor."""
         return len(self._places.get(rdd_id, ())) >= partitions
 
     def places(self, rdd_id: int, split: int) -> Mapping[str, tuple[int, bool]]:
-        """Executor -> (bytes, whether in memory)."""
+        """Return the copies of a partition as executor id -> (bytes, whether in memory)."""
         places = self._places.get(rdd_id)
         return places.get(split, _NOWHERE) if places else _NOWHERE
 
@@ -86,7 +87,7 @@ class Kept:
         return rdd_id in self._places
 
     def amounts(self) -> dict[int, Amount]:
-        """Of each persisted data set."""
+        """Return the cache usage of each persisted RDD."""
         found: dict[int, Amount] = {}
         for rdd_id, places in self._places.items():
             sizes = [size for by_executor in places.values() for size in by_executor.values()]
@@ -96,8 +97,6 @@ class Kept:
                 sum(size for size, in_memory in sizes if not in_memory),
             )
         return found
-
-    # ---- Its own -------------------------------------------------------------------------
 
     def _lose(self, executor_id: str, rdd_id: int, split: int) -> None:
         places = self._places[rdd_id]

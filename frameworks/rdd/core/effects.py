@@ -1,4 +1,4 @@
-"""What the core wants done, in order."""
+"""Effects that the scheduler core asks the engine to perform, in order."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Want:
-    """Of the backend: so many tasks could run now."""
+    """Tells the backend how many tasks could run now."""
 
     slots: int
 
 
 @dataclass(frozen=True, slots=True)
 class Drop:
-    """An executor that is not needed."""
+    """Tells the backend to stop an executor that is no longer needed."""
 
     executor_id: str
     reason: str
@@ -30,7 +30,7 @@ class Drop:
 
 @dataclass(frozen=True, slots=True)
 class Fetch:
-    """A result from the block service at `address`; `Core.fetched` is told of the end."""
+    """Fetches a large result from `address`. The outcome goes to `Core.fetched`."""
 
     task_id: int
     address: str
@@ -39,8 +39,7 @@ class Fetch:
 
 @dataclass(frozen=True, slots=True)
 class Deliver:
-    """One partition's result to the caller of the job, pickled.  Once for each index of the
-    job's splits."""
+    """Delivers one partition's pickled result to the job's caller, once per split."""
 
     job: int
     index: int
@@ -49,8 +48,7 @@ class Deliver:
 
 @dataclass(frozen=True, slots=True)
 class Added:
-    """What a task has added to accumulators, to whom waits for the job.  Once per partition
-    of a stage."""
+    """Delivers a task's accumulator updates to the job's caller, once per partition of a stage."""
 
     job: int
     accumulators: bytes
@@ -58,8 +56,12 @@ class Added:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why a job did not succeed.  text: complete, the user's traceback first if there is one.
-    exception: pickled, the user's own; b"" if there is none, or it cannot be had."""
+    """The reason a job failed.
+
+    Attributes:
+        text: The full message, starting with the user's traceback if there is one.
+        exception: The user's pickled exception, or b"" if unavailable.
+    """
 
     text: str
     exception: bytes = b""
@@ -68,7 +70,7 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """Nothing more comes of this job.  failure: None if it has succeeded."""
+    """The last effect of a job. `failure` is None on success."""
 
     job: int
     failure: Failure | None

@@ -1,7 +1,7 @@
-"""The executors of a driver as tasks of the cluster: how many, where, and what becomes of them.
+"""Sizing, placement and lifecycle of a driver's executor tasks on the cluster.
 
-It is told of offers, statuses and joins, and gives orders; times are of any clock that does
-not go back.  Whether an executor has work, and which is to go, the engine decides.
+The pool consumes offers, status updates and registrations, and returns commands. Times come from
+any monotonic clock. The engine decides which executors are idle.
 """
 
 from __future__ import annotations
@@ -22,19 +22,17 @@ from mesos_py import (
     resources_of,
 )
 
-# What was of no use is not offered again for so long, unless more is wanted meanwhile.
+# Refusal period for declined offers. New demand revives them sooner.
 REFUSE_S: Final = 5.0
-# So often in a row executors were started and have ended before they could work, and none ever
-# has: something is wrong with the program or the machines, and waiting longer is of no use.
-# Those that were there together count once: they may be one machine's.
+# Give up after this many consecutive failed launches if no executor has ever registered. Concurrent
+# launches count once, because one bad machine can fail them all.
 MOST_FAILED_STARTS: Final = 3
 RECONCILE_EVERY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """Of every executor: so many tasks at once, the memory of all of them together, and
-    what the executor itself needs besides."""
+    """An executor's task slots, the memory its tasks share, and its own memory overhead."""
 
     slots: int
     mem_mb: int
@@ -47,7 +45,7 @@ class Shape:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Launch this executor on the offer."""
+    """A command to launch an executor on an offer."""
 
     executor_id: str
     offer: Offer
@@ -55,10 +53,11 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """An executor has ended, or its agent is away.
+    """An executor that exited or whose agent was lost.
 
-    outputs_lost: what it has written cannot be read any more.  blame: it may be its own
-    doing, or its host's.
+    Attributes:
+        outputs_lost: Whether its map outputs are no longer readable.
+        blame: Whether the executor or its host may have caused the loss.
     """
 
     executor_id: str
@@ -69,7 +68,7 @@ class Gone:
 
 @dataclass(slots=True)
 class Orders:
-    """What is to be done, in this order; `needs_offers` None: as before."""
+    """Commands for the backend to execute in order. `needs_offers` is None if unchanged."""
 
     gone: list[Gone] = field(default_factory=list)
     starts: list[Start] = field(default_factory=list)
@@ -82,7 +81,7 @@ class Orders:
 
 
 class Fleet:
-    """Of one driver.  `name` begins the ids of its executors."""
+    """The executors of one driver. `name` is the prefix of their ids."""
 
     def __init__(self, name: str, shape: Shape, rules: PoolRules) -> None:
         self.shape = shape
@@ -93,7 +92,7 @@ class Fleet:
         self._needs_offers: bool | None = None
         self._offers: dict[str, Offer] = {}
         self._failed_starts = 0
-        # After how many of these each was begun that has not joined yet.
+        # Unregistered executor id -> the failed-start count at its launch.
         self._begun_after: dict[str, int] = {}
         self._joined = False
         self._last_failure = ""
@@ -102,10 +101,10 @@ class Fleet:
         self._unconfirmed: dict[str, str] = {}
         self._reconcile_at_s = 0.0
 
-    # ---- What happens ----------------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def want(self, slots: int) -> None:
-        """So many tasks could run at once now, those that run included."""
+        """Set the demand: the number of running and runnable tasks."""
         self._wanted = -(-slots // self.shape.slots)
 
     def offered(self, offers: Iterable[Offer]) -> None:
@@ -115,7 +114,7 @@ class Fleet:
         self._offers.pop(offer_id, None)
 
     def unlinked(self) -> None:
-        """There is no master: what was offered is dead, and asked for anew afterwards."""
+        """Discard offers and reconciliation state after disconnecting from the master."""
         self._offers.clear()
         self._needs_offers = None
         self._unconfirmed.clear()
@@ -126,7 +125,7 @@ class Fleet:
         self._reconcile_at_s = now_s
 
     def joined(self, executor_id: str, now_s: float) -> bool:
-        """It has said hello.  False for one that is not ours, or was told to end."""
+        """Register an executor. Returns False if it is unknown or being stopped."""
         member = self._pool.get(executor_id)
         if member is None or member.phase == Phase.ENDING:
             return False
@@ -137,13 +136,13 @@ class Fleet:
         return True
 
     def status(self, status: TaskStatus, now_s: float) -> Orders:
-        """May come twice, late, and of what was forgotten."""
+        """Handle a task status update, which may be duplicated, late or for an unknown task."""
         orders = Orders()
         task_id = status.task_id.value
         self._unconfirmed.pop(task_id, None)
         if not has_ended(status):
             if task_id not in self._pool:
-                # Its agent was taken for lost and is back, or a kill was.
+                # Its agent returned after being marked lost, or an earlier kill was dropped.
                 orders.kills.append((task_id, status.agent_id.value))
             return orders
         fault = is_fault(status)
@@ -154,7 +153,7 @@ class Fleet:
         asked = member.phase == Phase.ENDING
         reason = f"{task_id} on {member.hostname}: {describe_status(status)}"
         if asked:
-            reason = "was told to leave"
+            reason = "was asked to shut down"
         lost = status.state in AGENT_LOST
         orders.gone.append(Gone(task_id, reason, outputs_lost=lost, blame=fault and not asked))
         if fault and not asked and member.served_s is None:
@@ -163,8 +162,7 @@ class Fleet:
         return orders
 
     def asked_back(self, asked: AskedBack) -> Orders:
-        """Room is wanted back: those that were chosen get no more work, and end at the
-        deadline if they have not before."""
+        """Handle a revocation by draining the selected executors until the deadline kills them."""
         orders = Orders()
         for task_id in asked.task_ids:
             if task_id in self._pool and task_id not in self._leaving:
@@ -173,17 +171,17 @@ class Fleet:
         return orders
 
     def drop(self, executor_id: str, now_s: float) -> Orders:
-        """The engine does not need it any more, or has lost its link."""
+        """Kill an executor that is no longer needed or has disconnected."""
         orders = Orders()
         member = self._pool.get(executor_id)
         if member is not None and self._pool.ending(executor_id, now_s):
             orders.kills.append((executor_id, member.agent_id))
         return orders
 
-    # ---- What to do about it -----------------------------------------------------------
+    # --- Decisions -------------------------------------------------------------------------------
 
     def look(self, now_s: float) -> Orders:
-        """To be called after anything has happened, and at `wake_s`."""
+        """Launch missing executors and handle timeouts. Call after each event and at `wake_s`."""
         orders = Orders()
         if self._unconfirmed and now_s >= self._reconcile_at_s:
             orders.reconcile = list(self._unconfirmed.items())
@@ -191,7 +189,9 @@ class Fleet:
         for member in self._pool.overdue(now_s):
             if self._pool.give_up(member.task_id, now_s):
                 start_s = self._pool.rules.start_s
-                reason = f"{member.task_id} on {member.hostname} has not called in {start_s:g} s"
+                reason = (
+                    f"{member.task_id} on {member.hostname} did not register within {start_s:g} s"
+                )
                 orders.given_up = self._failed_start(member, reason, now_s)
                 orders.kills.append((member.task_id, member.agent_id))
         missing = self._pool.missing(self._wanted, now_s)
@@ -208,12 +208,12 @@ class Fleet:
         return orders
 
     def wake_s(self, now_s: float) -> float | None:
-        """When time alone asks for another look; None: never."""
+        """Return the time at which `look` must next be called, or None."""
         wakes = (self._pool.wake_s(now_s), self._reconcile_at_s if self._unconfirmed else None)
         return min((at_s for at_s in wakes if at_s is not None), default=None)
 
     def waiting(self, now_s: float) -> str:
-        """Why there are fewer executors than wanted, in words; "" if there are not."""
+        """Explain why there are fewer executors than needed, or return "" if there are enough."""
         wanted = self._pool.wanted(self._wanted)
         there = self._pool.count(Phase.SERVING)
         starting = self._pool.count(Phase.STARTING)
@@ -225,28 +225,26 @@ class Fleet:
             return f"{starting} executors are starting"
         shape = self.shape
         return (
-            f"{wanted - there - starting} more executors could work, each with {shape.slots} cpus "
-            f"and {shape.mem_mb + shape.overhead_mb} MB: no offer has that"
+            f"{wanted - there - starting} more executors are needed, each with {shape.slots} cpus "
+            f"and {shape.mem_mb + shape.overhead_mb} MB: no offer is large enough"
         )
 
     @property
     def asks(self) -> bool:
-        """Whether offers are wanted now."""
+        """Whether the pool currently needs offers."""
         return bool(self._needs_offers)
 
     @property
     def missing_executors(self) -> int:
-        """How many more could work, whatever keeps them from starting."""
+        """The number of needed executors that are neither starting nor running."""
         there = self._pool.count(Phase.STARTING, Phase.SERVING)
         return max(0, self._pool.wanted(self._wanted) - there)
 
     def __contains__(self, executor_id: object) -> bool:
         return executor_id in self._pool
 
-    # ---- Its own -----------------------------------------------------------------------
-
     def _next(self, rooms: dict[str, Resources], now_s: float) -> Offer | None:
-        """Where the next one is started: among agents that have room, where fewest are."""
+        """Choose a large enough offer from the agent with the fewest executors."""
         there = Counter(member.agent_id for member in self._pool)
         fitting = [
             offer
@@ -257,16 +255,16 @@ class Fleet:
         return min(fitting, key=lambda offer: there[offer.agent_id.value], default=None)
 
     def _failed_start(self, member: Member, reason: str, now_s: float) -> str:
-        """Another one that has ended, or hangs, before it could work; why to give up, or ""."""
+        """Record a failed launch; return the reason for giving up, or "" to keep trying."""
         if self._begun_after.pop(member.task_id, -1) == self._failed_starts:
             self._failed_starts += 1
         pause_s = self._pool.paused_until_s(now_s) - now_s
-        self._last_failure = f"{reason}; the next one is started {pause_s:.0f} s later"
+        self._last_failure = f"{reason}; retrying in {pause_s:.0f} s"
         if self._joined or self._failed_starts < MOST_FAILED_STARTS:
             return ""
         return (
-            f"{self._failed_starts} times executors have failed before they could work; the last: "
-            f"{reason} (`mesos-py logs {member.task_id}` shows what it wrote)"
+            f"executors failed to start {self._failed_starts} times; last failure: {reason} "
+            f"(`mesos-py logs {member.task_id}` shows its output)"
         )
 
     def _start(self, offer: Offer, now_s: float) -> Start:
@@ -279,7 +277,7 @@ class Fleet:
 
 
 def _room(offer: Offer) -> Resources:
-    """What is offered; nothing, if it is for short tasks or not understood."""
+    """Return an offer's resources, or none if it is limited to short tasks or invalid."""
     if offer.HasField("max_task_duration"):
         return Resources()
     try:

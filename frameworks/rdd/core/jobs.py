@@ -1,4 +1,4 @@
-"""Jobs and their stages: what must be made first, what can run now, and how they end."""
+"""DAG scheduling: stage dependencies, submission and completion."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from frameworks.rdd.core.views import JobStatus, StageStatus
 from frameworks.rdd.protocol.messages import CancelTask, Forget
 from mesos_py.errors import MesosPyError, shortened
 
-# Looking at every map for every partition that reads it is worth it only for so many pairs.
+# Shuffle locality is computed only up to this many (map, reduce) pairs.
 MOST_LOOKED_AT = 100_000
-# A job's property, and the pool in which each has a share as others have together, unless the
-# rules say what that pool is.
+# The job property that selects a pool. Unless the default pool is configured, each job in it gets
+# the share of a whole pool.
 POOL = "spark.scheduler.pool"
 DEFAULT_POOL = "default"
-# A host that has so much of what a partition reads is a good place for it.
+# A host is preferred if it has this fraction of a reduce partition's input.
 HOST_SHARE = 0.2
 
 
 class Jobs:
-    """Acts on the state; whoever places tasks looks there for stages with pending ones."""
+    """Advances jobs through their stages and queues runnable stages for placement."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -33,7 +33,7 @@ class Jobs:
     # ---- Jobs ------------------------------------------------------------------------------
 
     def submit(self, job: JobState, packed: dict[int, bytes], now_s: float) -> None:
-        """job.final is new.  packed: by shuffle id, blobs of stages that it will need."""
+        """Start a job. `packed` has its serialized map stages by shuffle id."""
         state = self._state
         final = job.final
         final.jobs = [job.number]
@@ -50,7 +50,7 @@ class Jobs:
             self.look(final, now_s, packed)
 
     def end(self, job: JobState, failure: Failure | None, now_s: float) -> None:
-        """With all its stages that no other needs.  Nothing if it has ended."""
+        """Finish a job and remove the stages that no other job needs. Idempotent."""
         state = self._state
         if state.jobs.pop(job.number, None) is None:
             return
@@ -66,7 +66,7 @@ class Jobs:
         state.effects.append(Ended(job.number, failure))
 
     def fail_stage(self, stage: Stage, failure: Failure, now_s: float) -> None:
-        """With all jobs that need it."""
+        """Fail all jobs that depend on `stage`."""
         for number in list(stage.jobs):
             if (job := self._state.jobs.get(number)) is not None:
                 self.end(job, failure, now_s)
@@ -74,8 +74,9 @@ class Jobs:
     # ---- Stages ------------------------------------------------------------------------------
 
     def look(self, stage: Stage, now_s: float, packed: dict[int, bytes] | None = None) -> None:
-        """Begin it, or what it waits for, or what that waits for: after a submission, and
-        after what it reads has changed."""
+        """Start `stage`, or its missing ancestors. Call on submission and when its inputs
+        change.
+        """
         stack = [stage]
         while stack:
             stage = stack.pop()
@@ -91,7 +92,7 @@ class Jobs:
                 self._begin(stage, now_s)
 
     def _before(self, stage: Stage, packed: dict[int, bytes]) -> list[Stage]:
-        """The stages that must end before this one can begin."""
+        """Return the parent stages that must finish before `stage` can start."""
         state = self._state
         found = []
         for shuffle in stage.plan.needed(None if stage.distrust else state.kept):
@@ -117,7 +118,7 @@ class Jobs:
         return stage
 
     def _join(self, before: Stage, stage: Stage, now_s: float) -> bool:
-        """The jobs of `stage` need `before` too.  Whether it must be looked at for that."""
+        """Add the jobs of `stage` to a parent stage; return whether the parent needs scheduling."""
         state = self._state
         news = [number for number in stage.jobs if number not in before.jobs]
         for number in news:
@@ -142,7 +143,7 @@ class Jobs:
             stage.pool = f"job {job.number}" if alone else pool_key(name)
 
     def _begin(self, stage: Stage, now_s: float) -> None:
-        """All that it reads is there."""
+        """Start a new attempt of a stage whose inputs are all available."""
         state = self._state
         try:
             if stage.blob is None:
@@ -157,7 +158,7 @@ class Jobs:
                 if index not in stage.running and index not in stage.fetching:
                     self._wait(stage, index)
         except Exception as error:
-            # Nodes are others' code too; one job's fault is not the others'.
+            # Nodes run user code, and its errors must not affect other jobs.
             said = "" if isinstance(error, MesosPyError) else f"{type(error).__name__}: "
             self.fail_stage(stage, Failure(f"{said}{error}"), now_s)
             return
@@ -169,11 +170,11 @@ class Jobs:
         state.queue(stage)
 
     def requeue(self, stage: Stage, index: int, now_s: float) -> None:
-        """Another attempt, unless it is done, or one still runs."""
+        """Queue a task for another attempt, unless it is finished, running or being fetched."""
         if index not in stage.undone or index in stage.running or index in stage.fetching:
             return
         if stage.active and stage.jobs:
-            # What fails again is to be known early.
+            # Retry first, so that a persistent failure ends the job early.
             self._wait(stage, index, first=True)
             self._state.queue(stage)
             if stage.losses != self._state.outputs.losses:
@@ -183,14 +184,14 @@ class Jobs:
     def _wait(self, stage: Stage, index: int, first: bool = False) -> None:
         executors: Iterable[str] = ()
         hosts: Iterable[str] = ()
-        # Looking at each of a hundred thousand partitions takes its time.
+        # Skip the lineage walk when possible: a stage can have 100,000 partitions.
         reads = self._looks_at_reads(stage)
         if reads or stage.plan.choosy:
             executors, hosts = self._wishes(stage.plan.inputs(stage.splits[index]), reads)
         stage.pending.add(index, executors, hosts, first=first)
 
     def _looks_at_reads(self, stage: Stage) -> bool:
-        """Whether it matters, and can be seen soon, where most of a shuffle's partition is."""
+        """Return whether shuffle locality is useful and cheap enough to compute for `stage`."""
         state = self._state
         if len(state.hosts) < 2:
             return False
@@ -198,7 +199,9 @@ class Jobs:
         return 0 < maps * len(stage.splits) <= MOST_LOOKED_AT
 
     def _wishes(self, inputs: Inputs, reads: bool) -> tuple[Iterable[str], Iterable[str]]:
-        """(executors, hosts): where most of what is kept is; files and shuffles are."""
+        """Return a task's preferred (executors, hosts), by cached data, then files, then
+        shuffles.
+        """
         state = self._state
         by_executor: dict[str, int] = {}
         for rdd_id, split in inputs.kept:
@@ -215,14 +218,14 @@ class Jobs:
                 hosts.update(dict.fromkeys(state.outputs.hosts(shuffle_id, split, HOST_SHARE)))
         return (), hosts
 
-    # ---- Their ends --------------------------------------------------------------------------
+    # --- Completion ------------------------------------------------------------------------------
 
     def part_done(self, stage: Stage, index: int, now_s: float) -> None:
-        """There is a result of it, or an output."""
+        """Mark a partition as finished and cancel its other attempts."""
         stage.undone.discard(index)
         stage.pending.remove(index)
         stage.twins.pop(index, None)
-        self._cancel(stage, "another attempt was first", index)
+        self._cancel(stage, "another attempt finished first", index)
         if not stage.undone:
             self._done(stage, now_s)
 
@@ -245,7 +248,7 @@ class Jobs:
                     self.look(other, now_s)
 
     def _leave(self, stage: Stage, reason: str, now_s: float) -> None:
-        """Nobody needs it any more."""
+        """Remove a stage that no job needs and cancel its tasks."""
         state = self._state
         del state.stages[stage.id]
         if stage.shuffle is not None:
@@ -262,7 +265,7 @@ class Jobs:
         stage.undone.clear()
 
     def _clear(self, stage: Stage) -> None:
-        """Nothing of it is to be placed, and executors need not know it."""
+        """Drop a stage's queued tasks and tell executors to forget its definition."""
         state = self._state
         state.unqueue(stage)
         stage.pending.clear()

@@ -1,4 +1,4 @@
-"""What users can set of the scheduling; the names in SparkConf are in `conf.py`'s table."""
+"""Scheduler options. driver/scheduler_config.py derives them from Spark properties."""
 
 from __future__ import annotations
 
@@ -11,11 +11,12 @@ from mesos_py.errors import InvalidValue
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pool:
-    """How a pool of jobs shares with others, as Spark documents it (Job Scheduling).
+    """A fair scheduler pool, as in Spark's job scheduling.
 
-    weight: its share of the slots beside those of others.  min_share: slots that it has before
-    others have more than theirs.  fair: its stages share; otherwise the older job has
-    precedence.
+    Attributes:
+        weight: The pool's share of slots relative to other pools.
+        min_share: Slots that the pool gets before any pool exceeds its own minimum.
+        fair: Whether stages within the pool share fairly instead of running in FIFO order.
     """
 
     weight: float = 1.0
@@ -23,16 +24,15 @@ class Pool:
     fair: bool = False
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
         if not 0 < self.weight < math.inf:
             raise InvalidValue("weight", self.weight, "must be above zero")
         if self.min_share < 0:
             raise InvalidValue("minShare", self.min_share, "must not be negative")
 
     def standing(self, held: int) -> float:
-        """Its place with so many slots: who has the lowest number comes first.
+        """Return the pool's sort key when it holds `held` slots. The lowest is served first.
 
-        Below zero are those without their minimum, by the part of it that they have.
+        Pools below their minimum share have negative keys, ordered by the fraction they hold.
         """
         if held < self.min_share:
             return held / self.min_share - 1.0
@@ -44,21 +44,25 @@ EVEN = Pool()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rules:
-    """max_failures: of one task, after which its jobs fail.  stage_attempts: how often a stage
-    may find that what it reads is gone before it has come to its end.
+    """Options of the scheduler core. Invalid values raise InvalidValue.
 
-    wait_executor_s, wait_host_s: for a free slot where the input is kept, then on its host.
-    fair: pools share the slots; otherwise the older job has precedence.  pools: those that are
-    not like all others, by name.
-    exclude_failures: so many within `exclude_s`, of tasks that have succeeded elsewhere, and
-    an executor gets nothing for as long; 0: never.
-    twins: whether slow tasks are run twice.  At the earliest after `twin_after_s` and
-    `twin_multiplier` times what the middle one took, and when the share `twin_quantile` of the
-    stage is done; beside running tasks at most the share `twin_share` of them.
-    idle_s, idle_keeping_s: an executor without and with kept partitions goes after so long
-    without work, where the backend can get others.
-    max_result_bytes: of all results of one job, those included that are still to be fetched;
-    0: any.
+    Attributes:
+        max_failures: Failures of one task that fail its jobs.
+        stage_attempts: Consecutive stage attempts allowed after fetch failures.
+        wait_executor_s: How long to wait for the executor that caches a task's input.
+        wait_host_s: How much longer to wait for the host of the input.
+        fair: Whether pools share slots fairly instead of running jobs in FIFO order.
+        pools: Pools with non-default settings, by name.
+        exclude_failures: Failures within `exclude_s`, of tasks that succeeded elsewhere, that
+            exclude an executor for `exclude_s`. 0 disables exclusion.
+        speculation: Whether slow tasks get a speculative attempt.
+        speculation_after_s: Minimum run time before speculation.
+        speculation_multiplier: Minimum run time as a multiple of the stage's median.
+        speculation_quantile: Fraction of the stage that must finish before speculation.
+        speculation_share: Limit on speculative attempts as a fraction of running tasks.
+        idle_s: Idle timeout of executors on an elastic backend.
+        cached_idle_s: Idle timeout of executors that cache partitions.
+        max_result_bytes: Limit on a job's results, fetched or not. 0 means unlimited.
     """
 
     max_failures: int = 4
@@ -80,7 +84,6 @@ class Rules:
     max_result_bytes: int = 1 << 30
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
         for name in ("max_failures", "stage_attempts"):
             if getattr(self, name) < 1:
                 raise InvalidValue(name, getattr(self, name), "must be at least 1")

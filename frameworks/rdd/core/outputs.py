@@ -1,4 +1,4 @@
-"""What the maps of shuffles have left, and what of it is gone."""
+"""Tracking of available and lost shuffle map outputs."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from frameworks.rdd.protocol.messages import MapOutput
 
 @dataclass(slots=True)
 class _Made:
-    """One output: `at` grows with each that is registered, so that a complaint about one that
-    was replaced meanwhile is not taken for one about its successor."""
+    """A registered map output. `at` prevents a stale fetch failure from removing its
+    replacement.
+    """
 
     output: MapOutput
     agent_id: str
@@ -19,9 +20,9 @@ class _Made:
 
 
 class Outputs:
-    """Of each shuffle one output per map, or none (any more).
+    """The map outputs of all shuffles, at most one per map.
 
-    at: how many were ever registered.  losses: how often some were lost.
+    `at` increases with each registration and `losses` with each loss.
     """
 
     def __init__(self) -> None:
@@ -32,13 +33,13 @@ class Outputs:
         self.losses = 0
 
     def open(self, shuffle_id: int, maps: int) -> None:
-        """There will be so many; nothing if it is known."""
+        """Register a shuffle with `maps` map tasks. Idempotent."""
         if shuffle_id not in self._shuffles:
             self._shuffles[shuffle_id] = [None] * maps
             self._missing[shuffle_id] = set(range(maps))
 
     def put(self, output: MapOutput, agent_id: str) -> None:
-        """In place of one that was there."""
+        """Register a map output, replacing any earlier one for the same map."""
         made = self._shuffles[output.shuffle_id]
         self._remove(output.shuffle_id, output.map_index)
         self.at += 1
@@ -51,11 +52,11 @@ class Outputs:
         return shuffle_id in self._missing and not self._missing[shuffle_id]
 
     def missing(self, shuffle_id: int) -> list[int]:
-        """The maps that are to be run, in order."""
+        """Return the sorted indexes of the maps that have no output."""
         return sorted(self._missing[shuffle_id])
 
     def there(self, shuffle_id: int) -> tuple[MapOutput, ...]:
-        """All that can be read now, in the order of the maps."""
+        """Return the available outputs of a shuffle in map order."""
         return tuple(made.output for made in self._shuffles.get(shuffle_id, ()) if made)
 
     def maps(self, shuffle_id: int) -> int:
@@ -65,7 +66,7 @@ class Outputs:
         return shuffle_id in self._shuffles
 
     def hosts(self, shuffle_id: int, split: int, share: float) -> list[str]:
-        """Those that have at least this share of what the partition reads."""
+        """Return the hosts that hold at least `share` of a reduce partition's input."""
         by_host: dict[str, int] = {}
         for made in self._shuffles.get(shuffle_id, ()):
             if made is not None:
@@ -76,15 +77,17 @@ class Outputs:
         return [host for host, size in by_host.items() if size and size >= least]
 
     def host(self, executor_id: str) -> str:
-        """Where the outputs of that executor are; "" if there are none."""
+        """Return the host of an executor's outputs, or "" if it has none."""
         for pair in self._of_executor.get(executor_id, ()):
             return self._made(pair).output.host
         return ""
 
-    # ---- What is gone --------------------------------------------------------------------
+    # --- Losses ----------------------------------------------------------------------------------
 
     def lost(self, shuffle_id: int, map_index: int, executor_id: str, at: int) -> bool:
-        """A reader of what was there at `at` could not have it.  Whether that is news."""
+        """Remove an unfetchable output unless it is newer than `at`; return whether it was
+        removed.
+        """
         made = self._shuffles.get(shuffle_id)
         if made is None or not 0 <= map_index < len(made):
             return False
@@ -96,7 +99,7 @@ class Outputs:
         return True
 
     def lost_of_executor(self, executor_id: str, at: int | None = None) -> set[int]:
-        """All that it has left, or had by `at`.  Returns the shuffles that lack some now."""
+        """Remove an executor's outputs, up to `at` if given; return the affected shuffle ids."""
         return self._lose(
             pair
             for pair in self._of_executor.get(executor_id, ())
@@ -104,7 +107,7 @@ class Outputs:
         )
 
     def lost_of_host(self, host: str, at: int) -> set[int]:
-        """As `lost_of_executor`."""
+        """Remove a host's outputs registered up to `at`; return the affected shuffle ids."""
         return self._lose(
             pair
             for pairs in self._of_executor.values()
@@ -113,7 +116,7 @@ class Outputs:
         )
 
     def lost_of_agent(self, agent_id: str) -> set[int]:
-        """As `lost_of_executor`, of all executors that ever were there."""
+        """Remove the outputs of an agent's past and present executors; return the shuffle ids."""
         return self._lose(
             pair
             for pairs in self._of_executor.values()
@@ -122,7 +125,7 @@ class Outputs:
         )
 
     def forget(self, shuffle_id: int) -> bool:
-        """Nobody will read it any more.  Whether it was known."""
+        """Unregister a shuffle and return whether it was registered."""
         made = self._shuffles.get(shuffle_id)
         if made is None:
             return False
@@ -131,8 +134,6 @@ class Outputs:
         del self._shuffles[shuffle_id]
         del self._missing[shuffle_id]
         return True
-
-    # ---- Its own -------------------------------------------------------------------------
 
     def _made(self, pair: tuple[int, int]) -> _Made:
         made = self._shuffles[pair[0]][pair[1]]

@@ -1,4 +1,4 @@
-"""The tasks of a stage that wait for a slot, by where they would run best."""
+"""A stage's pending tasks, indexed by preferred location."""
 
 from __future__ import annotations
 
@@ -6,17 +6,18 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal
 
-# Where a task runs against where it would run best: on an executor that keeps its input, on a
-# host that has it, or somewhere.
+# Where a task runs: on an executor that caches its input, on a host that has it, or anywhere.
 Near = Literal["executor", "host", "any"]
 
 _NONE: Final[deque[int]] = deque()
 
 
 class Pending:
-    """Tasks by their index in the stage.  Each is in all the queues in which somebody may look
-    for it; who was taken by one way is passed over in the others, so that every step costs the
-    same however many wait."""
+    """Queues of task indexes per executor and host.
+
+    A task can be in several queues. Stale entries are skipped lazily, so operations take amortized
+    constant time.
+    """
 
     def __init__(self) -> None:
         self._waiting: set[int] = set()
@@ -33,7 +34,7 @@ class Pending:
         *,
         first: bool = False,
     ) -> None:
-        """Nothing if it waits.  first: before those that were added so far."""
+        """Queue a task, at the front if `first`, unless it is already pending."""
         if index in self._waiting:
             return
         self._waiting.add(index)
@@ -45,7 +46,7 @@ class Pending:
         _put(self._nowhere if anywhere else self._all, index, first)
 
     def remove(self, index: int) -> None:
-        """It is not to run any more."""
+        """Remove a task if it is pending."""
         self._waiting.discard(index)
 
     def clear(self) -> None:
@@ -64,11 +65,10 @@ class Pending:
     def take(
         self, executor_id: str, host: str, within: Near, avoids: Callable[[int], bool]
     ) -> tuple[int, Near] | None:
-        """The best one for this executor, which does not wait any more, and how near it is to
-        its input; None if there is none within that distance.
+        """Dequeue the most local task for an executor, no less local than `within`.
 
-        avoids: whether a task had better not run there.  One without a wish is taken before
-        one that wishes to be elsewhere, and is near anywhere.
+        Returns (index, locality) or None. Tasks for which `avoids` returns True are skipped. Tasks
+        without preferences count as local and precede those that prefer another host.
         """
         if not self._waiting:
             return None
@@ -86,13 +86,11 @@ class Pending:
         return None
 
     def wishes(self, executors: Collection[str], hosts: Collection[str]) -> tuple[bool, bool]:
-        """Whether one waits that would run best on one of these executors, or hosts."""
+        """Return whether a pending task prefers (any of `executors`, any of `hosts`)."""
         return (
             self._any(self._on_executor, executors),
             self._any(self._on_host, hosts),
         )
-
-    # ---- Its own -------------------------------------------------------------------------
 
     def _first(self, queue: deque[int], avoids: Callable[[int], bool]) -> int | None:
         passed = []

@@ -1,4 +1,4 @@
-"""Which task runs next, and where."""
+"""Task placement with delay scheduling."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from frameworks.rdd.core.stages import Inputs
 from frameworks.rdd.core.state import Attempt, Executor, Stage, State
 from frameworks.rdd.protocol.messages import DefineStage, RunTask
 
-# Delay knows three levels by the names of its first user.
+# The shared delay scheduler uses MapReduce's names for the three levels.
 _WITHIN: Final[dict[Level, Near]] = {"host": "executor", "rack": "host", "any": "any"}
 _LEVEL: Final = {near: level for level, near in _WITHIN.items()}
 _STEPS: Final[tuple[Near, ...]] = ("executor", "host", "any")
 
 
 class Placing:
-    """Gives tasks of stages that are queued to free slots."""
+    """Assigns the tasks of queued stages to free executor slots."""
 
     def __init__(self, state: State, jobs: Jobs) -> None:
         self._state = state
         self._jobs = jobs
 
     def place(self, now_s: float) -> float | None:
-        """As many as can be.  Returns when waiting for a better place ends, if some wait."""
+        """Launch as many tasks as possible; return when the next wait expires, or None."""
         state = self._state
         self._pardon(now_s)
         wake_s = self._exclusion_ends_s() if state.by_turn else None
@@ -46,10 +46,8 @@ class Placing:
                         wake_s = until_s if wake_s is None else min(wake_s, until_s)
         return wake_s
 
-    # ---- Its own -------------------------------------------------------------------------
-
     def _next(self, stage: Stage, now_s: float) -> bool:
-        """Begin one task of it.  Whether there was one that fits somewhere."""
+        """Launch one task of `stage`; return False if none can be placed."""
         state = self._state
         assert stage.delay is not None
         executors = [each for each in state.free.values() if self._usable(each, now_s)]
@@ -76,7 +74,7 @@ class Placing:
         within = _WITHIN[stage.delay.allowed(now_s)]
         if within == "any":
             return within
-        # Nobody waits for who is not there.
+        # Do not wait for executors that are gone or unusable.
         able = {
             each.id: each.host
             for each in self._state.executors.values()
@@ -120,7 +118,7 @@ class Placing:
             payloads = inputs.packed(whole=stage.whole or not self._keeps(executor, inputs))
         except Exception as error:
             said = f"{type(error).__name__}: {error}"
-            text = f"stage {stage.id}: what partition {split} is made of cannot be sent: {said}"
+            text = f"stage {stage.id}: the input of partition {split} cannot be sent: {said}"
             self._jobs.fail_stage(stage, Failure(text), now_s)
             return
         stage.avoids.pop(index, None)
@@ -139,7 +137,7 @@ class Placing:
         )
 
     def _keeps(self, executor: Executor, inputs: Inputs) -> bool:
-        """Whether all that the task can take from the store is there."""
+        """Return whether `executor` caches all of a task's persisted inputs."""
         kept = self._state.kept
         return all(executor.id in kept.places(rdd_id, split) for rdd_id, split in inputs.kept)
 
@@ -147,7 +145,7 @@ class Placing:
         return not self._state.blame or not self._state.blame.excluded(executor.id, now_s)
 
     def _pardon(self, now_s: float) -> None:
-        """An exclusion that would leave nobody is none."""
+        """Expire exclusions, and lift them all if every executor is excluded."""
         blame = self._state.blame
         if not blame:
             return
@@ -168,7 +166,7 @@ class Placing:
         return min((until_s for until_s in ends if until_s > 0), default=None)
 
     def _avoids(self, stage: Stage, executor: Executor, now_s: float, index: int) -> bool:
-        """Whether it has failed there a moment ago, and there are others to try."""
+        """Return whether the task recently failed on `executor` and has another one to try."""
         if stage.avoids.get(index, now_s) <= now_s:
             return False
         part = stage.parts[index]

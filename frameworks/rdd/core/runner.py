@@ -1,4 +1,4 @@
-"""What carries out jobs for a SparkContext."""
+"""The interface through which a SparkContext runs jobs."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Any, Final, Protocol
 from frameworks.rdd.compute.lineage import Node
 from frameworks.rdd.core.views import View
 
-# A job's property: its tags, with commas between.
+# The job property that holds comma-separated tags.
 TAGS: Final = "spark.job.tags"
 
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """function(split, iterator) is run over `splits` of the node; its results are wanted.
+    """A request to run `function(split, iterator)` on the given partitions of `node`.
 
-    group, description and interruptible are what the user has set (setJobGroup).  action is
-    the name of what was called, place where (file:line).
+    `group` and `description` come from `setJobGroup`. `action` and `place` are the method that the
+    user called and its file:line.
     """
 
     node: Node
@@ -40,67 +40,69 @@ class Result:
 
 
 class Results(Protocol):
-    """Of one job, as they come, in the order in which tasks end."""
+    """The results of one job in task completion order."""
 
     def __iter__(self) -> Iterator[Result]: ...
 
     def close(self) -> None:
-        """Before the end it cancels the job.  From the thread that iterates."""
+        """Cancel the job if it is unfinished. Call from the iterating thread."""
         ...
 
 
 class Runner(Protocol):
-    """Called from any thread of the driver."""
+    """A job execution engine. All methods are thread-safe."""
 
     def run(self, job: Job) -> Results:
-        """Starts it.  Iterating over what it returns raises JobFailed (errors.py), with the
-        user's own exception as its cause where there is one, or JobCancelled; NotPicklable is
-        raised before anything is run.
+        """Start a job. Raises NotPicklable before any task runs.
+
+        Iterating over the results can raise JobCancelled or JobFailed. The cause of JobFailed is
+        the user's exception, if there is one.
         """
         ...
 
     def cancel(self, group: str | None, reason: str) -> None:
-        """Cancel the jobs of a group, or all."""
+        """Cancel the jobs of `group`, or all jobs if it is None."""
         ...
 
     def cancel_tag(self, tag: str, reason: str) -> None:
-        """Cancel the jobs that have it among the `TAGS` of their properties."""
+        """Cancel the jobs that have `tag`."""
         ...
 
     def unpersist(self, rdd_id: int, *, blocking: bool) -> None: ...
 
     def broadcast(self, value: Any) -> int:
-        """Makes it available to tasks; its id, with which Broadcast finds it there."""
+        """Make `value` available to tasks and return its broadcast id."""
         ...
 
     def destroy(self, broadcast_id: int) -> None:
-        """Tasks can use it no more.  Nothing if that is so already."""
+        """Delete all copies of a broadcast. Idempotent."""
         ...
 
     def release(self, broadcast_id: int) -> None:
-        """The program has let go of it: as `destroy`, some time.  From anywhere, also from
-        within a garbage collection."""
+        """Schedule an unreferenced broadcast for deletion. Safe to call from a finalizer."""
         ...
 
     def add_file(self, path: str, *, python: bool) -> None:
-        """A local one, which stays as it is at its path; another may have its name.  Raises
-        InvalidValue if there is no such file."""
+        """Distribute a local file, which must remain unchanged at `path`.
+
+        It replaces any earlier file of the same name. Raises InvalidValue if it does not exist.
+        """
         ...
 
     @property
     def slots(self) -> int:
-        """How many tasks can run at once now; 0 while there are no executors yet."""
+        """The total task slots of the current executors."""
         ...
 
     def view(self) -> View:
-        """How jobs and stages stand."""
+        """Return a snapshot of jobs, stages and executors."""
         ...
 
     @property
     def page_url(self) -> str | None:
-        """Of a page that shows it, if there is one."""
+        """The URL of the status page, or None."""
         ...
 
     def stop(self) -> None:
-        """Ends what runs and waits for it.  May be called twice."""
+        """Cancel all jobs and wait for shutdown. Idempotent."""
         ...

@@ -1,7 +1,7 @@
-"""The face of the core: what happens goes in, with the time; what is to be done comes out.
+"""The facade of the scheduler core: timestamped events in, effects out.
 
-Whoever owns it calls a method for each thing that happens, then `settle`, and carries out the
-effects in their order.  Nothing that comes late, twice, or of somebody unknown does harm.
+The owner calls one method per event, then calls `settle` and performs the effects in order. Late
+and duplicate events, and those from unknown executors, are ignored.
 """
 
 from __future__ import annotations
@@ -35,8 +35,12 @@ from frameworks.rdd.protocol.messages import (
 
 
 class Core:
-    """elastic: whether executors that are not needed are to be dropped, and others come when
-    they are wanted.  pack: makes blobs of stages for which none was brought."""
+    """The RDD scheduler's state machine.
+
+    Args:
+        pack: Serializes stages that were not serialized at submission.
+        elastic: Whether to request executors on demand and release idle ones.
+    """
 
     def __init__(self, rules: Rules, pack: Pack, *, elastic: bool = False) -> None:
         self.state = State(rules, pack)
@@ -49,11 +53,13 @@ class Core:
         self._files: list[AddFiles] = []
         self._wanted = 0
 
-    # ---- The driver's wishes -----------------------------------------------------------------
+    # --- Driver requests -------------------------------------------------------------------------
 
     def unmade(self, plan: Plan) -> list[tuple[ShuffleDependency, Plan]]:
-        """The shuffles that a job with this last stage would have to make, which nobody makes
-        now: their blobs can be brought to `submit`."""
+        """Return the shuffles that `plan` needs and that are neither complete nor running.
+
+        The caller can serialize their map stages for `submit`.
+        """
         state = self.state
         return list(
             unmade(
@@ -72,8 +78,11 @@ class Core:
         packed: dict[int, bytes],
         now_s: float,
     ) -> None:
-        """Numbers grow.  plan: of the job's node.  blob: of its last stage; packed: by id of
-        the shuffle, of those that were `unmade`."""
+        """Submit a job. Job numbers must increase.
+
+        `plan` and `blob` describe the final stage. `packed` has the serialized map stages by
+        shuffle id.
+        """
         state = self.state
         state.last_stage += 1
         final = Stage(state.last_stage, plan, tuple(job.splits), function=job.function, blob=blob)
@@ -91,38 +100,38 @@ class Core:
         self._jobs.submit(new, packed, now_s)
 
     def cancel(self, number: int, reason: str, now_s: float) -> None:
-        """One job.  Nothing if it has ended."""
+        """Cancel a job if it is still running."""
         job = self.state.jobs.get(number)
         if job is not None:
             text = f"{title(job)} was cancelled: {reason}"
             self._jobs.end(job, Failure(text, cancelled=True), now_s)
 
     def cancel_group(self, group: str | None, reason: str, now_s: float) -> None:
-        """The jobs of a group, or all (None)."""
+        """Cancel the jobs of `group`, or all jobs if it is None."""
         for job in list(self.state.jobs.values()):
             if group is None or job.group == group:
                 self.cancel(job.number, reason, now_s)
 
     def cancel_tag(self, tag: str, reason: str, now_s: float) -> None:
-        """The jobs that have this one among their tags."""
+        """Cancel the jobs that have `tag`."""
         for job in list(self.state.jobs.values()):
             if tag in job.properties.get(TAGS, "").split(","):
                 self.cancel(job.number, reason, now_s)
 
     def unpersist(self, rdd_id: int) -> None:
-        """Executors need not keep it; what they still make of it meanwhile neither."""
+        """Remove an RDD's cached partitions, including any that running tasks report later."""
         for executor_id in self.state.kept.unpersist(rdd_id):
             self.state.send(executor_id, Forget(rdds=(rdd_id,)))
 
     def forget_shuffle(self, shuffle_id: int) -> None:
-        """Nobody can read it any more; not while somebody makes it."""
+        """Delete the outputs of an unreferenced shuffle, unless a job still uses its map stage."""
         state = self.state
         if shuffle_id not in state.by_shuffle and state.outputs.forget(shuffle_id):
             for executor_id in state.executors:
                 state.send(executor_id, Forget(shuffles=(shuffle_id,)))
 
     def add_files(self, files: AddFiles) -> None:
-        """For all executors, later ones too."""
+        """Send files to all current and future executors."""
         self._files.append(files)
         for blocks in files.files.values():
             for kind, number, _ in blocks:
@@ -134,16 +143,16 @@ class Core:
         self.where.add("broadcast", number)
 
     def destroy_broadcast(self, number: int) -> None:
-        """Nothing if it is not known."""
+        """Remove a broadcast from all executors. Unknown ids are ignored."""
         if self.where.known("broadcast", number):
             self.where.remove("broadcast", number)
             for executor_id in self.state.executors:
                 self.state.send(executor_id, Forget(broadcasts=(number,)))
 
-    # ---- What is heard -----------------------------------------------------------------------
+    # --- Backend events --------------------------------------------------------------------------
 
     def executor_joined(self, hello: Hello, now_s: float) -> None:
-        """Nothing if it has."""
+        """Register an executor and send it the added files. Idempotent."""
         state = self.state
         if hello.executor_id in state.executors or hello.slots < 1:
             return
@@ -178,7 +187,7 @@ class Core:
             state.send(executor_id, Locations(message.number, answer))
 
     def fetched(self, task_id: int, result: bytes | None, now_s: float) -> None:
-        """Of the effect Fetch; None: it could not be had."""
+        """Handle a completed result fetch. `result` is None if the fetch failed."""
         self._hearing.fetched(task_id, result, now_s)
 
     def executor_lost(
@@ -204,27 +213,27 @@ class Core:
             self._hearing.outputs_lost(changed, now_s)
 
     def agent_lost(self, agent_id: str, now_s: float) -> None:
-        """With what its executors have left; they themselves are told to be lost besides."""
+        """Invalidate the map outputs on a lost agent. Its executors are reported separately."""
         if agent_id and (changed := self.state.outputs.lost_of_agent(agent_id)):
             self._hearing.outputs_lost(changed, now_s)
 
     def executor_leaving(self, executor_id: str) -> None:
-        """It gets no more tasks."""
+        """Stop assigning tasks to an executor."""
         executor = self.state.executors.get(executor_id)
         if executor is not None:
             executor.leaving = True
             self.state.refresh(executor)
 
     def refuse(self, failure: Failure, now_s: float) -> None:
-        """Nothing can be run any more: all jobs end so, later ones too."""
+        """Fail all current and future jobs with `failure`."""
         self.state.refused = failure
         for job in list(self.state.jobs.values()):
             self._jobs.end(job, failure, now_s)
 
-    # ---- What comes of it --------------------------------------------------------------------
+    # --- Effects and views -----------------------------------------------------------------------
 
     def settle(self, now_s: float) -> tuple[Sequence[Effect], float | None]:
-        """What is to be done now, and when time alone asks for another look (None: never)."""
+        """Schedule tasks; return the pending effects and the next wake-up time, or None."""
         self._hearing.fetch()
         wakes = [self._placing.place(now_s)]
         if (twins_s := self._twins.look(now_s)) is not None:
@@ -236,7 +245,7 @@ class Core:
         return effects, min((each for each in wakes if each is not None), default=None)
 
     def active_stages(self) -> tuple[StageView, ...]:
-        """How those stand of which tasks run, or could."""
+        """Return views of the stages that have running or runnable tasks."""
         return active_stages(self.state)
 
     def view(self, now_s: float) -> View:
@@ -244,10 +253,8 @@ class Core:
 
     @property
     def slots(self) -> int:
-        """Of all executors that are there."""
+        """The total task slots of all registered executors."""
         return self.state.slots
-
-    # ---- Its own -------------------------------------------------------------------------
 
     def _beat(self, executor: Executor, beat: Beat, now_s: float) -> None:
         executor.memory_bytes = beat.memory_bytes
@@ -261,7 +268,7 @@ class Core:
                 attempt.moved_s = now_s
 
     def _size(self, now_s: float) -> float | None:
-        """Tell how many slots there is work for, and drop executors that have had none."""
+        """Report slot demand and release idle executors; return the next idle deadline."""
         state = self.state
         wanted = len(state.tasks) + sum(len(each.pending) for each in state.by_turn.values())
         if wanted != self._wanted:
@@ -282,7 +289,7 @@ class Core:
         return wake_s
 
     def _idle(self) -> Iterable[Executor]:
-        # Whoever can be dropped is free; there are many only when there is little to do.
+        # Idle executors have free slots, and that list is short under load.
         return [each for each in self.state.free.values() if each.idle_since_s is not None]
 
 

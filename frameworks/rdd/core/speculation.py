@@ -1,4 +1,4 @@
-"""Which tasks are run a second time beside the first (speculation)."""
+"""Speculative execution of slow tasks."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from frameworks.rdd.core.state import Attempt, Stage, State
 
 
 class Twins:
-    """Looks from time to time; the placing finds them in `Stage.twins`."""
+    """Periodically marks stragglers in `Stage.speculatable` for a second attempt."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._next_s = 0.0
 
     def look(self, now_s: float) -> float | None:
-        """When to look again; None while nothing runs, or twins are not wanted."""
+        """Check for stragglers if due; return the next check time, or None if idle or disabled."""
         state = self._state
         rules = state.rules
         if not rules.twins or not state.tasks:
@@ -49,7 +49,7 @@ class Twins:
 
 
 def _pace(attempt: Attempt, stage: Stage, now_s: float) -> AttemptProgress:
-    """A task is taken to have as many elements as its siblings had."""
+    """Estimate an attempt's progress from the median record count of finished tasks."""
     usual = quantile(stage.records, 0.5) if stage.records else 0
     progress = min(1.0, attempt.elements / usual) if usual else 0.0
     return AttemptProgress(

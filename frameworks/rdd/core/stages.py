@@ -1,7 +1,7 @@
-"""From data sets to stages: what one task computes, and what must be there before.
+"""Stage planning: the nodes that a task computes and the inputs that it needs.
 
-A program that iterates makes lineages of thousands of data sets, so nothing here recurses,
-and a walk for each task passes only the nodes at which something may happen.
+Iterative programs build lineages thousands of nodes deep, so nothing here recurses, and per-task
+walks skip plain one-to-one nodes.
 """
 
 from __future__ import annotations
@@ -18,8 +18,7 @@ from frameworks.rdd.protocol.messages import LeftOut
 
 @dataclass(slots=True, eq=False)
 class Knot:
-    """A node at which something may happen, and the knots next to it, one for each of its
-    parents: the nodes between have one parent, partition by partition."""
+    """A node in a stage's condensed graph, which omits plain one-to-one nodes."""
 
     node: Node
     parents: tuple[Knot, ...] = ()
@@ -27,10 +26,14 @@ class Knot:
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """Of one task.  payloads: node id -> split -> what that node's payload is.
-    hidden: (node id, split) of payloads that are needed only if what is kept is not there.
-    kept: (node id, split) of the persisted ones nearest to the end.  hosts: where files are.
-    reads: (shuffle id, split) of what comes out of shuffles, as far as nothing kept hides it.
+    """The inputs of one task.
+
+    Attributes:
+        payloads: Node id -> split -> payload.
+        hidden: (node id, split) of the payloads needed only on a cache miss.
+        cached: (node id, split) of the persisted partitions closest to the stage's end.
+        hosts: The hosts of input files.
+        reads: (shuffle id, split) of the shuffle reads that no cached partition covers.
     """
 
     payloads: dict[int, dict[int, Any]] = field(default_factory=dict)
@@ -40,8 +43,9 @@ class Inputs:
     reads: list[tuple[int, int]] = field(default_factory=list)
 
     def packed(self, *, whole: bool = True) -> bytes:
-        """The payloads as RunTask has them; if not whole, without large ones that are
-        hidden."""
+        """Pickle the payloads for RunTask. Unless `whole`, omit large ones that the cache
+        covers.
+        """
         if not self.payloads:
             return NO_PAYLOADS
         if whole or not self.hidden:
@@ -54,16 +58,18 @@ class Inputs:
         return pickle.dumps(payloads, protocol=5)
 
 
-# A smaller one is not worth it.
+# Smaller payloads are always sent.
 LARGE_PAYLOAD = 4096
 NO_PAYLOADS = pickle.dumps({}, protocol=5)
 
 
 class Plan:
-    """The nodes from the last shuffles, sources or checkpoints to `node`.
+    """The nodes of one stage, from the nearest shuffles, sources or checkpoints to `node`.
 
-    nodes: all of them, parents first.  shuffles: what they read, by id.
-    choosy: whether its tasks may wish to run somewhere for what they read besides shuffles.
+    Attributes:
+        nodes: All nodes, parents first.
+        shuffles: The shuffles that they read, by id.
+        has_locality: Whether cached or file inputs may give tasks preferred locations.
     """
 
     __slots__ = ("_last", "_persisted", "choosy", "node", "nodes", "shuffles")
@@ -83,11 +89,11 @@ class Plan:
         self._last = _knots(self.nodes)
 
     def inputs(self, split: int) -> Inputs:
-        """What the task for this partition of the last node needs."""
+        """Return the inputs of the task for partition `split` of the final node."""
         found = Inputs()
-        # Whether it was seen with nothing kept before it.
+        # The value is whether the partition was reached without passing a persisted node.
         seen: dict[tuple[int, int], bool] = {}
-        # Behind a kept partition nothing says where the task is to run.
+        # Ancestors of a persisted partition do not affect locality.
         stack = [(self._last, split, True)]
         while stack:
             knot, at, near = stack.pop()
@@ -114,12 +120,14 @@ class Plan:
         return found
 
     def persisted_now(self) -> Iterator[int]:
-        """Ids of those that are to be kept, and still are."""
+        """Yield the ids of the stage's nodes that are still persisted."""
         return (each.id for each in self._persisted if each.storage)
 
     def needed(self, kept: Kept | None) -> Iterator[ShuffleDependency]:
-        """The shuffles whose outputs must be there: those that are not hidden behind data
-        sets of which every partition is kept.  None: nothing is."""
+        """Yield the shuffles that the stage must read, skipping those behind fully cached RDDs.
+
+        Pass None to ignore the cache.
+        """
         seen: set[int] = set()
         stack = [self._last]
         while stack:
@@ -138,9 +146,9 @@ class Plan:
 def unmade(
     plan: Plan, kept: Kept, made: Callable[[int], bool]
 ) -> Iterator[tuple[ShuffleDependency, Plan]]:
-    """The shuffles that must be made before `plan` can run, each once, with what makes it.
+    """Yield each shuffle that must run before `plan`, with the plan of its map stage.
 
-    made: whether all outputs of a shuffle are there, or somebody is at it.
+    `made` returns whether a shuffle is already complete or running.
     """
     seen: set[int] = set()
     stack = [plan]
@@ -160,7 +168,7 @@ def _complete(node: Node, kept: Kept) -> bool:
 
 
 def _parents_first(last: Node) -> tuple[Node, ...]:
-    """All nodes of the stage that ends with it, each after its parents."""
+    """Return the nodes of the stage that ends at `last`, in topological order."""
     order: list[Node] = []
     seen: set[int] = set()
     stack: list[tuple[Node, bool]] = [(last, False)]
@@ -177,7 +185,7 @@ def _parents_first(last: Node) -> tuple[Node, ...]:
 
 
 def _knots(nodes: tuple[Node, ...]) -> Knot:
-    """The last one's; a plain node is passed over."""
+    """Build the condensed graph and return its final node."""
     knots: dict[int, Knot] = {}
     for node in nodes:
         if _plain(node):
@@ -190,7 +198,7 @@ def _knots(nodes: tuple[Node, ...]) -> Knot:
 
 
 def _plain(node: Node) -> bool:
-    """Whether its partitions are made of the same ones of its one parent, and that is all."""
+    """Return whether `node` maps one parent one-to-one and has no effect on scheduling."""
     kind = type(node)
     return (
         len(node.parents) == 1

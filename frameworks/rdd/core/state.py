@@ -1,4 +1,4 @@
-"""What the core knows: executors, jobs, their stages, and the attempts that run."""
+"""Scheduler state: executors, jobs, stages and running task attempts."""
 
 from __future__ import annotations
 
@@ -20,18 +20,21 @@ from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.core.views import JobView, StageView
 from frameworks.rdd.protocol.messages import BlockId, FromDriver, Raised
 
-# Of jobs and stages that have ended so many are remembered, for people.
+# Number of finished jobs and stages retained for display.
 REMEMBERED: Final = 200
 
-# Makes the blob of a stage: (plan, the shuffle that it feeds, the function of the action).
+# Serializes a stage from (plan, output shuffle, action function).
 Pack = Callable[[Plan, ShuffleDependency | None, Any], bytes]
 
 
 @dataclass(slots=True, eq=False)
 class Executor:
-    """running: task ids, cancelled ones too until they end; each holds a slot.
-    told: keys of the stages that it knows, each with the `Outputs.at` of what it was told.
-    idle_since_s: None while it runs something.
+    """A registered executor.
+
+    Attributes:
+        running: Ids of the tasks that hold slots, including cancelled ones until they exit.
+        defined_stages: Stage key -> the map output epoch when the definition was sent.
+        idle_since_s: None while any task is running.
     """
 
     id: str
@@ -54,10 +57,12 @@ class Executor:
 
 @dataclass(slots=True, eq=False)
 class Part:
-    """What is remembered of a partition's attempts once there has been one.
+    """The attempt history of one partition.
 
-    raised: the first failure of all.  others: how later ones differed, in a line each.
-    unfetched: how often its result was there, and could not be had.
+    Attributes:
+        raised: The first failure.
+        others: One line for each later failure that differed.
+        unfetched: The number of times that the driver could not fetch the result.
     """
 
     attempts: int = 0
@@ -72,8 +77,13 @@ class Part:
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """at: the outputs that it reads were those of `Outputs.at`.  elements: as it last said;
-    moved_s: when that last grew."""
+    """A running task attempt.
+
+    Attributes:
+        epoch: The map output epoch of the shuffle locations that it reads.
+        elements: The last reported number of records read.
+        progressed_s: When that number last increased.
+    """
 
     task_id: int
     stage: Stage
@@ -90,17 +100,20 @@ class Attempt:
 
 @dataclass(slots=True, eq=False)
 class Stage:
-    """One for each shuffle that somebody needs, and one for each job's action.
+    """A shuffle map stage, or the result stage of a job.
 
-    splits: the partition of each index.  undone: indexes without a result.
-    jobs: who needs it, the oldest first.  waits: shuffles that must be made before.
-    tries: how often it was begun, with new outputs to read; names the key.
-    distrust: what is kept does not hide what it is made of: it was gone when it was needed.
-    whole: no payload is left out: one was needed.
-    twins: those of which a second attempt is wanted.
-    avoids: until when an index is not to run where it has failed, if there are others.
-    blamed: executors whose outputs were gone, with the tries in which that was found.
-    pool: who shares with others in a fair order: a pool of the user's, or its first job.
+    Attributes:
+        splits: The partition of each task index.
+        jobs: The jobs that need the stage, oldest first.
+        unfinished: Task indexes without a result.
+        speculatable: Task indexes that need a speculative attempt.
+        avoids: Task index -> until when it avoids the executors on which it failed.
+        awaited_shuffles: Shuffles that must complete first.
+        attempts: How often the stage was started; part of `key`.
+        blamed: Executor id -> the stage attempts that could not fetch its outputs.
+        ignore_cache: Require parent shuffles even behind cached RDDs; set after a cache miss.
+        all_payloads: Send every payload; set after a task needed an omitted one.
+        pool: The unit of fair sharing: a named pool or the stage's first job.
     """
 
     id: int
@@ -152,7 +165,7 @@ class Stage:
 
 @dataclass(frozen=True, slots=True)
 class Coming:
-    """A big result that an executor has, and which is to be fetched."""
+    """A large task result that the driver has yet to fetch from an executor."""
 
     stage: Stage
     index: int
@@ -164,8 +177,7 @@ class Coming:
 
 @dataclass(slots=True, eq=False)
 class JobState:
-    """stages: all that were begun for it, in order.  result_bytes: of what was delivered, and
-    of what is to be fetched."""
+    """A running job, its stages so far, and the size of its delivered and pending results."""
 
     number: int
     final: Stage
@@ -180,13 +192,13 @@ class JobState:
 
 
 class State:
-    """All of it.  Nothing here decides."""
+    """All scheduler state and its bookkeeping. Makes no scheduling decisions."""
 
     def __init__(self, rules: Rules, pack: Pack) -> None:
         self.rules = rules
         self.pack = pack
         self.executors: dict[str, Executor] = {}
-        # Those with a free slot, who has waited longest first.
+        # Executors with a free slot, least recently used first.
         self.free: dict[str, Executor] = {}
         self.slots = 0
         self.hosts: dict[str, int] = {}
@@ -196,10 +208,10 @@ class State:
         self.stages: dict[int, Stage] = {}
         self.by_shuffle: dict[int, Stage] = {}
         self.tasks: dict[int, Attempt] = {}
-        # By the tasks that have made them: what is fetched, or waits for that.
+        # Queued and in-flight result fetches by task id.
         self.fetching: dict[int, Coming] = {}
         self.unfetched: deque[int] = deque()
-        # Also those whose jobs have ended meanwhile.
+        # Includes the fetches of jobs that have since ended.
         self.under_way: set[int] = set()
         self.turns = JobQueue("fair" if rules.fair else "fifo")
         self.by_turn: dict[int, Stage] = {}
@@ -216,7 +228,7 @@ class State:
     def send(self, executor_id: str, message: FromDriver) -> None:
         self.effects.append(Send(executor_id, message))
 
-    # ---- Executors' slots ------------------------------------------------------------------
+    # --- Executor slots --------------------------------------------------------------------------
 
     def join(self, executor: Executor) -> None:
         self.executors[executor.id] = executor
@@ -233,26 +245,26 @@ class State:
             del self.hosts[executor.host]
 
     def refresh(self, executor: Executor) -> None:
-        """After its slots have changed."""
+        """Update the free list after an executor's available slots changed."""
         if executor.free > 0:
             self.free.setdefault(executor.id, executor)
         else:
             self.free.pop(executor.id, None)
 
     def begin(self, attempt: Attempt) -> None:
-        """It holds a slot from now on."""
+        """Record a launched attempt and occupy its slot."""
         executor = attempt.executor
         self.tasks[attempt.task_id] = attempt
         attempt.stage.running.setdefault(attempt.index, []).append(attempt)
         executor.running.add(attempt.task_id)
         executor.idle_since_s = None
-        # Behind the others, so that tasks are spread.
+        # Move the executor to the back to spread tasks.
         self.free.pop(executor.id, None)
         self.refresh(executor)
         self.hold(attempt.stage, 1)
 
     def end(self, task_id: int, now_s: float) -> Attempt | None:
-        """Its slot is free.  Who it was; None if it is not known."""
+        """Free a task's slot and return its attempt, or None if the task is unknown."""
         attempt = self.tasks.pop(task_id, None)
         if attempt is None:
             return None
@@ -269,10 +281,10 @@ class State:
         self.hold(attempt.stage, -1)
         return attempt
 
-    # ---- Turns -----------------------------------------------------------------------------
+    # --- Stage queue -----------------------------------------------------------------------------
 
     def queue(self, stage: Stage) -> None:
-        """It has tasks to be placed; nothing if that is known."""
+        """Queue a stage for task placement. Idempotent."""
         if stage.turn:
             return
         stage.turn = stage.jobs[0] << 32 | stage.id
@@ -286,13 +298,13 @@ class State:
             stage.turn = 0
 
     def turn_again(self, stage: Stage) -> None:
-        """Who needs it has changed: its turn is that of the oldest."""
+        """Reposition a queued stage after its jobs changed; the oldest job sets its priority."""
         if stage.turn:
             self.unqueue(stage)
             self.queue(stage)
 
     def hold(self, stage: Stage, change: int) -> None:
-        """That many more slots are held by the stage's pool."""
+        """Add `change` to the slots held by the stage's pool and re-rank the pool's stages."""
         if not self.rules.fair:
             return
         pool = stage.pool
@@ -311,7 +323,7 @@ class State:
 
 
 def pool_key(name: str) -> str:
-    """What `Stage.pool` is for a pool of that name, beside the pools of single jobs."""
+    """Return the `Stage.pool` value of a named pool, which cannot clash with per-job pools."""
     return f"pool {name}"
 
 

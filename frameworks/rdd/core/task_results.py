@@ -1,4 +1,4 @@
-"""What becomes of attempts: results, failures, lost inputs."""
+"""Handling of task results, task failures and fetch failures."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ from frameworks.rdd.protocol.messages import (
 )
 from mesos_py.errors import shortened
 
-# More lines about how later failures differed help nobody.
+# Maximum number of additional failures listed in an error.
 MOST_OTHERS = 8
-# A task that has failed waits so long for another executor than those where it did.
+# How long a failed task waits for a different executor.
 AVOID_S = 3.0
-# More results at once do not come sooner, and each needs its room in the driver's memory.
+# More concurrent fetches use driver memory without improving throughput.
 MOST_FETCHES = 8
 
 
 class Hearing:
-    """Acts on the state, and has `Jobs` act."""
+    """Applies task outcomes to the state, and completes, retries or fails their stages."""
 
     def __init__(self, state: State, jobs: Jobs) -> None:
         self._state = state
         self._jobs = jobs
 
     def ended(self, executor_id: str, task_id: int, outcome: Outcome, now_s: float) -> None:
-        """A task has.  Nothing if it is not known, or not that executor's."""
+        """Handle a task's outcome. Ignores unknown tasks and reports from the wrong executor."""
         state = self._state
         known = state.tasks.get(task_id)
         if known is None or known.executor.id != executor_id:
@@ -60,7 +60,7 @@ class Hearing:
             self._failed(attempt, _killed(outcome), now_s)
 
     def fetched(self, task_id: int, result: bytes | None, now_s: float) -> None:
-        """A big result is here, or cannot be had (None): it is made again."""
+        """Deliver a fetched large result, or rerun its task if `result` is None."""
         state = self._state
         state.under_way.discard(task_id)
         found = state.fetching.pop(task_id, None)
@@ -78,7 +78,7 @@ class Hearing:
             self._result(stage, index, result, now_s)
 
     def fetch(self) -> None:
-        """Begin with the results that have waited longest, as many as may come at once."""
+        """Start queued result fetches, oldest first, up to the concurrency limit."""
         state = self._state
         while state.unfetched and len(state.under_way) < MOST_FETCHES:
             task_id = state.unfetched.popleft()
@@ -87,26 +87,26 @@ class Hearing:
                 state.effects.append(Fetch(task_id, coming.address, coming.block))
 
     def results_lost(self, executor_id: str, now_s: float) -> None:
-        """Those that it still has: nobody need try to fetch them."""
+        """Fail the queued result fetches of a lost executor."""
         state = self._state
         for task_id, coming in list(state.fetching.items()):
             if coming.executor_id == executor_id and task_id not in state.under_way:
                 self.fetched(task_id, None, now_s)
 
     def executor_lost(self, attempts: Iterable[Attempt], reason: str, now_s: float) -> None:
-        """What ran there, when it may have been the reason."""
+        """Count a failure for each attempt that may have caused its executor's loss."""
         for attempt in attempts:
             stage = attempt.stage
             if stage.jobs and attempt.index in stage.undone and not attempt.cancelled:
                 self._failed(attempt, Raised("ExecutorLost", reason, ""), now_s)
 
     def outputs_lost(self, shuffles: Iterable[int], now_s: float) -> None:
-        """Of these some are gone: they are made again as far as somebody is to read them."""
+        """Reschedule the lost map outputs of `shuffles` that a stage still needs."""
         state = self._state
         changed = set(shuffles)
         for shuffle_id in changed:
             stage = state.by_shuffle.get(shuffle_id)
-            # One that has been done is opened again by who needs it.
+            # A completed map stage is reopened only when a child stage needs it.
             if stage is not None and stage.undone:
                 for index in state.outputs.missing(shuffle_id):
                     if index not in stage.undone:
@@ -134,7 +134,7 @@ class Hearing:
         if stage.shuffle is not None:
             output = outcome.output
             if output is None or output.shuffle_id != stage.shuffle.shuffle_id:
-                said = Raised("InternalError", "the task has left no output of its shuffle", "")
+                said = Raised("InternalError", "the task produced no shuffle output", "")
                 self._failed(attempt, said, now_s)
                 return
             self._count(stage, index, outcome)
@@ -148,8 +148,7 @@ class Hearing:
             self._result(stage, index, outcome.result or b"", now_s)
 
     def _blame(self, part: Part, here: str, now_s: float) -> None:
-        """What has come to an end here may have failed elsewhere by that executor's fault; one
-        that fails everywhere is its own."""
+        """Count a task's earlier failures against their executors, since it succeeded elsewhere."""
         state = self._state
         for executor_id in part.failed_on - {here}:
             if state.rules.exclude_failures and executor_id in state.executors:
@@ -157,14 +156,14 @@ class Hearing:
         part.failed_on.clear()
 
     def _count(self, stage: Stage, index: int, outcome: Succeeded) -> None:
-        """What was added to accumulators counts once for each partition."""
+        """Emit a task's accumulator updates, at most once per partition."""
         part = stage.part(index)
         if outcome.accumulators and not part.counted:
             part.counted = True
             self._state.effects.append(Added(stage.jobs[0], outcome.accumulators))
 
     def _big_result(self, attempt: Attempt, block: BlockId, size_bytes: int, now_s: float) -> None:
-        """It stays where it is until it is its turn; for good if there is no room for it."""
+        """Queue a large result for fetching, or discard it if it exceeds the job's limit."""
         state = self._state
         stage, executor = attempt.stage, attempt.executor
         if not self._has_room(stage, size_bytes, now_s):
@@ -182,13 +181,13 @@ class Hearing:
             self._jobs.part_done(stage, index, now_s)
 
     def _has_room(self, stage: Stage, size_bytes: int, now_s: float) -> bool:
-        """For one more result of the stage's job, which ends if there is none."""
+        """Add a result to its job's total. Over the limit, fail the job and return False."""
         job = self._state.jobs[stage.jobs[0]]
         job.result_bytes += size_bytes
         most = self._state.rules.max_result_bytes
         if not most or job.result_bytes <= most:
             return True
-        # With this one.
+        # Includes this result.
         ended = len(stage.splits) - len(stage.undone) + len(stage.fetching) + 1
         text = (
             f"{title(job)} failed: the results of {ended} of its {len(stage.splits)} partitions "
@@ -198,8 +197,11 @@ class Hearing:
         return False
 
     def _not_fetched(self, stage: Stage, index: int, executor_id: str, now_s: float) -> None:
-        """Made again, elsewhere if that can be.  From an executor that is there it is no
-        accident: if the driver cannot reach them it would be made for ever."""
+        """Rerun a task whose result could not be fetched, preferably on another executor.
+
+        Retries are limited while the executor is alive: a driver that cannot reach its executors
+        would otherwise loop forever.
+        """
         state = self._state
         part = stage.part(index)
         executor = state.executors.get(executor_id)
@@ -238,8 +240,11 @@ class Hearing:
             self._jobs.requeue(stage, index, now_s)
 
     def _fetch_lost(self, attempt: Attempt, lost: FetchLost, now_s: float) -> None:
-        """Outputs are made again; how many depends on how often their executor was at fault
-        in this stage: one map, all of the executor, all of its host."""
+        """Handle a shuffle fetch failure by recomputing map outputs.
+
+        Repeated failures against one executor escalate from one map, to the executor's outputs, to
+        its whole host.
+        """
         state = self._state
         stage, index = attempt.stage, attempt.index
         if lost.shuffle_id == PAYLOAD:
@@ -249,7 +254,7 @@ class Hearing:
         outputs = state.outputs
         current = stage.active and attempt.try_ == stage.tries
         if not lost.executor_id or not outputs.known(lost.shuffle_id):
-            # It was to be hidden behind what is kept, and that was gone.
+            # The shuffle was skipped because of a cached partition that has since been lost.
             stage.distrust = True
             changed = {lost.shuffle_id}
         else:
@@ -259,7 +264,7 @@ class Hearing:
             if stage.fetch_failures >= state.rules.stage_attempts:
                 self._jobs.fail_stage(stage, _fetch_failure(state, stage, lost), now_s)
                 return
-            # Even if nothing new is lost, what the executors were told is no good.
+            # Start a new stage attempt in any case: executors have stale output locations.
             stage.active = False
             state.unqueue(stage)
         self.outputs_lost(changed, now_s)
@@ -285,7 +290,7 @@ class Hearing:
         return set()
 
 
-# ---- Words -----------------------------------------------------------------------------------
+# --- Error messages ------------------------------------------------------------------------------
 
 
 def _alike(one: Raised, other: Raised) -> bool:
@@ -298,12 +303,12 @@ def title(job: JobState) -> str:
 
 
 def task_failure(state: State, stage: Stage, index: int, part: Part) -> Failure:
-    """The first failure's traceback, then where it was and what the others were."""
+    """Build a job failure from a task's first traceback, its location and any later errors."""
     raised = part.raised
     assert raised is not None
     said = raised.traceback.rstrip() or f"{raised.kind}: {raised.message}"
     times = "once" if part.failures == 1 else f"{part.failures} times"
-    fatal = ", and it is of no use to try again" if raised.fatal else ""
+    fatal = " and cannot be retried" if raised.fatal else ""
     jobs = [state.jobs[number] for number in stage.jobs if number in state.jobs]
     name = title(jobs[0]) if jobs else "job"
     lines = [
@@ -320,22 +325,23 @@ def task_failure(state: State, stage: Stage, index: int, part: Part) -> Failure:
 def _fetch_failure(state: State, stage: Stage, lost: FetchLost) -> Failure:
     name = title(state.jobs[stage.jobs[0]])
     return Failure(
-        f"{name} failed: {stage.fetch_failures} times stage {stage.id} found that what maps "
-        f"have left was gone; the last: map {lost.map_index} of shuffle {lost.shuffle_id}, on "
+        f"{name} failed: stage {stage.id} could not fetch map outputs {stage.fetch_failures} "
+        f"times; last failure: map {lost.map_index} of shuffle {lost.shuffle_id}, on "
         f"{lost.executor_id or 'no executor'}: {lost.message}"
     )
 
 
 def _unfetched_failure(state: State, stage: Stage, index: int, executor: Executor) -> Failure:
     return Failure(
-        f"{title(state.jobs[stage.jobs[0]])} failed: {stage.parts[index].unfetched} times the "
-        f"result of partition {stage.splits[index]} of stage {stage.id} could not be fetched; the "
-        f"last time from {executor.id} at {executor.address} (the driver's log says why)"
+        f"{title(state.jobs[stage.jobs[0]])} failed: the result of partition "
+        f"{stage.splits[index]} of stage {stage.id} could not be fetched in "
+        f"{stage.parts[index].unfetched} attempts, most recently from {executor.id} at "
+        f"{executor.address} (see the driver's log)"
     )
 
 
 def _killed(killed: Killed) -> Raised:
-    return Raised("TaskKilled", f"its executor ended it: {killed.reason}", "")
+    return Raised("TaskKilled", f"killed by its executor: {killed.reason}", "")
 
 
 __all__ = ["Hearing", "task_failure", "title"]

@@ -1,4 +1,4 @@
-"""Views of what the core knows."""
+"""Builders of read-only views of the scheduler state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from frameworks.rdd.core.views import (
     View,
 )
 
-# Of a stage's lineage so much is shown.
+# Maximum number of lineage nodes shown per stage.
 MOST_LINES = 30
 
 
@@ -36,7 +36,7 @@ def job_view(job: JobState, status: JobStatus, ended_s: float | None, error: str
 
 
 def stage_view(stage: Stage, status: StageStatus, now_s: float | None) -> StageView:
-    """now_s: of its end, if it has none yet; None: it goes on."""
+    """Build a stage's view. `now_s` is the end time if it has none; pass None while it runs."""
     return StageView(
         id=stage.id,
         attempt=max(0, stage.tries - 1),
@@ -61,7 +61,7 @@ def stage_view(stage: Stage, status: StageStatus, now_s: float | None) -> StageV
 
 
 def _lineage(plan: Plan) -> tuple[str, ...]:
-    """Not all, of what iterates without end."""
+    """Describe a stage's nodes, last first, truncating long lineages."""
     lines = [_described(node) for node in reversed(plan.nodes[-MOST_LINES:])]
     if more := len(plan.nodes) - len(lines):
         lines.append(f"{more} more")
@@ -92,12 +92,12 @@ def task_view(attempt: Attempt, now_s: float) -> TaskView:
 
 
 def active_stages(state: State) -> tuple[StageView, ...]:
-    """Those of which tasks run, or could."""
+    """Return views of the stages that have running or runnable tasks."""
     return tuple(stage_view(each, "ACTIVE", None) for each in state.stages.values() if each.active)
 
 
 def view(state: State, now_s: float) -> View:
-    """All of it."""
+    """Return a snapshot of the whole scheduler state."""
     executors = tuple(
         ExecutorView(
             id=each.id,

@@ -1,4 +1,4 @@
-"""How jobs, stages, executors and kept data stand, as records for people and pages."""
+"""Read-only scheduler snapshots for the status page, its JSON API and StatusTracker."""
 
 from __future__ import annotations
 
@@ -11,9 +11,12 @@ StageStatus = Literal["WAITING", "ACTIVE", "COMPLETE", "FAILED"]
 
 @dataclass(frozen=True, slots=True)
 class StageView:
-    """done, running and failed count tasks; failed ones were tried again, mostly.
-    attempt: from 0.  began_s and ended_s: of the core's clock; None: not yet.
-    lineage: what is computed in one task, the last first, in a line each."""
+    """The progress of a stage.
+
+    `done`, `running` and `failed` count tasks; failures include retried attempts. `attempt` starts
+    at 0. Times use the core's clock and are None until reached. `lineage` has one line per node,
+    last first.
+    """
 
     id: int
     attempt: int
@@ -38,7 +41,7 @@ class StageView:
 
 @dataclass(frozen=True, slots=True)
 class JobView:
-    """error: the first line of why it failed."""
+    """The status of a job. `error` is a one-line summary of its failure."""
 
     number: int
     action: str
@@ -66,7 +69,7 @@ class ExecutorView:
 
 @dataclass(frozen=True, slots=True)
 class KeptView:
-    """Of one persisted data set."""
+    """The cache usage of one persisted RDD."""
 
     rdd_id: int
     partitions: int
@@ -76,7 +79,7 @@ class KeptView:
 
 @dataclass(frozen=True, slots=True)
 class TaskView:
-    """One that runs.  elements: as many as it had read when it last told."""
+    """A running task. `elements` is its last reported number of records read."""
 
     task_id: int
     stage: int
@@ -91,8 +94,11 @@ class TaskView:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """All that runs, in order, then what has ended, the latest last.  waiting: tasks without
-    a slot."""
+    """A scheduler snapshot.
+
+    Running jobs and stages come first, then finished ones, oldest first. `waiting` counts the tasks
+    without a slot.
+    """
 
     now_s: float
     jobs: tuple[JobView, ...]

@@ -1,20 +1,23 @@
-"""When people are told what jobs wait for."""
+"""Rate limiting of the warning that jobs are waiting for executors."""
 
 from __future__ import annotations
 
 import math
 from typing import Final
 
-# Most waits are short: executors take their time to start.
+# Do not warn about normal executor start-up time.
 FIRST_S: Final = 5.0
-# After being told, and twice as long each time.
+# The repeat interval, which doubles after each warning.
 AGAIN_S: Final = 60.0
 MOST_S: Final = 3840.0
 
 
 class Patience:
-    """text: what is waited for; "" if nothing is.  A wait that begins soon after people were
-    told of the one before counts as the same."""
+    """Decides when to warn about a wait, with exponential backoff.
+
+    `text` is the current reason, or "". A wait that starts soon after a warning continues the
+    previous backoff.
+    """
 
     def __init__(self) -> None:
         self.text = ""
@@ -23,7 +26,7 @@ class Patience:
         self._pause_s = AGAIN_S
 
     def waits_for(self, text: str, now_s: float) -> None:
-        """As it is from now on."""
+        """Set the reason for waiting; "" ends the wait."""
         if text and not self.text:
             self._since_s = now_s
             if now_s >= self._quiet_until_s:
@@ -32,13 +35,13 @@ class Patience:
 
     @property
     def wake_s(self) -> float | None:
-        """When people are to be told, if nothing happens before; None: never."""
+        """The time of the next warning, or None if nothing is waiting."""
         if not self.text:
             return None
         return max(self._since_s + FIRST_S, self._quiet_until_s)
 
     def due(self, now_s: float) -> str:
-        """What they are to be told now, or ""."""
+        """Return the warning to log now, or "" if none is due."""
         wake_s = self.wake_s
         if wake_s is None or now_s < wake_s:
             return ""

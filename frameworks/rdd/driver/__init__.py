@@ -1,0 +1,1 @@
+"""The driver's runtime: engine thread, executor links and closure serialization."""

@@ -1,12 +1,10 @@
-"""What brings executors to a driver's engine: `local[N]`, a cluster, or a test's own.
+"""The interface between the engine and the backends that provide executors.
 
-Everything that a backend hears it tells a `Listener`; everything that it is told to do it
-does without keeping the caller waiting.  It decides nothing about tasks, and knows nothing
-of jobs.
+A backend reports events to a `Listener` and executes commands without blocking. It knows nothing
+about jobs or task scheduling.
 
-What a broadcast is in blocks: the bytes of its value, cut into ("broadcast", id, 1) and on,
-of `CHUNK_BYTES` each except the last; ("broadcast", id, 0) says how many there are (`Head`).
-A file of addFile is ("file", number, 0) and on, with as many as AddFiles names.
+A broadcast is stored as a `Head` in block ("broadcast", id, 0), followed by blocks of up to
+`CHUNK_BYTES`. An added file is stored from ("file", number, 0) onwards, as listed in AddFiles.
 """
 
 from __future__ import annotations
@@ -24,14 +22,14 @@ CHUNK_BYTES: Final = 4 << 20
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """Of a broadcast, as its block 0, pickled: `size_bytes` in blocks 1 to `chunks`."""
+    """Block 0 of a broadcast: its total size and number of data blocks."""
 
     size_bytes: int
     chunks: int
 
 
 def cut(content: bytes | memoryview) -> Iterator[bytes]:
-    """The blocks of a broadcast, its head first."""
+    """Split a serialized broadcast into blocks, starting with the header."""
     view = memoryview(content).cast("B")
     chunks = -(-len(view) // CHUNK_BYTES)
     yield pickle.dumps(Head(len(view), chunks))
@@ -40,112 +38,122 @@ def cut(content: bytes | memoryview) -> Iterator[bytes]:
 
 
 class Listener(Protocol):
-    """The engine, as backends see it.  Any method from any thread, at any time from the
-    beginning of `start` until `stop` has returned; none blocks, none raises."""
+    """Receives backend events.
+
+    Methods may be called on any thread from the start of `Backend.start` until `Backend.stop`
+    returns. They never block or raise.
+    """
 
     def executor_joined(self, hello: Hello) -> None:
-        """It may be sent messages from now on.  An id is never used again by another."""
+        """Handle a registered executor, which can now receive messages. Ids are never reused."""
         ...
 
     def heard(self, executor_id: str, message: FromExecutor) -> None:
-        """In the order in which it was sent; Hello is told by `executor_joined`."""
+        """Handle an executor's message other than Hello. Messages arrive in order."""
         ...
 
     def executor_lost(
         self, executor_id: str, reason: str, *, outputs_lost: bool, blame: bool
     ) -> None:
-        """It is gone, or can be reached no longer; once for each that has joined, also for
-        one that was dropped, unless `stop` came first.
+        """Handle an executor that exited, was dropped or became unreachable.
 
-        outputs_lost: the files of its shuffles are gone too.  blame: what ran in it may be
-        the reason (it was killed for its memory, or crashed), and counts as having failed;
-        not if its agent was lost, or its place was taken back.
+        Called once per registered executor, unless the backend stops first.
+
+        Args:
+            outputs_lost: Whether its shuffle files are also lost.
+            blame: Whether its tasks may be the cause and count as failed. True for a crash
+                or an out-of-memory kill; False for agent loss or revocation.
         """
         ...
 
     def executor_leaving(self, executor_id: str, reason: str) -> None:
-        """It will end soon, whatever it does: it gets no new tasks."""
+        """Stop assigning tasks to an executor that is about to be terminated."""
         ...
 
     def agent_lost(self, agent_id: str, reason: str) -> None:
-        """With all files of the executors that were there, also of those long gone."""
+        """Handle the loss of an agent and the files of all executors that ever ran on it."""
         ...
 
     def refused(self, text: str) -> None:
-        """There will never be executors again: all jobs fail with this, later ones too."""
+        """Fail all current and future jobs with `text`, because no executor can ever start."""
         ...
 
     def waiting(self, text: str) -> None:
-        """Why no executor comes at the moment, for people; "" when that is over.  Told when it
-        changes: people hear of it when it has lasted."""
+        """Record why executors are unavailable, or "" once they are. Called on each change."""
         ...
 
 
 class BlockServer(Protocol):
-    """The driver's own block service, and how the driver gets blocks of others."""
+    """The driver's block service and its client for fetching executors' blocks."""
 
     @property
     def address(self) -> str:
-        """For executors; once the backend has started."""
+        """The address that executors connect to. Valid after the backend has started."""
         ...
 
     def put(self, block: BlockId, content: bytes) -> None:
-        """Serve it from now on.  From any thread."""
+        """Start serving `content` as `block`. Thread-safe."""
         ...
 
     def put_file(self, block: BlockId, path: str, start: int, size_bytes: int) -> None:
-        """As `put`, what a file has there.  It stays as it is, and at its path, until the block
-        was removed or the backend has stopped."""
+        """Serve a byte range of a file as `block`.
+
+        The file must not change or move until the block is removed or the backend stops.
+        """
         ...
 
     def remove(self, blocks: Iterable[BlockId]) -> None:
-        """Serve them no longer; those that are not there are no error.  From any thread."""
+        """Stop serving `blocks`, ignoring unknown ones. Thread-safe."""
         ...
 
     def fetch(self, address: str, block: BlockId) -> Future[bytes]:
-        """A block of another's, whole.  The future has Unavailable if it cannot be had; it
-        ends, whatever happens to the other, and when the backend stops."""
+        """Fetch a whole block from the executor at `address`.
+
+        The future always completes. It fails with Unavailable if the peer fails or the backend
+        stops.
+        """
         ...
 
 
 class Backend(Protocol):
-    """One per context.  Methods may be called from any thread, and none but `start` and
-    `stop` blocks."""
+    """Provides the executors of one context. Thread-safe; only `start` and `stop` block."""
 
     @property
     def blocks(self) -> BlockServer: ...
 
     @property
     def elastic(self) -> bool:
-        """Whether it heeds `want`, and executors may be dropped because they are idle."""
+        """Whether the backend scales with `want` and allows idle executors to be dropped."""
         ...
 
     def start(self, listener: Listener) -> None:
-        """Returns when executors can connect.  Raises a MesosPyError if that cannot be; then
-        nothing is left of it.  Called once."""
+        """Start the backend and return once executors can connect. Call only once.
+
+        On failure, releases everything and raises MesosPyError.
+        """
         ...
 
     def send(self, executor_id: str, message: FromDriver) -> None:
-        """In order with others to the same one; nothing if it is not there (any more)."""
+        """Send a message to an executor, in order. Does nothing if it is not connected."""
         ...
 
     def want(self, slots: int) -> None:
-        """How many tasks could run at once just now: a hint, told when it changes.  0: none;
-        executors that are there stay until they are dropped."""
+        """Report how many tasks could run now. Existing executors stay until they are dropped."""
         ...
 
     def drop(self, executor_id: str, reason: str) -> None:
-        """End it; `executor_lost` is told as it has ended.  Nothing if it is not there."""
+        """Stop an executor if it exists. `executor_lost` is called once it has exited."""
         ...
 
     def stop(self) -> None:
-        """End all executors, wait for them, and let go of everything.  May be called twice,
-        also when `start` has failed or never came."""
+        """Stop all executors and wait for them. Idempotent, and safe without a successful
+        `start`.
+        """
         ...
 
 
 def all_blocks(kind: str, number: int, chunks: int) -> Sequence[BlockId]:
-    """(kind, number, 0) to (kind, number, chunks - 1)."""
+    """Return the block ids (kind, number, 0) to (kind, number, chunks - 1)."""
     return [(kind, number, chunk) for chunk in range(chunks)]
 
 

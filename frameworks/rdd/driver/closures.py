@@ -1,8 +1,7 @@
-"""Stages as bytes, and what to say when something in them cannot be sent.
+"""Stage serialization, with explanations for unpicklable closures.
 
-Nodes hold their parents, and a program that iterates makes chains of thousands of them: too
-deep for pickle, which recurses.  So a stage is pickled as a list of nodes without parents,
-and the numbers of each one's parents in that list.
+Iterative programs build lineages too deep for pickle's recursion, so a stage is pickled as a flat
+list of nodes and the indexes of their parents.
 """
 
 from __future__ import annotations
@@ -32,23 +31,23 @@ from mesos_py.telemetry import logs
 
 log = logs.get("rdd.closures")
 
-# Of functions that our own modules make of users' no text is needed.
+# Source text is not sent for the engine's own modules.
 _OURS: Final = str(Path(__file__).parents[1])
 
 T = TypeVar("T")
 
-# What is larger is sent once more for each stage, to each executor: a broadcast is not.
+# Warn above this size: unlike a broadcast, a closure is resent for every stage.
 LARGE_BYTES: Final = 1 << 20
 
-# What a user's function may need, and each node of a chain.
+# Stack depth reserved for user functions, and for each node of a stage.
 FRAMES: Final = 900
 FRAMES_PER_NODE: Final = 12
 
 _DRIVER_ONLY: Final[dict[str, str]] = {
     "RDD": (
-        "an RDD cannot be used inside a function that runs in tasks (in rdd1.map(lambda x: "
-        "rdd2.count() * x), say): only the driver has transformations and actions. Collect "
-        "what is needed first, and use the result; or join the two"
+        "an RDD cannot be used inside a function that runs in tasks, as in rdd1.map(lambda x: "
+        "rdd2.count() * x): only the driver can call transformations and actions. Collect the "
+        "data first, or join the two RDDs"
     ),
     "SparkContext": (
         "a SparkContext cannot be used inside a function that runs in tasks: only the driver has it"
@@ -57,7 +56,7 @@ _DRIVER_ONLY: Final[dict[str, str]] = {
 
 
 class _Pickler(sources.Pickler):
-    """One that refuses what only the driver has, with a text that teaches."""
+    """A pickler that records broadcasts and rejects driver-only objects with an explanation."""
 
     def __init__(self, file: io.BytesIO, **options: Any) -> None:
         super().__init__(file, **options)
@@ -74,7 +73,7 @@ class _Pickler(sources.Pickler):
 
 
 def driver_only(obj: object) -> str | None:
-    """Why it must not be sent, if it is something of the driver's."""
+    """Return the error message for a driver-only object, or None for any other object."""
     for kind in type(obj).__mro__:
         if kind.__module__.startswith("frameworks.rdd.") and kind.__name__ in _DRIVER_ONLY:
             return _DRIVER_ONLY[kind.__name__]
@@ -82,15 +81,14 @@ def driver_only(obj: object) -> str | None:
 
 
 def dumps(obj: object, buffers: Buffers | None = None) -> bytes:
-    """By cloudpickle; what the driver's program itself defines goes along.  Raises whatever
-    pickling raises, and NotPicklable."""
+    """Serialize `obj` with cloudpickle. Raises NotPicklable or any pickling error."""
     content = io.BytesIO()
     _Pickler(content, protocol=5, buffer_callback=buffers).dump(obj)
     return content.getvalue()
 
 
 def _dumps_with_sources(parts: Sequence[Any]) -> bytes:
-    """What is unpickled as `assemble` of the parts and the texts of their files."""
+    """Pickle `parts` and their source text so that unpickling calls `assemble`."""
     content = io.BytesIO()
     pickler = _Pickler(content, protocol=5)
     pickler.dump(_Flat(*parts, sources.Texts(pickler.files, _OURS)))
@@ -100,10 +98,10 @@ def _dumps_with_sources(parts: Sequence[Any]) -> bytes:
 def pack(
     plan: Plan, *, shuffle: ShuffleDependency | None = None, function: Any = None, what: str = ""
 ) -> bytes:
-    """The blob of DefineStage: pickle.loads makes the `StageWork` of it.
+    """Serialize a stage into a blob that unpickles as a `StageWork`.
 
-    what: the action, for people.  Raises NotPicklable, naming the object that cannot be sent
-    and where it hangs; tells if the whole is large.
+    `what` names the action in messages. Logs a warning if the blob is large. Raises NotPicklable
+    with the offending object and the path to it.
     """
     numbers = {node.id: number for number, node in enumerate(plan.nodes)}
     links = [
@@ -153,7 +151,7 @@ def _warn_large(action: str, blob: bytes) -> None:
 
 
 def pack_value(value: object) -> bytes:
-    """The content of a broadcast, in the form that workers map.  Raises NotPicklable."""
+    """Serialize a broadcast value in a form that workers can mmap. Raises NotPicklable."""
     try:
         return frames.one(value, dumps)
     except Exception as error:
@@ -164,7 +162,7 @@ def pack_value(value: object) -> bytes:
 
 
 class _Flat:
-    """Becomes a StageWork where it is unpickled."""
+    """A flattened stage that unpickles as a StageWork."""
 
     def __init__(self, *parts: Any) -> None:
         self._parts = parts
@@ -180,8 +178,10 @@ def assemble(
     function: Any,
     texts: dict[str, str],
 ) -> StageWork:
-    """Of what `pack` took apart, where it is to be computed: a chain of nodes is as many
-    iterators within each other, so Python's limit of recursion grows with it."""
+    """Rebuild a flattened stage in a worker.
+
+    Increases the recursion limit if necessary, because each node adds nested iterators.
+    """
     sources.remember(texts)
     needed = FRAMES + FRAMES_PER_NODE * len(nodes)
     if sys.getrecursionlimit() < needed:
@@ -192,7 +192,7 @@ def assemble(
 
 
 def _alone(node: Node) -> Node:
-    """A copy without parents."""
+    """Return a copy of `node` without its parents."""
     alone = copy.copy(node)
     alone.parents = ()
     if node.checkpoint:
@@ -200,7 +200,7 @@ def _alone(node: Node) -> Node:
     return alone
 
 
-# ---- What to say ---------------------------------------------------------------------------
+# --- Error messages ------------------------------------------------------------------------------
 
 
 def _explained(
@@ -210,7 +210,7 @@ def _explained(
     what: str,
     error: Exception,
 ) -> NotPicklable:
-    """The error for the user: who cannot be pickled, and by what it is reached."""
+    """Build an error that names the unpicklable object and the references leading to it."""
     culprit = _culprit(nodes, shuffle, function)
     if culprit is None:
         text = f"cannot be sent to workers: {type(error).__name__}: {shortened(error)}"
@@ -240,7 +240,7 @@ def _culprit(
 def _parts(
     nodes: Sequence[Node], shuffle: ShuffleDependency | None, function: Any
 ) -> Iterable[tuple[str, object, str]]:
-    """(what it is, the part itself, where the user made it)"""
+    """Yield (description, object, call site) for each part of a stage."""
     if function is not None:
         yield "the action's function", function, ""
     for node in reversed(nodes):
@@ -254,9 +254,9 @@ def _parts(
 
 
 def python_mismatch(python: tuple[int, int, int]) -> str:
-    """Why an executor of this version is of no use to this driver; "" if it is.
+    """Explain why an executor's Python version is incompatible, or return "".
 
-    Functions travel as byte code, which is the same only within a minor version.
+    Functions are sent as bytecode, which is stable only within a minor version.
     """
     ours = sys.version_info[:3]
     if python[:2] == ours[:2]:
@@ -269,13 +269,13 @@ def python_mismatch(python: tuple[int, int, int]) -> str:
 
 
 def load_exception(pickled: bytes) -> BaseException | None:
-    """What a task has raised, if it could be brought here."""
+    """Unpickle a task's exception, or return None if that is not possible."""
     if not pickled:
         return None
     try:
         found = pickle.loads(pickled)
     except Exception:
-        log.debug("exception of a task cannot be unpickled", exc_info=True)
+        log.debug("cannot unpickle task exception", exc_info=True)
         return None
     return found if isinstance(found, BaseException) else None
 

@@ -1,4 +1,4 @@
-"""The driver's engine: a thread that owns the core, between callers and a backend."""
+"""The driver's engine: runs the scheduler core on a thread between callers and a backend."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ if TYPE_CHECKING:
 log = logs.get("rdd.engine")
 
 STOPPED: Final = "the context was stopped"
-# What is to happen in a year is looked at again meanwhile.
+# Cap on sleeps, because deadlines can be years away.
 LONGEST_S: Final = 3600.0
 
 
 class Engine:
-    """A Runner on a backend.  `start` before anything else; `stop` ends both.
+    """A `Runner` that executes jobs on a backend. Call `start` first.
 
-    page and bars show how things stand, from the start to the end.
+    The engine also starts and stops the backend, the status page and the progress bars.
     """
 
     def __init__(
@@ -77,8 +77,8 @@ class Engine:
         self._broadcasts = itertools.count()
         self._chunks: dict[int, list[BlockId]] = {}
         self._files = itertools.count()
-        # What the user's program has let go of.  Garbage is collected anywhere, also while
-        # this very thread holds a lock: nothing but appending is safe there.
+        # Objects that the program no longer references. Finalizers can run while this thread holds
+        # a lock, so they may only append here.
         self._garbage: deque[tuple[str, int]] = deque()
         self._watched: set[tuple[str, int]] = set()
         self._stopping = threading.Lock()
@@ -86,8 +86,10 @@ class Engine:
         self._patience = Patience()
 
     def start(self) -> None:
-        """Raises what the backend raises; then nothing is left.  The page that cannot be
-        served is told in the log."""
+        """Start the engine and the backend, cleaning up if the backend raises.
+
+        A failure to serve the status page is only logged.
+        """
         self._started = True
         self._rounds.start()
         try:
@@ -104,11 +106,10 @@ class Engine:
 
     @property
     def page_url(self) -> str | None:
-        """See Runner."""
         return self._page.url if self._page is not None else None
 
     def run(self, job: Job) -> Run:
-        """See Runner.  What is to be sent is pickled here, in the caller's thread, now."""
+        """Serialize the job's stages on the calling thread and submit it."""
         for split in job.splits:
             if not 0 <= split < job.node.partitions:
                 raise InvalidValue("splits", split, f"there are {job.node.partitions} partitions")
@@ -124,7 +125,7 @@ class Engine:
         try:
             self._call(lambda: self._submit(number, events, job, plan, blob, packed))
         except BaseException:
-            # Ctrl-C, say: nobody will hear of it.
+            # After Ctrl-C, for example, nothing will read the results.
             run.close()
             raise
         self._watch(plan, *(before for _, before in unmade))
@@ -135,19 +136,19 @@ class Engine:
             self._bars.job_ended()
 
     def cancel(self, group: str | None, reason: str) -> None:
-        """Returns when no more of their tasks will be begun."""
+        """Cancel the jobs of `group`, or all. None of their tasks starts after this returns."""
         self._call(lambda: self._core.cancel_group(group, reason, self._clock()))
 
     def cancel_tag(self, tag: str, reason: str) -> None:
-        """As `cancel`."""
+        """Cancel the jobs with `tag`. None of their tasks starts after this returns."""
         self._call(lambda: self._core.cancel_tag(tag, reason, self._clock()))
 
     def unpersist(self, rdd_id: int, *, blocking: bool) -> None:
-        """blocking: return when executors were told."""
+        """Remove an RDD from the cache. With `blocking`, wait until executors are notified."""
         self._do(lambda: self._core.unpersist(rdd_id), blocking)
 
     def broadcast(self, value: Any) -> int:
-        """Raises NotPicklable."""
+        """Serialize and serve `value`; return its broadcast id. Raises NotPicklable."""
         number = next(self._broadcasts)
         blocks: list[BlockId] = []
         for chunk, content in enumerate(cut(closures.pack_value(value))):
@@ -158,16 +159,14 @@ class Engine:
         return number
 
     def destroy(self, broadcast_id: int) -> None:
-        """Nothing if it was before."""
         self._do(lambda: self._core.destroy_broadcast(broadcast_id), wait=False)
         self._backend.blocks.remove(self._chunks.pop(broadcast_id, ()))
 
     def release(self, broadcast_id: int) -> None:
-        """See Runner."""
         self._garbage.append(("broadcast", broadcast_id))
 
     def add_file(self, path: str, *, python: bool) -> None:
-        """Tasks of later jobs find it; one of the same name takes the other's place."""
+        """Distribute a file to the tasks of later jobs, replacing any file of the same name."""
         name, size = named_and_sized(path)
         number = next(self._files)
         blocks: list[BlockId] = []
@@ -183,9 +182,9 @@ class Engine:
             raise
 
     def stop(self) -> None:
-        """See Runner.  A second caller returns when the first one is done."""
+        """Cancel all jobs and shut down. Concurrent callers wait for the first to finish."""
         with self._stopping:
-            # They ask the engine, and must not wait for what has ended.
+            # Stop these first, because they query the engine.
             if self._bars is not None:
                 self._bars.stop()
             if self._page is not None:
@@ -199,17 +198,16 @@ class Engine:
             self._backend.stop()
 
     def view(self) -> View:
-        """How everything stands.  Raises Conflict once stopped."""
+        """Return a scheduler snapshot. Raises Conflict after `stop`."""
         view: View = self._call(lambda: self._core.view(self._clock()))
         return view
 
     @property
     def slots(self) -> int:
-        """How many tasks can run at once now."""
         slots: int = self._call(lambda: self._core.slots)
         return slots
 
-    # ---- From callers ------------------------------------------------------------------------
+    # --- Caller threads --------------------------------------------------------------------------
 
     def _call(self, work: Callable[[], Any]) -> Any:
         try:
@@ -218,7 +216,7 @@ class Engine:
             raise Conflict(STOPPED) from None
 
     def _do(self, work: Callable[[], object], wait: bool) -> None:
-        """Nothing once it was stopped."""
+        """Run `work` on the engine thread, optionally waiting. Does nothing after `stop`."""
         if wait:
             try:
                 self._rounds.call(work)
@@ -234,7 +232,7 @@ class Engine:
         self._garbage.append(("job", number))
 
     def _watch(self, *plans: Plan) -> None:
-        """Notice when the program has let go of what is persisted and of shuffles."""
+        """Register finalizers that clean up the plans' persisted RDDs and shuffles."""
         for plan in plans:
             for shuffle_id, shuffle in plan.shuffles.items():
                 self._finalize(("shuffle", shuffle_id), shuffle)
@@ -247,7 +245,7 @@ class Engine:
             self._watched.add(what)
             weakref.finalize(referent, self._garbage.append, what).atexit = False
 
-    # ---- On the engine's thread ----------------------------------------------------------------
+    # --- Engine thread ---------------------------------------------------------------------------
 
     def _submit(
         self,
@@ -262,14 +260,16 @@ class Engine:
         self._core.submit(number, job, plan, blob, packed, self._clock())
 
     def _settle(self) -> float | None:
-        """The end of a round: what came of it is done."""
+        """Perform the core's pending effects; return the seconds until the next wake-up, or
+        None.
+        """
         self._sweep()
         now_s = self._clock()
         effects, wake_s = self._core.settle(now_s)
         for effect in effects:
             self._carry_out(effect)
         if why := self._patience.due(now_s):
-            log.warning("jobs wait for executors", why=why)
+            log.warning("waiting for executors", why=why)
         wakes = [each for each in (wake_s, self._patience.wake_s) if each is not None]
         return min(max(0.0, min(wakes) - now_s), LONGEST_S) if wakes else None
 
@@ -278,7 +278,7 @@ class Engine:
             kind, number = self._garbage.popleft()
             self._watched.discard((kind, number))
             if kind == "job":
-                self._core.cancel(number, "nobody waits for it", self._clock())
+                self._core.cancel(number, "the caller abandoned the job", self._clock())
             elif kind == "rdd":
                 self._core.unpersist(number)
             elif kind == "broadcast":
@@ -311,30 +311,30 @@ class Engine:
             events.put(event)
 
     def _fetched(self, task_id: int, fetched: Future[bytes]) -> None:
-        """On any thread."""
+        """Forward a completed result fetch to the core. Called on any thread."""
         if fetched.cancelled() or (error := fetched.exception()) is not None:
             reason = "cancelled" if fetched.cancelled() else str(error)
-            log.warning("result cannot be fetched", task_id=task_id, error=reason)
+            log.warning("cannot fetch task result", task_id=task_id, error=reason)
             result = None
         else:
             result = fetched.result()
         self._rounds.post(lambda: self._core.fetched(task_id, result, self._clock()))
 
     def _failed(self, error: BaseException) -> None:
-        """The engine's thread has ended, by a bug: nobody is to wait for ever."""
+        """Fail all jobs after the engine thread crashed, so that no caller waits forever."""
         failure = Failure(f"the engine has failed: {type(error).__name__}: {error}")
         for events in self._runs.values():
             events.put(End(failure))
         self._runs.clear()
 
-    # ---- What the backend tells -------------------------------------------------------------
+    # --- Backend events --------------------------------------------------------------------------
 
     def heard(self, work: Callable[[float], object]) -> None:
-        """Have it done with the time, on the engine's thread."""
+        """Run `work(now_s)` on the engine thread."""
         self._rounds.post(lambda: work(self._clock()))
 
     def joined(self, hello: Hello, now_s: float) -> None:
-        """On the engine's thread."""
+        """Register an executor, or drop it if its Python version differs. Engine thread only."""
         mismatch = closures.python_mismatch(hello.python)
         if not mismatch:
             log.info(
@@ -343,35 +343,37 @@ class Engine:
             self._core.executor_joined(hello, now_s)
             return
         log.error(
-            "executor of another python", executor=hello.executor_id, host=hello.host, why=mismatch
+            "executor has an incompatible python version",
+            executor=hello.executor_id,
+            host=hello.host,
+            why=mismatch,
         )
         self._backend.drop(hello.executor_id, mismatch)
         if not self._core.slots:
             self._core.refuse(Failure(f"executor on {hello.host}: {mismatch}"), now_s)
 
     def waits_for(self, text: str, now_s: float) -> None:
-        """On the engine's thread."""
+        """Record why executors are unavailable. Engine thread only."""
         self._patience.waits_for(text, now_s)
 
     @property
     def waiting(self) -> str:
-        """Why no executor comes at the moment; "" if none is waited for."""
+        """The reason that executors are unavailable, or ""."""
         return self._patience.text
 
     @property
     def core(self) -> Core:
-        """For its own thread."""
+        """The scheduler core. Use it only on the engine thread."""
         return self._core
 
 
 class Ears:
-    """The engine as a Listener."""
+    """A `Listener` that forwards backend events to the engine thread."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
     def executor_joined(self, hello: Hello) -> None:
-        """See Listener, as for the others."""
         self._engine.heard(lambda now_s: self._engine.joined(hello, now_s))
 
     def heard(self, executor_id: str, message: FromExecutor) -> None:
@@ -389,7 +391,7 @@ class Ears:
         self._engine.heard(lose)
 
     def executor_leaving(self, executor_id: str, reason: str) -> None:
-        log.info("executor leaves", executor=executor_id, reason=reason)
+        log.info("draining executor", executor=executor_id, reason=reason)
         self._engine.heard(lambda _: self._engine.core.executor_leaving(executor_id))
 
     def agent_lost(self, agent_id: str, reason: str) -> None:

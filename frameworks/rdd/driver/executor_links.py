@@ -1,6 +1,6 @@
-"""The driver's end of the links to its executors, and its block service.
+"""The driver's gRPC server for executor links and block fetches.
 
-Has a thread with an event loop of its own; its methods may be called from any thread.
+The server runs its own event loop on a thread. Its public methods are thread-safe.
 """
 
 from __future__ import annotations
@@ -32,28 +32,30 @@ _log = logs.get("rdd.link")
 
 
 class Ends(Protocol):
-    """Who is told of executors, by the link's thread, which must not be kept waiting."""
+    """Receives executor events on the link thread. Methods must not block."""
 
     def joined(self, hello: Hello) -> str:
-        """Why it is not welcome, or ""."""
+        """Accept an executor by returning "", or reject it by returning the reason."""
         ...
 
     def heard(self, executor_id: str, message: FromExecutor) -> None: ...
 
     def left(self, executor_id: str, reason: str) -> None:
-        """Once for each that has joined, unless the link is stopped before."""
+        """Handle a disconnection. Called once per accepted executor, unless the link stops
+        first.
+        """
         ...
 
 
 class _Peer:
-    """One executor's stream, as what is to be sent on it."""
+    """The send queue and state of one executor's stream."""
 
     def __init__(self) -> None:
         self.queue: list[FromDriver] = []
         self.some = asyncio.Event()
         self.closing = ""
         self.refusal = ""
-        # Once it has joined.
+        # Set on registration.
         self.executor_id = ""
         self.address = ""
 
@@ -69,7 +71,7 @@ class _Peer:
 class _Blocks(wire.Blocks):
     def __init__(self, secret: str) -> None:
         super().__init__(secret)
-        # Or where in which file: (path, start, size).
+        # Block -> content, or (path, start, size) of a file range.
         self.kept: dict[BlockId, bytes | tuple[str, int, int]] = {}
 
     def find(self, block: BlockId) -> tuple[int, Iterator[bytes | memoryview]] | None:
@@ -83,12 +85,12 @@ class _Blocks(wire.Blocks):
             with io.FileIO(path) as file:
                 return size_bytes, Content(file.fileno(), size_bytes, start)
         except OSError as error:
-            _log.warning("an added file is gone", path=path, error=error)
+            _log.warning("cannot open added file", path=path, error=error)
             return None
 
 
 class Link:
-    """Implements backend.BlockServer, too."""
+    """The server that executors connect to. Also implements `BlockServer`."""
 
     def __init__(self, secret: str, ends: Ends) -> None:
         self._secret = wire.checked_secret(secret)
@@ -100,7 +102,7 @@ class Link:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._fetches: set[asyncio.Task[Any]] = set()
-        # What other threads have said and the loop has not seen yet.
+        # Messages from other threads that the event loop has yet to dispatch.
         self._lock = threading.Lock()
         self._said: list[tuple[str, FromDriver]] = []
         self._stopped = False
@@ -112,9 +114,9 @@ class Link:
         return self._address
 
     def start(self, ip: str, host: str, port: int) -> None:
-        """Serve at ip and port (0: any); `host` is what executors call.
+        """Listen on `ip` and `port` (0 for any), and advertise `host` to executors.
 
-        Returns when it does.  Raises PortInUse, or InvalidValue of the ip.
+        Blocks until the server is ready. Raises PortInUse, or InvalidValue for a bad address.
         """
         ready: Future[None] = Future()
         self._thread = threading.Thread(
@@ -128,7 +130,7 @@ class Link:
             raise
 
     def send(self, executor_id: str, message: FromDriver) -> None:
-        """In order; nothing if it is not there (any more)."""
+        """Send a message to an executor, in order. Does nothing if it is not connected."""
         with self._lock:
             wake = not self._said
             self._said.append((executor_id, message))
@@ -136,7 +138,7 @@ class Link:
             self._call(self._pass_on)
 
     def cut(self, executor_id: str, reason: str) -> None:
-        """End its stream after what was sent to it."""
+        """Close an executor's stream after flushing its queued messages."""
         self._call(lambda: self._cut(executor_id, reason))
 
     def put(self, block: BlockId, content: bytes) -> None:
@@ -150,14 +152,14 @@ class Link:
             self._blocks.kept.pop(block, None)
 
     def fetch(self, address: str, block: BlockId) -> Future[bytes]:
-        """See backend.BlockServer."""
+        """Fetch a whole block from an executor. The future fails with Unavailable."""
         future: Future[bytes] = Future()
         if not self._call(lambda: self._begin(self._fetch(address, block), future)):
             future.set_exception(Unavailable("the link is closed", address=address))
         return future
 
     def stop(self) -> None:
-        """All streams are ended.  May be called twice."""
+        """Close all streams and stop the server. Idempotent."""
         with self._lock:
             first, self._stopped = not self._stopped, True
         if first and (loop := self._loop) is not None:
@@ -167,7 +169,7 @@ class Link:
         if thread is not None and thread is not threading.current_thread():
             thread.join()
 
-    # ---- the link's own thread -------------------------------------------------------------
+    # --- link thread -----------------------------------------------------------------------------
 
     def _call(self, what: Any) -> bool:
         with self._lock:
@@ -184,7 +186,7 @@ class Link:
             if not ready.done():
                 ready.set_exception(error)
             else:
-                _log.exception("the link to the executors has ended")
+                _log.exception("executor link server failed")
 
     async def _serve(self, ready: Future[None], ip: str, host: str, port: int) -> None:
         asyncio.get_running_loop().set_exception_handler(ignore_foreign_completions)
@@ -209,7 +211,7 @@ class Link:
             await self._ending.wait()
         finally:
             with self._lock:
-                # From now on nobody is heard; those who were have their turn.
+                # Reject new calls, then let those already scheduled run.
                 self._loop = None
             await asyncio.sleep(0)
             for peer in self._peers.values():
@@ -235,7 +237,7 @@ class Link:
     async def _connect(
         self, requests: AsyncIterator[bytes], context: grpc.aio.ServicerContext[bytes, bytes]
     ) -> None:
-        """One executor's stream."""
+        """Serve one executor's stream until either side closes it."""
         if not wire.is_allowed(context, self._secret):
             await wire.refuse(context)
         peer = _Peer()
@@ -270,12 +272,12 @@ class Link:
                 peer.executor_id, peer.address = record.executor_id, record.block_address
 
     def _welcome(self, record: Any, peer: _Peer) -> str:
-        """Why it may not join, or ""."""
+        """Register an executor from its first message; return the rejection reason, or ""."""
         if not isinstance(record, Hello):
-            return "the first message is Hello"
+            return "the first message must be Hello"
         if record.executor_id in self._peers:
-            return f"executor {record.executor_id} is here already"
-        # Before it is told of: whoever is told may send at once.
+            return f"executor {record.executor_id} is already connected"
+        # Register first, because the handler may send immediately.
         self._peers[record.executor_id] = peer
         if refusal := self._ends.joined(record):
             del self._peers[record.executor_id]
@@ -336,11 +338,11 @@ def ignore_foreign_completions(loop: asyncio.AbstractEventLoop, context: dict[st
 
 
 def _reason(task: asyncio.Task[None]) -> str:
-    """Why it has ended by itself; "" if it has not."""
+    """Describe why a stream task finished; return "" if it is running or was cancelled."""
     if not task.done() or task.cancelled():
         return ""
     error = task.exception()
-    return f"its link broke: {error}" if error is not None else "it has ended its link"
+    return f"its link broke: {error}" if error is not None else "it closed its link"
 
 
 __all__ = ["Ends", "Link"]

@@ -1,4 +1,4 @@
-"""A job as its caller sees it: results as they come, and how it ends."""
+"""The caller's handle on a running job."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from mesos_py.errors import MesosPyError
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """index: in the job's splits."""
+    """One partition's pickled result. `index` is its position in the job's splits."""
 
     index: int
     result: bytes
@@ -26,7 +26,7 @@ class Partition:
 
 @dataclass(frozen=True, slots=True)
 class Sums:
-    """What a task has added to accumulators, pickled."""
+    """A task's pickled accumulator updates."""
 
     accumulators: bytes
 
@@ -40,13 +40,15 @@ Event = Partition | Sums | End
 
 
 class Run(Iterator[Result]):
-    """Results of one job, in the caller's thread, where the user's own code in them runs too:
-    what unpickles, and what adds to accumulators.
+    """An iterator over a job's results. Closing or interrupting it cancels the job.
 
-    `close` before the end cancels the job, and so does whatever interrupts the waiting.
-    cancel: tells the engine why; abandon: the same from anywhere, also from within a garbage
-    collection.  events: where the engine puts what happens, an End last; that is all that it
-    has of this, so that a Run of which nobody knows any more can be noticed.
+    Unpickling and accumulator merges run user code, so they happen on the caller's thread. The
+    engine references only the `events` queue, so an abandoned handle is garbage collected.
+
+    Args:
+        cancel: Cancels the job with a reason.
+        abandon: Cancels the job; safe to call from a finalizer.
+        ended: Called just before the caller learns that the job has ended.
     """
 
     def __init__(
@@ -57,7 +59,6 @@ class Run(Iterator[Result]):
         abandon: Callable[[int], None],
         ended: Callable[[], None] = lambda: None,
     ) -> None:
-        """ended: called when the caller is about to hear that it is over."""
         self.number = number
         self._ended = ended
         self._splits: Final = tuple(job.splits)
@@ -85,8 +86,8 @@ class Run(Iterator[Result]):
         raise StopIteration
 
     def close(self) -> None:
-        """Nothing if it has ended."""
-        self._end("nobody waits for the rest of its results")
+        """Cancel the job if it is unfinished."""
+        self._end("the remaining results are not needed")
 
     def __del__(self) -> None:
         if not self._over:
@@ -115,7 +116,7 @@ def _sums(sums: Sums) -> dict[int, Any]:
         added: dict[int, Any] = pickle.loads(sums.accumulators)
     except Exception as error:
         raise JobFailed(
-            "what a task has added to accumulators cannot be unpickled in the driver: "
+            "a task's accumulator updates cannot be unpickled in the driver: "
             f"{type(error).__name__}: {error}"
         ) from error
     return added

@@ -1,4 +1,4 @@
-"""What in an object graph cannot be pickled, and by what names it is reached."""
+"""Search of an object graph for the object that cannot be pickled."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from typing import Any, Final
 
 from mesos_py.errors import shown
 
-# A path longer than this helps nobody, and cycles end somewhere.
+# Limit on the length of a reported path.
 MOST_STEPS: Final = 40
-# Of a large list or dict only so many are looked at.
+# Limit on the items inspected per container.
 MOST_ITEMS: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)
 class Culprit:
-    """path: the names by which it is reached, from the outside in."""
+    """An unpicklable object and the references that lead to it, outermost first."""
 
     obj: object
     path: tuple[str, ...]
@@ -46,10 +46,10 @@ def find(
     place: str = "",
     enough: Callable[[object], object] = _never,
 ) -> Culprit | None:
-    """The innermost object that cannot be pickled; None if this one can be.
+    """Return the innermost unpicklable object in `obj`, or None if `obj` can be pickled.
 
-    It follows what pickling fails with: at each step to the first part of the object that
-    fails by itself, until none of the parts does, or the object is `enough` for people.
+    Descends into the first part that fails to pickle, until no part fails or `enough` accepts the
+    object.
     """
     error = _failure(obj, dumps)
     if error is None:
@@ -79,7 +79,7 @@ def _failure(obj: object, dumps: Callable[[object], bytes]) -> BaseException | N
 
 
 def _parts(obj: object) -> Iterator[tuple[str, object]]:
-    """What it is made of, with names that a user knows."""
+    """Yield (description, value) for each object that `obj` references."""
     if isinstance(obj, types.FunctionType):
         yield from _of_function(obj)
     elif isinstance(obj, types.MethodType):
@@ -125,7 +125,7 @@ def _of_function(function: types.FunctionType) -> Iterator[tuple[str, object]]:
 
 
 def _global_names(code: types.CodeType) -> Iterator[str]:
-    """Of it and of the functions within."""
+    """Yield the global names used by `code` and its nested functions."""
     yield from code.co_names
     for constant in code.co_consts:
         if isinstance(constant, types.CodeType):
@@ -143,10 +143,10 @@ def _unwrapped(attribute: object) -> object:
 
 
 def _of_object(obj: object) -> Iterator[tuple[str, object]]:
-    """Its attributes, then its class if that is the user's own."""
+    """Yield an object's attributes, then its class if that is pickled by value."""
     kind = type(obj)
     if kind.__reduce__ is not object.__reduce__:
-        return  # its attributes are not what is pickled of it
+        return  # a custom __reduce__ may not pickle the attributes
     names: dict[str, Any] = dict(vars(obj)) if hasattr(obj, "__dict__") else {}
     for base in kind.__mro__:
         slots = base.__dict__.get("__slots__", ())

@@ -11,15 +11,15 @@ from frameworks.rdd.core.options import Pool
 from mesos_py.errors import InvalidValue
 
 _MODES: Final = {"FIFO": False, "FAIR": True}
-# A file that somebody has written; one that is larger is not what was meant.
+# A larger allocation file is almost certainly the wrong file.
 _MAX_BYTES: Final = 1 << 20
 
 
 def read(path: str) -> dict[str, Pool]:
-    """By name, those that the file names; none for an empty path.
+    """Read pools by name from a Spark fair scheduler allocation file; "" means no pools.
 
-    Raises InvalidValue that names the property and the file, and of a pool its name and member:
-    where Spark goes on with a default and a line in its log, a wrong share would go unnoticed.
+    Raises InvalidValue for any error. Spark only logs these and uses defaults, which hides wrong
+    shares.
     """
     if not path:
         return {}
@@ -31,17 +31,19 @@ def read(path: str) -> dict[str, Pool]:
             properties.ALLOCATION_FILE.name, path, f"cannot be read: {error}"
         ) from error
     if len(text) > _MAX_BYTES:
-        raise InvalidValue(properties.ALLOCATION_FILE.name, path, f"has over {_MAX_BYTES} bytes")
+        raise InvalidValue(properties.ALLOCATION_FILE.name, path, f"exceeds {_MAX_BYTES} bytes")
     try:
         root = ElementTree.fromstring(text)
     except (ElementTree.ParseError, LookupError, ValueError) as error:
-        raise InvalidValue(properties.ALLOCATION_FILE.name, path, f"is no XML: {error}") from error
+        raise InvalidValue(
+            properties.ALLOCATION_FILE.name, path, f"is not valid XML: {error}"
+        ) from error
     made: dict[str, Pool] = {}
     for element in root.iter("pool"):
         name = element.get("name", "")
         where = f"{path}: pool {name!r}"
         if not name or name in made:
-            raise InvalidValue(where, name, "is there twice" if name else "has no name")
+            raise InvalidValue(where, name, "is defined twice" if name else "has no name")
         made[name] = _pool(element, where)
     return made
 
@@ -58,7 +60,7 @@ def _pool(element: ElementTree.Element, where: str) -> Pool:
 
 def _whole(text: str, where: str, least: int) -> int:
     if not (text.isascii() and text.isdecimal()) or len(text) > 9 or int(text) < least:
-        raise InvalidValue(where, text, f"must be a whole number from {least} on")
+        raise InvalidValue(where, text, f"must be an integer of at least {least}")
     return int(text)
 
 

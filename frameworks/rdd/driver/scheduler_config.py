@@ -1,4 +1,4 @@
-"""From a program's properties to the rules of its scheduling."""
+"""Scheduler options from Spark properties and the fair scheduler allocation file."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from frameworks.rdd.core.options import Rules
 from frameworks.rdd.driver import pools
 from mesos_py.config.types import MAX_DURATION_S
 
-# So many failures within a minute, of any tasks, and an executor gets none for a minute.
+# This many task failures within a minute exclude an executor for a minute.
 EXCLUDE_FAILURES: Final = 5
 
 
 def rules_of(conf: Mapping[str, str], *, max_failures: int | None = None) -> Rules:
-    """max_failures: of local[N, F], instead of the property.
+    """Build scheduler options from `conf`. `max_failures` overrides it for `local[N, F]`.
 
-    Raises InvalidValue that names the property, or a file that it names and what is wrong there.
+    Raises InvalidValue for an invalid property or allocation file.
     """
     wait_s = properties.LOCALITY_WAIT_S.of(conf)
     fair = properties.SCHEDULER_MODE.of(conf) == "FAIR"

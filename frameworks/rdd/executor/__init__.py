@@ -1,7 +1,6 @@
-"""The executor: keeps data sets in memory and runs tasks on them, in processes of their own.
+"""The executor, which caches partitions and runs tasks in worker processes.
 
-`python -m frameworks.rdd.executor` is the parent.  It forks the fork server (forks.py) before
-it has any thread, which in turn forks the workers (worker.py), one for each slot.  The parent
-(parent.py) has the link to the driver, the blocks (store.py) and the block service; a worker
-runs one task at a time and asks the parent for what it needs over a socket (packets.py).
+The parent process (parent.py) owns the driver link, the block store and the block service. Before
+starting any thread it forks a fork server (fork_server.py), which forks one worker (worker.py) per
+slot. A worker runs one task at a time and talks to the parent over a socket (packets.py).
 """

@@ -1,4 +1,4 @@
-"""`python -m frameworks.rdd.executor`, started by a backend: see settings.py."""
+"""The executor's entry point. Backends configure it through the environment (settings.py)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def main() -> int:
     # Each block is an open file.
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    # Before anything here starts a thread.
+    # Fork before any import starts a thread.
     server = fork_server.ForkServer.start(partial(worker.run, given), partial(worker.load, given))
     from frameworks.rdd.executor import parent
 

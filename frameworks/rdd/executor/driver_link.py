@@ -23,7 +23,7 @@ from mesos_py.transport import rpc
 
 
 class Uplink:
-    """One stream; when it has ended the executor has no purpose any more."""
+    """The gRPC stream to the driver. The executor exits when it ends."""
 
     def __init__(self, channel: grpc.aio.Channel, driver: str, secret: str) -> None:
         self._channel = channel
@@ -41,7 +41,9 @@ class Uplink:
     async def where(
         self, wanted: Sequence[BlockId], has: Sequence[BlockId] = ()
     ) -> dict[BlockId, tuple[str, ...]]:
-        """Who has the blocks, as the driver knows."""
+        """Ask the driver for the addresses of the `wanted` blocks, and report the blocks in
+        `has`.
+        """
         number = next(self._numbers)
         self._asked[number] = asyncio.get_running_loop().create_future()
         try:
@@ -51,7 +53,9 @@ class Uplink:
             del self._asked[number]
 
     async def run(self, hello: Hello, hear: Callable[[FromDriver], None]) -> None:
-        """Until the driver ends the stream.  Raises Unavailable and the like if it breaks."""
+        """Exchange messages until the driver closes the stream. Raises MesosPyError if it
+        breaks.
+        """
         self._queue.insert(0, hello)
         self._some.set()
         method: grpc.aio.StreamStreamMultiCallable[bytes, bytes] = self._channel.stream_stream(
@@ -91,20 +95,20 @@ class Uplink:
 
 
 class Peers:
-    """Block services of others."""
+    """A client for the block services of the driver and other executors."""
 
     def __init__(self, secret: str) -> None:
         self._secret = secret
         self._channels = Channels()
 
     def channel(self, address: str) -> grpc.aio.Channel:
-        """It is there until `close`."""
+        """Return a channel to `address` that stays open until `close`."""
         return self._channels.held(address)
 
     async def fetch(self, address: str, block: BlockId, take: Callable[[bytes, int], None]) -> int:
-        """take: called with each piece and its place in the block.  The block's size.
+        """Stream a block to the callback as (data, offset) and return the block's size.
 
-        Raises NotFound or Unavailable; then `take` may have been called.
+        Raises NotFound or Unavailable, possibly after delivering some data.
         """
         size = 0
         async with self._channels.used(address) as channel:
@@ -116,8 +120,8 @@ class Peers:
     async def fetch_from_any(
         self, addresses: Sequence[str], block: BlockId, take: Callable[[bytes, int], None]
     ) -> int:
-        """The first of them that gives it.  Raises Unavailable with what the last one said."""
-        reason = "nobody has it"
+        """Fetch a block from the first address that serves it. Raises Unavailable if all fail."""
+        reason = "no known location"
         for address in addresses:
             try:
                 return await self.fetch(address, block, take)

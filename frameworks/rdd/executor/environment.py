@@ -1,4 +1,4 @@
-"""What nodes find around them while a task computes them."""
+"""The worker's implementation of `lineage.Environment`: cache, checkpoint and shuffle reads."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from frameworks.rdd.executor.state import WorkerState
 from frameworks.rdd.protocol.messages import PAYLOAD, BlockId, LeftOut, MapOutput, RunTask
 from frameworks.rdd.storage import StorageLevel
 
-# Reserved at least at once: each reservation is a question to the parent.
+# Minimum reservation increment, because each is a round trip to the parent.
 _STEP_BYTES: Final = 4 << 20
 
 
 class TaskEnvironment:
-    """Of one task."""
+    """Gives the nodes of one task access to their inputs."""
 
     def __init__(
         self,
@@ -37,12 +37,12 @@ class TaskEnvironment:
         self.state = state
         self._payloads = payloads
         self._outputs = outputs
-        # The fetch that failed: also if user code has caught what it raised.
+        # Recorded here because user code may catch the exception.
         self.lost: list[FetchFailed] = []
 
     @property
     def memory_bytes(self) -> int:
-        """What may be held while combining or sorting."""
+        """The memory limit for aggregation and sorting."""
         if properties.WORKER_MEMORY.name in self.task.properties:
             return properties.WORKER_MEMORY.of(self.task.properties)
         return self.state.settings.worker_memory_bytes
@@ -58,10 +58,12 @@ class TaskEnvironment:
         return node.compute(split, _Within(self, split))
 
     def payload(self, node: Node, split: int) -> Any:
-        """Raises FetchFailed if it was left out, since what is made of it was kept here."""
+        """Return a node's payload. Raises FetchFailed if the driver expected a cache hit
+        instead.
+        """
         payload = self._payloads.get(node.id, {}).get(split)
         if isinstance(payload, LeftOut):
-            error = FetchFailed(PAYLOAD, -1, "", f"{payload.size} bytes were left out")
+            error = FetchFailed(PAYLOAD, -1, "", f"a payload of {payload.size} bytes was omitted")
             self.lost.append(error)
             raise error
         return payload
@@ -72,7 +74,7 @@ class TaskEnvironment:
 
 
 class _Within:
-    """The environment of one partition of one node: `payload` is asked without a split."""
+    """A task environment bound to one partition, so that `payload` needs no split argument."""
 
     def __init__(self, task: TaskEnvironment, split: int) -> None:
         self._split = split
@@ -85,7 +87,7 @@ class _Within:
 
 
 def _kept(env: TaskEnvironment, node: Node, split: int) -> Iterator[Any]:
-    """From the store; if it is not there, computed and kept first, as far as there is room."""
+    """Read a partition from the cache, or compute it and cache it if it fits."""
     block: BlockId = ("rdd", node.id, split)
     view = env.state.block(block)
     if view is not None:
@@ -113,7 +115,7 @@ class _NoRoom(Exception):
 
 
 class _Maker:
-    """Writes one block: into memory while there is room, else to disk, if it may."""
+    """Writes one block to memory, falling back to disk if the storage level allows."""
 
     def __init__(self, env: TaskEnvironment, block: BlockId, level: StorageLevel) -> None:
         self._env = env
@@ -121,7 +123,7 @@ class _Maker:
         self._level = level
         self._reserved = 0
         self._path = ""
-        self._unfinished = ""  # the path, as long as nobody else knows of it
+        self._unfinished = ""  # path to delete unless the parent takes over the block
         self._sink = frames.Sink(self._write)
         if level.useMemory:
             self._fd = packets.memory_file("block")
@@ -130,8 +132,11 @@ class _Maker:
             self._to_disk()
 
     def make(self, elements: Iterator[Any]) -> Iterator[Any] | None:
-        """Keeps all of them; or, if there is no room, what `view` has are the first, and what
-        is returned are the others, kept nowhere."""
+        """Write and store the block, and return None.
+
+        If it does not fit, nothing is stored: `view` has the elements written so far, and the
+        returned iterator has the rest.
+        """
         for values in frames.batches(elements, lambda: self._sink.size):
             try:
                 self._sink.add(values)

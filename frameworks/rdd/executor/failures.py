@@ -1,4 +1,4 @@
-"""What a task raises, in records for the driver."""
+"""Conversion of task exceptions into messages for the driver."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _MAX_EXCEPTION: Final = 1 << 20
 
 
 def raised(error: BaseException, *, fatal: bool = False) -> Raised:
-    """fatal: see the record."""
+    """Describe an exception for the driver. `fatal` means that the task must not be retried."""
     kind = type(error)
     return Raised(
         kind=kind.__qualname__ if kind.__module__ == "builtins" else _full_name(kind),
@@ -43,14 +43,14 @@ def lost(error: errors.FetchFailed) -> FetchLost:
 
 
 def trimmed(error: BaseException) -> str:
-    """The traceback without frames of ours: in it, in its causes, and in groups."""
+    """Format a traceback without engine frames, including those in causes and exception groups."""
     try:
         whole = traceback.TracebackException.from_exception(error, compact=True)
         _trim(whole, set())
         return "".join(whole.format()).rstrip("\n")
     except Exception as other:
-        # A __str__ or __notes__ of the user's that raises.
-        return f"{type(error).__qualname__} (its traceback cannot be made: {other!r})"
+        # A user-defined __str__ or __notes__ raised.
+        return f"{type(error).__qualname__} (cannot format its traceback: {other!r})"
 
 
 def _trim(part: traceback.TracebackException, seen: set[int]) -> None:
@@ -78,12 +78,14 @@ def _text(error: BaseException) -> str:
     try:
         return str(error)
     except Exception as other:
-        return f"(its text cannot be had: {type(other).__qualname__})"
+        return f"(str() failed: {type(other).__qualname__})"
 
 
 def _pickled(error: BaseException) -> bytes:
-    """b"" if it cannot be made again there: many exceptions take other arguments than they
-    have in `args`."""
+    """Pickle an exception, or return b"" if it is too large or does not round-trip.
+
+    Many exception constructors do not accept their own `args`.
+    """
     with contextlib.suppress(Exception):
         data = pickling.dumps(error)
         if len(data) <= _MAX_EXCEPTION and isinstance(pickle.loads(data), BaseException):

@@ -1,8 +1,7 @@
-"""The fork server: has loaded what workers need and has no thread, and forks workers.
+"""The fork server: a single-threaded process that preloads modules and forks workers.
 
-It is forked itself, by an executor that has no thread yet.  It ends with the executor, and
-its workers with it, whatever happens.  What user code has left running in a worker's process
-group is killed as the worker ends; what has left the group too, when the executor ends.
+The server and its workers always exit with the executor. Processes left in a worker's process group
+are killed when the worker exits; other descendants are killed when the executor exits.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from frameworks.rdd.executor import packets
 from frameworks.runtime import processes
 from frameworks.runtime.forkloop import ForkLoop
 
-# (the worker's socket, its page's file) -> exit code
+# (worker socket, descriptor of the shared counters) -> exit code
 Run = Callable[[socket.socket, int], int]
 
 _SWEEP_S: Final = 5.0
@@ -29,14 +28,14 @@ _SWEEP_S: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Fork:
-    """With the worker's socket, and its page of counters."""
+    """A request to fork a worker, sent with its socket and shared counters file."""
 
     number: int
 
 
 @dataclass(frozen=True, slots=True)
 class Signal:
-    """All of a worker's group is sent a signal."""
+    """A request to signal a worker's process group."""
 
     number: int
     signal: int
@@ -44,7 +43,7 @@ class Signal:
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """code: as subprocess has it.  pid is 0 if it could not be forked."""
+    """A worker's exit. `code` is negative for a signal; `pid` is 0 if the fork failed."""
 
     number: int
     pid: int
@@ -52,7 +51,7 @@ class Gone:
 
 
 class ForkServer:
-    """The executor's side."""
+    """The executor's handle on the fork server process."""
 
     def __init__(self, link: socket.socket, pid: int) -> None:
         self.link = link
@@ -60,9 +59,9 @@ class ForkServer:
 
     @classmethod
     def start(cls, run: Run, load: Callable[[], None]) -> ForkServer:
-        """run: called in each worker.  load: called once, in the server.
+        """Fork the server, which calls `load` once and `run` in each worker.
 
-        This process may have no thread yet.
+        The calling process must be single-threaded.
         """
         ours, theirs = packets.pair()
         child = processes.forked(
@@ -74,21 +73,21 @@ class ForkServer:
         return cls(ours, child.pid)
 
     def fork(self, number: int, link: socket.socket, page: int) -> None:
-        """Raises OSError if the server is gone."""
+        """Request a new worker. Raises OSError if the server has exited."""
         packets.send(self.link, Fork(number), (link.fileno(), page))
 
     def signal(self, number: int, which: int) -> None:
-        """No harm if the worker, or the server, has ended."""
+        """Signal a worker's process group. Does nothing if the worker or server has exited."""
         with contextlib.suppress(OSError):
             packets.send(self.link, Signal(number, which))
 
     def gone(self) -> Gone | None:
-        """The next worker that has ended; None when the server has.  Waits."""
+        """Wait for the next worker exit; return None if the server itself has exited."""
         got = packets.receive(self.link)
         return None if got is None else got[0]
 
     def close(self) -> None:
-        """All workers are killed; returns when they have ended."""
+        """Kill all workers and wait for the server to exit."""
         self.link.close()
         with contextlib.suppress(ChildProcessError):
             os.waitpid(self.pid, 0)
@@ -110,7 +109,7 @@ def _serve(link: socket.socket, run: Run, load: Callable[[], None]) -> int:
 
 
 class _Server:
-    """In the fork server's process."""
+    """The request loop inside the fork server process."""
 
     def __init__(self, link: socket.socket, run: Run) -> None:
         self._link = link
@@ -118,7 +117,7 @@ class _Server:
         self._loop: ForkLoop[int] = ForkLoop(link)
 
     def serve(self) -> None:
-        """Until the executor closes its end."""
+        """Handle requests until the executor closes the socket."""
         self._loop.run(self._obey, self._reap)
 
     def _obey(self) -> bool:
@@ -140,7 +139,7 @@ class _Server:
                 std=(0, 2, 2),
             )
         except OSError:
-            # No more processes, or no memory.
+            # Out of processes or memory.
             self._say(Gone(order.number, 0, -int(signal.SIGKILL)))
         else:
             child.close()
@@ -154,7 +153,7 @@ class _Server:
             self._say(Gone(number, pid, code))
 
     def end(self) -> None:
-        """Kill the workers, and what user code has left behind."""
+        """Kill the workers and any processes that user code left behind."""
         if left := self._loop.kill_all(_SWEEP_S):
             sys.stderr.write(f"processes {sorted(left)} cannot be killed\n")
 

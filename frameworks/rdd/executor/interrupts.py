@@ -1,11 +1,11 @@
-"""Why a worker leaves a task in its midst.  Not for user code to catch: no Exceptions."""
+"""Exceptions that abort a task. They derive from BaseException to bypass user handlers."""
 
 from __future__ import annotations
 
 
 class Cancelled(BaseException):
-    """The parent wants this process to end."""
+    """The executor asked this worker to exit."""
 
 
 class Gone(BaseException):
-    """The parent is gone: nothing that a task does matters any more."""
+    """The executor's parent process has exited."""

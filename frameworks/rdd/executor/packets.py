@@ -1,7 +1,7 @@
-"""Between the parent and a worker: one record in one packet, of any size, with open files.
+"""Messaging between the executor's parent process and its workers.
 
-A Unix socket of packets keeps records apart and each with its files.  What is too big for a
-packet goes into a file in memory, which is sent instead.
+Each message is one SOCK_SEQPACKET packet and can carry file descriptors. A message too large for a
+packet is passed in a memfd.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from typing import Any, Final
 
 _PLAIN: Final = b"P"
 _IN_FILE: Final = b"F"
-# Well below what the kernel's default lets a socket hold (some 200 kB).
+# Well below the default socket buffer of about 200 kB.
 _INLINE: Final = 32 << 10
 _FILES: Final = 8
 _READ: Final = _INLINE + 64
 
 
 def pair() -> tuple[socket.socket, socket.socket]:
-    """Both ends.  Neither is inherited by programs that are executed."""
+    """Create a connected pair of close-on-exec packet sockets."""
     return socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
 
 
 def memory_file(name: str) -> int:
-    """A file that is in memory only, and gone with its last descriptor."""
+    """Create an anonymous in-memory file (memfd) and return its descriptor."""
     return os.memfd_create(name, os.MFD_CLOEXEC)
 
 
@@ -40,7 +40,7 @@ def write_all(fd: int, data: bytes | bytearray | memoryview, offset: int) -> Non
 
 
 def read_all(fd: int, size: int, offset: int = 0) -> bytes:
-    """Raises EOFError if there is less."""
+    """Read exactly `size` bytes at `offset`. Raises EOFError if the file is shorter."""
     parts = []
     while size:
         part = os.pread(fd, min(size, 1 << 30), offset)
@@ -53,7 +53,7 @@ def read_all(fd: int, size: int, offset: int = 0) -> bytes:
 
 
 class Packed:
-    """A record ready to be sent; owns the file that it may be in, not those given."""
+    """A serialized message. Owns its overflow memfd but only borrows `fds`."""
 
     def __init__(self, record: Any, fds: Sequence[int] = ()) -> None:
         data = pickle.dumps(record, protocol=5)
@@ -66,12 +66,12 @@ class Packed:
             self.data = _IN_FILE
 
     def keep_files(self) -> None:
-        """It is sent later: those given may be closed meanwhile."""
+        """Duplicate the borrowed descriptors so that the message can be sent later."""
         self._own += [os.dup(fd) for fd in self._given]
         self._given.clear()
 
     def send(self, link: socket.socket) -> None:
-        """Raises OSError; BlockingIOError if it does not fit now, and then nothing was sent."""
+        """Send the message atomically. Raises BlockingIOError if the socket is full, or OSError."""
         socket.send_fds(link, [self.data], [*self._own, *self._given])
 
     def close(self) -> None:
@@ -80,7 +80,7 @@ class Packed:
 
 
 def send(link: socket.socket, record: Any, fds: Sequence[int] = ()) -> None:
-    """Raises OSError if the other end is gone."""
+    """Send a message with file descriptors. Raises OSError if the peer has exited."""
     packed = Packed(record, fds)
     try:
         packed.send(link)
@@ -89,9 +89,9 @@ def send(link: socket.socket, record: Any, fds: Sequence[int] = ()) -> None:
 
 
 def receive(link: socket.socket) -> tuple[Any, list[int]] | None:
-    """The next record and its files, which are the caller's to close; None at the end.
+    """Return the next message and its descriptors, or None at EOF.
 
-    Raises BlockingIOError if the socket does not block and nothing is there.
+    The caller must close the descriptors. Raises BlockingIOError if a non-blocking socket is empty.
     """
     try:
         data, fds, _, _ = socket.recv_fds(link, _READ, _FILES, socket.MSG_CMSG_CLOEXEC)
@@ -109,8 +109,7 @@ def receive(link: socket.socket) -> tuple[Any, list[int]] | None:
 
 
 def copy(source: int, target: int, size: int) -> None:
-    """The first `size` bytes of a file, to the same place of another.  Raises EOFError if there
-    are not so many."""
+    """Copy the first `size` bytes of `source` to `target`. Raises EOFError if it is shorter."""
     done = 0
     while done < size:
         part = os.pread(source, min(size - done, 1 << 20), done)

@@ -1,4 +1,4 @@
-"""The parent process of an executor: the link, the workers and what they ask for."""
+"""The executor's parent process, which handles driver messages and worker requests."""
 
 from __future__ import annotations
 
@@ -48,17 +48,17 @@ from mesos_py.transport import rpc
 
 _BEAT_S: Final = 2.0
 _STOP_S: Final = 0.5
-# Workers that end before they could take a task, in a row: something is wrong here.
+# Exit after this many consecutive workers die during start-up.
 _MAX_FALSE_STARTS: Final = 5
 _AGAIN_S: Final = 0.2
 _ORPHAN_LOOKS: Final = 20
 _ORPHAN_LOOK_S: Final = 0.05
-_CLOSED: Final = "did the task close files that are not its own?"
+_CLOSED: Final = "did the task close file descriptors that it does not own?"
 _log = logs.get("rdd.executor")
 
 
 def run(settings: Settings, secret: str, forks: ForkServer) -> int:
-    """Until the driver has no use for it, or is gone.  The exit code."""
+    """Run the executor until the driver stops it or disconnects; return the exit code."""
     logs.setup(os.environ.get("MESOS_PY_RDD_LOG_LEVEL", "warning"))
     code = 1
     try:
@@ -68,14 +68,17 @@ def run(settings: Settings, secret: str, forks: ForkServer) -> int:
         if settings.remove:
             shutil.rmtree(settings.place, ignore_errors=True)
             if _is_orphan(settings, wait=code != 0):
-                # Whoever else would do it is gone.
+                # The driver is dead and cannot remove its directory.
                 with contextlib.suppress(OSError):
                     settings.place.parent.rmdir()
     return code
 
 
 def _is_orphan(settings: Settings, *, wait: bool) -> bool:
-    """Whether its parent is gone.  wait: a process that ends closes its links some time before."""
+    """Return whether the parent process has exited.
+
+    With `wait`, poll briefly, because a dying process closes its sockets before it exits.
+    """
     for _ in range(_ORPHAN_LOOKS if wait else 1):
         if os.getppid() != settings.parent_pid:
             return True
@@ -121,7 +124,7 @@ class Executor:
         self._pool = Pool(forks, self._said, self._ended, self._broken)
 
     async def run(self) -> int:
-        """The exit code."""
+        """Serve until shutdown, clean up, and return the exit code."""
         settings = self._settings
         server = rpc.new_server()
         server.add_generic_rpc_handlers(
@@ -144,7 +147,7 @@ class Executor:
             link = self._begin(self._be_linked(hello))
             self._begin(self._beat())
             reason, code = await self._left
-            _log.info("executor leaves", reason=reason)
+            _log.info("executor shutting down", reason=reason)
             del link
         finally:
             if parent >= 0:
@@ -163,7 +166,7 @@ class Executor:
         return code
 
     def _tidy(self) -> None:
-        """A sandbox lasts longer than its executor: only outputs that may be read are left."""
+        """Delete local files except needed shuffle outputs, since the sandbox outlives us."""
         place = self._settings.place
         left = [place / each for each in ("blocks", "files", "scratch")]
         if self._for_good:
@@ -188,27 +191,27 @@ class Executor:
         except MesosPyError as error:
             self.leave(f"the link to the driver broke: {error.message}", 1)
         except Exception as error:
-            # Something of ours; without a link it must not live on.
-            _log.exception("driver's message not understood")
-            self.leave(f"what the driver has said is not understood: {error!r}", 1)
+            # An internal error. The executor must not outlive its link.
+            _log.exception("cannot handle driver message")
+            self.leave(f"cannot handle a message from the driver: {error!r}", 1)
         else:
-            self.leave("the driver has ended the link", 0)
+            self.leave("the driver closed the link", 0)
 
     def _watch_parent(self) -> int:
-        """For whoever has started this: ends when that has."""
+        """Arrange to shut down when the parent process exits; return its pidfd, or -1."""
         pid = self._settings.parent_pid
         if not pid:
             return -1
         try:
             fd = os.pidfd_open(pid)
         except ProcessLookupError:
-            self.leave("whoever has started it is gone", 1)
+            self.leave("the parent process exited", 1)
             return -1
         if os.getppid() != pid:
-            # Another may have its number by now.
-            self.leave("whoever has started it is gone", 1)
+            # The pid may have been reused.
+            self.leave("the parent process exited", 1)
         loop = asyncio.get_running_loop()
-        loop.add_reader(fd, self.leave, "whoever has started it is gone", 1)
+        loop.add_reader(fd, self.leave, "the parent process exited", 1)
         return fd
 
     async def _beat(self) -> None:
@@ -281,7 +284,9 @@ class Executor:
             self._files = self._begin(self._add_files())
 
     async def _add_files(self) -> None:
-        """Tasks wait for it.  When it fails those do that wait; the next one has it tried again."""
+        """Fetch added files while tasks wait. On error those tasks fail, and the next one
+        retries.
+        """
         try:
             await self._added.fetch()
         except Unavailable as error:
@@ -308,7 +313,7 @@ class Executor:
     def _start(self, task: RunTask, worker: Worker) -> None:
         stage = self._stages.get(task.stage_key)
         if stage is None:
-            # Forgotten meanwhile: nobody wants it any more.
+            # The driver has since removed the stage.
             self._tell(task, Killed("its stage has ended"))
             return
         if task.stage_key not in worker.stages:
@@ -322,18 +327,18 @@ class Executor:
         self._uplink.send(TaskEnded(task.task_id, outcome))
 
     def _said(self, worker: Worker, record: Any, fds: list[int]) -> None:
-        """What a worker has sent, with files."""
+        """Handle a worker's message and close unused descriptors. Kill the worker on error."""
         try:
             self._take(worker, record, fds)
         except Exception as error:
-            _log.exception("a worker's message is not understood")
-            self._pool.kill(worker, f"what it has said is not understood: {error!r}")
+            _log.exception("cannot handle worker message")
+            self._pool.kill(worker, f"it sent an invalid message: {error!r}")
         finally:
             for fd in fds:
                 os.close(fd)
 
     def _take(self, worker: Worker, record: Any, fds: list[int]) -> None:
-        """Takes those out of `fds` that are kept."""
+        """Dispatch a worker's message, removing retained descriptors from `fds`."""
         if isinstance(record, worker_messages.Done):
             self._done(worker, record, fds)
         elif isinstance(record, worker_messages.Ready):
@@ -374,7 +379,7 @@ class Executor:
             if self._false_starts >= _MAX_FALSE_STARTS:
                 self.leave(f"workers cannot start: one {exit_status.exit_worded(gone.code)}", 1)
                 return
-        # Not at once if something is wrong, which may pass.
+        # Back off after start-up failures, which may be transient.
         asyncio.get_running_loop().call_later(_AGAIN_S * self._false_starts, self._add)
 
     def _add(self) -> None:
@@ -386,9 +391,9 @@ class Executor:
             self.leave(f"workers cannot be started: {error}", 1)
 
     def _broken(self) -> None:
-        self.leave("the process that starts workers is gone", 1)
+        self.leave("the fork server exited", 1)
 
-    # ---- what workers ask for --------------------------------------------------------------
+    # --- worker requests -------------------------------------------------------------------------
 
     async def _answer(self, worker: Worker, work: Coroutine[Any, Any, Any]) -> None:
         try:
@@ -396,17 +401,17 @@ class Executor:
         except Exception as error:
             answer = worker_messages.Answer(None, Unavailable(str(error)))
         if worker.number not in self._pool.workers:
-            # It has died meanwhile, and what it had reserved is reserved for nobody.
+            # The worker died while waiting, so release its new reservation.
             self._blocks.store.release(worker.number)
         self._pool.send(worker, answer)
 
     async def _give(self, worker: Worker, work: Coroutine[Any, Any, int]) -> None:
-        """work: gives a file, or -1; the file is closed here."""
+        """Send the descriptor that `work` returns to a worker and close it; -1 means not found."""
         fd = -1
         try:
             fd = await work
         except Exception as error:
-            _log.warning("a block cannot be had", reason=str(error))
+            _log.warning("cannot get block", reason=str(error))
         if fd < 0:
             self._pool.send(worker, worker_messages.Answer(False))
             return
@@ -436,14 +441,14 @@ class Executor:
     def _over(self, task: asyncio.Task[Any]) -> None:
         self._work.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            _log.error("executor's own work failed", reason=repr(error))
+            _log.error("executor background task failed", reason=repr(error))
 
 
 def _end_of(worker: Worker, gone: Gone) -> Outcome:
     if worker.cancelled:
         return Killed(worker.cancelled)
     if worker.leaving:
-        return Died(f"its worker was ended: {worker.leaving}")
+        return Died(f"its worker was terminated: {worker.leaving}")
     if gone.code == UNPLUGGED:
         return Died(f"its worker process {gone.pid} lost its connection: {_CLOSED}")
     how = exit_status.exit_worded(gone.code)

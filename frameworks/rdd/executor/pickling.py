@@ -1,4 +1,4 @@
-"""Pickles of users' objects: results, elements of data sets, pairs of a shuffle."""
+"""Pickling of user objects: results, cached elements and shuffle records."""
 
 from __future__ import annotations
 
@@ -12,11 +12,10 @@ Buffers = Callable[[pickle.PickleBuffer], Any]
 
 
 def dumps(value: Any, buffers: Buffers | None = None) -> bytes:
-    """buffers: as pickle's `buffer_callback`; what it was called with may be of an attempt that
-    failed, if `restart` is among its attributes that is called then.
+    """Pickle `value`, falling back to cloudpickle for functions and script-defined classes.
 
-    What pickle cannot do by itself (functions, and objects whose classes are the user's
-    program's own) cloudpickle does.  Raises what that raises.
+    `buffers` is pickle's `buffer_callback`. Its `restart` method, if any, is called before the
+    fallback to discard the buffers of the failed attempt.
     """
     try:
         return pickle.dumps(value, PROTOCOL, buffer_callback=buffers)

@@ -1,4 +1,4 @@
-"""The workers of an executor, as its parent sees them."""
+"""The executor's pool of worker processes."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ from frameworks.rdd.executor.fork_server import ForkServer, Gone
 from frameworks.rdd.protocol.messages import RunTask
 from mesos_py.telemetry import logs
 
-# Between the word that a task is to end and the end of its process.
+# Grace period between SIGTERM and SIGKILL.
 GRACE_S: Final = 2.0
 _log = logs.get("rdd.executor")
 
 
 @dataclass(eq=False)
 class Worker:
-    """number: given once.  task: what it runs.  leaving: why it will take no more tasks."""
+    """A worker process. `number` is never reused; `leaving` is set once it is being stopped."""
 
     number: int
     link: socket.socket
     shared: mmap.mmap
     ready: bool = False
     task: RunTask | None = None
-    told: bool = False  # of its task's end
+    told: bool = False  # whether the driver has the task's outcome
     leaving: str = ""
-    cancelled: str = ""  # why its task was, if it was
+    cancelled: str = ""  # the reason, if its task was cancelled
     stages: set[str] = field(default_factory=set)
     unsent: deque[packets.Packed] = field(default_factory=deque)
     kill: asyncio.TimerHandle | None = None
@@ -45,8 +45,12 @@ class Worker:
 
 
 class Pool:
-    """said: called with what a worker sends, and the files, which are the callee's to close.
-    ended: called once for each, after all that it has sent.  broken: the fork server is gone.
+    """Starts and stops workers and exchanges messages with them.
+
+    Args:
+        on_message: Receives each message and its descriptors, which it must close.
+        on_exit: Called once per worker, after its last message.
+        on_server_exit: Called if the fork server exits.
     """
 
     def __init__(
@@ -66,7 +70,7 @@ class Pool:
         self._loop.add_reader(forks.link, self._hear_forks)
 
     def add(self) -> Worker:
-        """Raises OSError if the fork server is gone."""
+        """Start a worker. Raises OSError if the fork server has exited."""
         self._numbers += 1
         ours, theirs = packets.pair()
         fd = packets.memory_file("page")
@@ -88,7 +92,7 @@ class Pool:
     def send(
         self, worker: Worker, record: worker_messages.ToWorker, fds: Sequence[int] = ()
     ) -> None:
-        """In order.  Nothing if the worker has ended.  The files stay the caller's."""
+        """Send a message in order, unless the worker has exited. The caller still owns `fds`."""
         packed = packets.Packed(record, fds)
         if worker.unsent:
             packed.keep_files()
@@ -102,12 +106,12 @@ class Pool:
             self._loop.add_writer(worker.link, self._flush, worker)
             return
         except OSError:
-            # It has ended: `ended` comes.
+            # The worker has exited; the fork server will report that.
             pass
         packed.close()
 
     def end(self, worker: Worker, reason: str) -> None:
-        """Its task is to end, and it with it: the word first, then the kill."""
+        """Terminate a worker with SIGTERM, then with SIGKILL after the grace period."""
         if worker.leaving:
             return
         worker.leaving = reason
@@ -119,24 +123,24 @@ class Pool:
         self._forks.signal(worker.number, signal.SIGKILL)
 
     def close(self) -> None:
-        """All are killed; nothing is told any more.  Waits for them, for a moment each."""
+        """Kill all workers and wait for them, without invoking callbacks."""
         self._loop.remove_reader(self._forks.link)
         for worker in list(self.workers.values()):
             self._remove(worker)
         self._forks.close()
 
     def _hear(self, worker: Worker) -> None:
-        # Not for ever: the others have something to say, too.
+        # Bounded, so that one worker cannot starve the others.
         for _ in range(16):
             try:
                 got = packets.receive(worker.link)
             except BlockingIOError:
                 return
             except Exception as error:
-                _log.warning("a worker's message cannot be read", reason=str(error))
+                _log.warning("cannot read worker message", reason=str(error))
                 got = None
             if got is None:
-                # It has ended, and `ended` comes; or a task has closed the socket.
+                # Either the worker has exited or a task closed the socket.
                 self._loop.remove_reader(worker.link)
                 worker.kill = worker.kill or self._loop.call_later(
                     GRACE_S, self.kill, worker, "it has closed its connection to the executor"
@@ -153,12 +157,12 @@ class Pool:
         worker = self.workers.get(gone.number)
         if worker is None:
             return
-        # What it had said before its end.
+        # Drain the messages that it sent before exiting.
         while True:
             try:
                 got = packets.receive(worker.link)
             except Exception:
-                # Also BlockingIOError: that was all.
+                # Includes BlockingIOError when the socket is empty.
                 break
             if got is None:
                 break

@@ -1,4 +1,4 @@
-"""What an executor is told by whoever starts it, in its environment."""
+"""Executor settings, which the backend passes through environment variables."""
 
 from __future__ import annotations
 
@@ -16,26 +16,30 @@ from mesos_py.errors import InvalidValue
 VARIABLE: Final = "MESOS_PY_RDD_EXECUTOR"
 SECRET_VARIABLE: Final = "MESOS_PY_RDD_SECRET"
 PUBLISHED: Final = "published"
-# Of every executor's environment, unless the user gives another: a partition that is made again
-# elsewhere is to have its elements in the same order, also those that come out of a set.  What
-# deals them out by their place (repartition, zipWithIndex, sample) would lose some otherwise,
-# and have others twice.
+# The default for all executors. A recomputed partition must have the same order, even if it comes
+# from a set, or positional operations (repartition, zipWithIndex, sample) would lose and duplicate
+# elements.
 HASHES: Final = {"PYTHONHASHSEED": "0"}
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """driver: the address of its link.  directory: for shuffle files, blocks and what was
-    added; the executor's own.  "": its sandbox.  host: the name by which data's hosts are
-    known; ip: where others call its block service, "": the address that leads to the driver.
-    storage_bytes: the budget for blocks in memory.
-    files_url: where the agent's file server has `directory`, "" if nowhere.
-    parent_pid: whoever starts it; it ends when that does; 0: any.  remove: its directory,
-    with all that is in it, when it ends; and the one around it, if its parent is gone.
-    python_path: put first on the workers' sys.path.  preload: modules to be loaded
-    before workers are forked.  worker_memory_bytes: what a task may hold while it combines
-    or sorts.  reuse: whether a worker runs more than one task.
-    pyspark: whether `import pyspark` resolves to this engine, as it does in the driver.
+    """The configuration of one executor.
+
+    Attributes:
+        driver: The address of the driver's link server.
+        directory: Holds shuffle files, blocks and added files; "" means the sandbox.
+        storage_bytes: The memory budget for blocks.
+        host: The host name used for locality.
+        ip: The block service address; "" means the one that routes to the driver.
+        files_url: The URL of `directory` on the agent's file server, or "".
+        parent_pid: Exit when this process exits; 0 disables the check.
+        remove: Delete `directory` on exit, and its parent directory if orphaned.
+        python_path: Entries to prepend to the workers' sys.path.
+        preload: Modules to import before forking workers.
+        worker_memory_bytes: The per-task memory limit for aggregation and sorting.
+        reuse: Whether a worker runs more than one task.
+        pyspark: Whether `import pyspark` resolves to this engine, as in the driver.
     """
 
     executor_id: str
@@ -61,21 +65,20 @@ class Settings:
 
     @property
     def outputs(self) -> Path:
-        """Of shuffles: others may read them when this executor has gone, and an agent keeps
-        what is published longer than the rest of a sandbox."""
+        """The shuffle output directory. Agents retain it longer than the rest of the sandbox."""
         return self.place / PUBLISHED
 
     def url(self, name: str) -> str:
-        """Where others read a file below `outputs`; "" if nowhere."""
+        """Return the URL of a file under `outputs`, or "" if there is no file server."""
         return f"{self.files_url}/{PUBLISHED}/{name}" if self.files_url else ""
 
     def variables(self, secret: str) -> dict[str, str]:
-        """The environment that says all this."""
+        """Encode the settings and the secret as environment variables."""
         return {VARIABLE: json.dumps(asdict(self)), SECRET_VARIABLE: secret}
 
 
 def from_environment(environment: Mapping[str, str] = os.environ) -> tuple[Settings, str]:
-    """The settings and the secret.  Raises InvalidValue."""
+    """Read the settings and the secret from the environment. Raises InvalidValue."""
     try:
         given: dict[str, Any] = json.loads(environment[VARIABLE])
         for name in ("python_path", "preload"):
@@ -88,7 +91,7 @@ def from_environment(environment: Mapping[str, str] = os.environ) -> tuple[Setti
 
 
 def _placed(settings: Settings, environment: Mapping[str, str]) -> Settings:
-    """What only the machine says that it runs on."""
+    """Fill in the settings that depend on the host: the sandbox and the IP address."""
     if not settings.directory:
         sandbox = environment.get("MESOS_SANDBOX") or str(Path.cwd())
         url = environment.get("MESOS_PY_FILES_URL", "").rstrip("/")
@@ -100,6 +103,6 @@ def _placed(settings: Settings, environment: Mapping[str, str]) -> Settings:
 
 
 def remove_secret() -> None:
-    """User code is not to see it, nor what it starts."""
+    """Remove the secret and settings from the environment, to hide them from user code."""
     os.environ.pop(SECRET_VARIABLE, None)
     os.environ.pop(VARIABLE, None)

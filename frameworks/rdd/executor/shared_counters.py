@@ -1,4 +1,4 @@
-"""Numbers that a task counts, in a page that its parent can read at any time."""
+"""Task metrics in a shared memory page that the executor can read at any time."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _NUMBERS: Final = struct.Struct("=4q")
 
 
 class Page:
-    """The worker's side; one task at a time."""
+    """The worker's counters for its current task."""
 
     def __init__(self, shared: mmap) -> None:
         self._shared = shared
@@ -28,18 +28,18 @@ class Page:
         self.show()
 
     def read(self, records: int, size_bytes: int = 0) -> None:
-        """So many more elements came in."""
+        """Count records and bytes read."""
         self.records += records
         self.read_bytes += size_bytes
         self.show()
 
     def wrote(self, size_bytes: int) -> None:
-        """For a shuffle."""
+        """Count shuffle bytes written."""
         self.written_bytes += size_bytes
         self.show()
 
     def spilled(self, size_bytes: int) -> None:
-        """More than memory may hold."""
+        """Count bytes spilled to disk."""
         self.spilled_bytes += size_bytes
         self.show()
 
@@ -63,6 +63,6 @@ class Page:
 
 
 def records(shared: mmap) -> int:
-    """The parent's side: how many elements the task has read so far."""
+    """Return the number of records that a worker's current task has read."""
     number: int = _NUMBERS.unpack_from(shared, 0)[0]
     return number

@@ -1,4 +1,4 @@
-"""What a worker knows beyond one task."""
+"""Worker state that outlives a task."""
 
 from __future__ import annotations
 
@@ -20,13 +20,16 @@ Ask = Callable[[worker_messages.FromWorker], tuple[Any, list[int]]]
 Tell = Callable[..., None]
 
 _MAX_BROADCASTS: Final = 256
-# For connecting to a file server, and for each wait for more bytes.
+# Connect and read timeout for agents' file servers.
 _FETCH_S: Final = 20.0
 
 
 class WorkerState:
-    """ask: sends a record to the parent and gives the value and the files of its answer.
-    tell: sends a record, with files."""
+    """A worker's broadcast cache and its access to the executor.
+
+    `ask` sends a message and returns the reply's value and descriptors. `tell` sends one without
+    waiting.
+    """
 
     def __init__(self, settings: Settings, ask: Ask, tell: Tell, page: Page) -> None:
         self.settings = settings
@@ -38,7 +41,9 @@ class WorkerState:
         broadcasts.source = self.broadcast
 
     def broadcast(self, number: int) -> Any:
-        """The value.  Big arrays in it are views of memory that all workers share."""
+        """Return a broadcast's value. Its large arrays are views of memory shared by all
+        workers.
+        """
         if number not in self._broadcasts:
             _, (fd,) = self.ask(worker_messages.WantBroadcast(number))
             try:
@@ -46,13 +51,13 @@ class WorkerState:
             finally:
                 os.close(fd)
             while len(self._broadcasts) >= _MAX_BROADCASTS:
-                # Mapped again if it is wanted after all.
+                # An evicted value is mapped again on demand.
                 del self._broadcasts[next(iter(self._broadcasts))]
             self._broadcasts[number] = value
         return self._broadcasts[number]
 
     def block(self, block: tuple[str, int, int]) -> memoryview | None:
-        """A block of a data set, of this or another executor."""
+        """Map a cached partition from this or another executor; return None on a miss."""
         found, fds = self.ask(worker_messages.WantBlock(block))
         if not found:
             return None
@@ -76,11 +81,11 @@ class WorkerState:
                 sys.path.append(path)
             else:
                 added.append(path)
-        # Modules of a file that was added again are not loaded again, as everywhere in Python.
+        # Modules that are already imported are not reloaded.
         sys.path_importer_cache.clear()
         usermodules.prepend(added[::-1])
 
     @property
     def scratch(self) -> Path:
-        """For what tasks spill, in files without names."""
+        """The directory for spill files."""
         return self.settings.place / "scratch"

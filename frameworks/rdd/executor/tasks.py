@@ -1,4 +1,4 @@
-"""Running one task."""
+"""Execution of one task in a worker."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from frameworks.rdd.executor.worker_messages import Define
 from frameworks.rdd.protocol.messages import Outcome, RunTask, StageWork, Succeeded
 from frameworks.rdd.taskcontext import TaskContext
 
-# A result that is bigger is left as a block.
+# Larger results are stored as blocks for the driver to fetch.
 DIRECT_BYTES: Final = 1 << 20
 
 
 def run(task: RunTask, stage: Define, state: WorkerState) -> tuple[Outcome, int]:
-    """How it has ended, and the file of its big result, or -1."""
+    """Run a task; return its outcome and the descriptor of a large result, or -1."""
     try:
-        # Each task has its own copy: what functions keep in themselves is not to pass on.
+        # Unpickle per task, so that closure state does not leak between tasks.
         work: StageWork = pickle.loads(stage.blob)
         payloads = pickle.loads(task.payloads) if task.payloads else {}
     except Exception as error:
@@ -51,7 +51,7 @@ def run(task: RunTask, stage: Define, state: WorkerState) -> tuple[Outcome, int]
 
 
 def _lost(env: TaskEnvironment, error: BaseException | None) -> FetchFailed | None:
-    """The fetch that has failed: also if user code has caught or wrapped what it raised."""
+    """Return the task's fetch failure, if any, even if user code caught or wrapped it."""
     if env.lost:
         return env.lost[0]
     return error if isinstance(error, FetchFailed) else None
@@ -79,6 +79,6 @@ def _compute(work: StageWork, env: TaskEnvironment) -> tuple[Outcome, int]:
 
 
 def _added() -> bytes:
-    """Pickled here: its classes are the user's, and whoever passes it on may not have them."""
+    """Pickle the task's accumulator updates here, as the parent may lack the user's classes."""
     added = accumulators.added()
     return pickling.dumps(added) if added else b""

@@ -1,4 +1,4 @@
-"""Files of addFile and addPyFile in an executor."""
+"""The executor's copies of files from `addFile` and `addPyFile`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _log = logs.get("rdd.executor")
 
 
 class Added:
-    """Each comes from the driver, into `directory`, under its name: whole, or not at all."""
+    """Downloads added files from the driver into `directory`, each atomically."""
 
     def __init__(self, directory: Path, driver: str, peers: Peers) -> None:
         self._directory = directory
@@ -25,28 +25,28 @@ class Added:
         self._python: list[str] = []
 
     def add(self, message: AddFiles) -> None:
-        """They are missing from now on; one that is there under the same name until it comes."""
+        """Queue files for download. An existing file of the same name stays until replaced."""
         self._missing.update(message.files)
         self._python += message.paths
 
     @property
     def whole(self) -> bool:
-        """Whether all are there."""
+        """Whether all added files have been downloaded."""
         return not self._missing
 
     @property
     def paths(self) -> worker_messages.Paths:
-        """For workers."""
+        """The message that gives workers the files directory and the sys.path entries."""
         names = [each for each in self._python if each not in self._missing]
         return worker_messages.Paths(
             str(self._directory), tuple(str(self._directory / each) for each in names)
         )
 
     async def fetch(self) -> None:
-        """Those that are missing, also if they are added meanwhile.
+        """Download all missing files, including any added during the call.
 
-        Raises Unavailable, which names those that cannot be had; all others are there then,
-        and whoever calls this again tries them again.
+        After trying them all, raises Unavailable naming those that failed. The next call retries
+        them.
         """
         failed: dict[str, str] = {}
         while names := [each for each in self._missing if each not in failed]:
@@ -60,8 +60,8 @@ class Added:
                     del self._missing[names[0]]
         if failed:
             said = "; ".join(f"{name}: {why}" for name, why in failed.items())
-            _log.warning("added files cannot be had", reason=said)
-            raise Unavailable(f"what addFile has added cannot be had: {said}")
+            _log.warning("cannot fetch added files", reason=said)
+            raise Unavailable(f"cannot fetch files from addFile: {said}")
 
     async def _fetch(self, name: str, blocks: tuple[BlockId, ...]) -> None:
         os.makedirs(self._directory, exist_ok=True)  # noqa: PTH103

@@ -1,4 +1,4 @@
-"""A worker: a process that runs one task after the other."""
+"""The worker process, which runs one task at a time."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from frameworks.rdd.executor.settings import Settings
 from frameworks.rdd.executor.shared_counters import Page
 from frameworks.rdd.executor.state import WorkerState
 
-# The kernel is to take a worker, whose task is tried again, before the parent with all blocks.
+# Make the OOM killer prefer a worker, whose task is retried, to the parent, which holds the cache.
 _OOM_SCORE: Final = b"500"
 # The exit code of a worker whose connection was closed by user code.
 UNPLUGGED: Final = 121
@@ -33,12 +33,12 @@ _THREADS: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
 
 
 def load(settings: Settings) -> None:
-    """What every worker needs, loaded once, in the fork server."""
-    # One core for each task: others are busy with theirs.
+    """Configure the fork server and import the modules that every worker needs."""
+    # Each task has one core, so numeric libraries must not start thread pools.
     for name in _THREADS:
         os.environ.setdefault(name, "1")
-    # Tasks make objects by the million and few cycles: looking for those as often as Python
-    # does by itself takes a third of the time.
+    # Tasks allocate millions of objects but few cycles. With the default thresholds, garbage
+    # collection takes a third of the run time.
     gc.set_threshold(20_000, 20, 20)
     import cloudpickle  # noqa: F401
 
@@ -48,7 +48,7 @@ def load(settings: Settings) -> None:
 
 
 def run(settings: Settings, link: socket.socket, page: int) -> int:
-    """Until the parent wants no more tasks to be run.  The exit code."""
+    """Run tasks until the executor stops this worker; return the exit code."""
     usermodules.prepend([str(Path(path).absolute()) for path in settings.python_path])
     if settings.pyspark:
         importer.install()
@@ -56,14 +56,14 @@ def run(settings: Settings, link: socket.socket, page: int) -> int:
         Path("/proc/self/oom_score_adj").write_bytes(_OOM_SCORE)
     signal.signal(signal.SIGTERM, _cancel)
     if (numpy := sys.modules.get("numpy")) is not None:
-        # All workers are forks of one.
+        # Forked workers would otherwise share one random state.
         numpy.random.seed()
     with mmap.mmap(page, 0) as shared:
         os.close(page)
         try:
             _Worker(settings, link, Page(shared)).serve()
         except (Cancelled, Gone):
-            # Not through what user code has registered at exit: it may hang.
+            # Skip the user's atexit handlers, which may hang.
             _leave(0)
     return 0
 
@@ -112,7 +112,7 @@ class _Worker:
         begun, cpu = time.monotonic(), _cpu_s()
         outcome, result = tasks.run(task, self._stages[task.stage_key], self._state)
         if os.getpid() != self._pid:
-            # User code has forked, and this is the child: the task's end is the other's to tell.
+            # This is a child forked by user code. Only the worker reports the outcome.
             _leave(0)
         for stream in (sys.stdout, sys.stderr):
             # User code may have closed them.
@@ -125,7 +125,7 @@ class _Worker:
             if result >= 0:
                 os.close(result)
         with contextlib.suppress(ChildProcessError):
-            # What user code has started and never waited for.
+            # Reap children that user code did not wait for.
             while os.waitpid(-1, os.WNOHANG)[0]:
                 pass
 
@@ -137,11 +137,13 @@ class _Worker:
         except OSError as error:
             if error.errno not in (errno.EBADF, errno.ENOTSOCK):
                 raise
-            # The task has closed files that were not its own.
+            # The task closed the worker's socket.
             _leave(UNPLUGGED)
 
     def _ask(self, record: worker_messages.FromWorker) -> tuple[Any, list[int]]:
-        """Raises what the parent answers as error."""
+        """Send a request to the executor; return the reply's (value, descriptors) or raise its
+        error.
+        """
         self._tell(record)
         while True:
             got = packets.receive(self._link)
@@ -152,7 +154,7 @@ class _Worker:
                 if order.error is not None:
                     raise order.error
                 return order.value, fds
-            # Nothing else comes while a task runs but news that can be had at once.
+            # Only these notifications can arrive during a task.
             if isinstance(order, worker_messages.Drop):
                 self._state.forget(order)
             elif isinstance(order, worker_messages.Paths):

@@ -1,4 +1,4 @@
-"""What the parent and a worker say to each other, as packets."""
+"""Messages between the executor's parent process and its workers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from frameworks.rdd.protocol.records import pickled_by_fields
 
 @dataclass(frozen=True, slots=True)
 class Define:
-    """A stage, before its first task here."""
+    """A stage definition, sent before the worker's first task of that stage."""
 
     key: str
     blob: bytes
@@ -28,7 +28,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Drop:
-    """Stages that come no more, broadcasts that were destroyed, data sets kept no longer."""
+    """Tells a worker to discard finished stages, destroyed broadcasts and unpersisted RDDs."""
 
     stages: tuple[str, ...] = ()
     broadcasts: tuple[int, ...] = ()
@@ -37,7 +37,7 @@ class Drop:
 
 @dataclass(frozen=True, slots=True)
 class Paths:
-    """To be put on sys.path; files: the directory of what addFile has brought."""
+    """The directory of added files and the entries to put on sys.path."""
 
     files: str
     paths: tuple[str, ...]
@@ -45,7 +45,7 @@ class Paths:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """To what the worker has asked; files come along."""
+    """The reply to a worker's request. May carry file descriptors."""
 
     value: Any
     error: Exception | None = None
@@ -61,22 +61,24 @@ class Ready:
 
 @dataclass(frozen=True, slots=True)
 class WantBlock:
-    """Answer: whether there is one; its file comes along.  Looked for on other executors, too."""
+    """Requests a local or remote block. The reply is False, or True with a descriptor."""
 
     block: BlockId
 
 
 @dataclass(frozen=True, slots=True)
 class WantBroadcast:
-    """Answer: its size, with its file.  Error: Unavailable."""
+    """Requests a broadcast. The reply has its descriptor or an Unavailable error."""
 
     id: int
 
 
 @dataclass(frozen=True, slots=True)
 class Reserve:
-    """Before a block that is being made takes more than `size_bytes` in all.  Answer: True if
-    it may; the answer to `size_bytes` 0 (it is not to be kept in memory) means nothing."""
+    """Requests a total of `size_bytes` of memory for a block; the reply is True if granted.
+
+    A size of 0 releases the reservation, and its reply is meaningless.
+    """
 
     block: BlockId
     size_bytes: int
@@ -84,8 +86,11 @@ class Reserve:
 
 @dataclass(frozen=True, slots=True)
 class Keep:
-    """A block that was made.  path: where it is on disk; "" if its file in memory comes
-    along.  May be let go of for room only if `spill` (to disk) or else for good."""
+    """Hands a finished block to the executor.
+
+    `path` is its file on disk, or "" if a memfd is attached. With `spill`, eviction moves the block
+    to disk instead of dropping it.
+    """
 
     block: BlockId
     size_bytes: int
@@ -96,7 +101,7 @@ class Keep:
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """A task has ended; a big result comes along as a file."""
+    """Reports a task's outcome. A large result is attached as a descriptor."""
 
     task_id: int
     outcome: Outcome

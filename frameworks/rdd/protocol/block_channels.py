@@ -1,4 +1,4 @@
-"""Connections to block services."""
+"""A cache of gRPC channels to block services."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import grpc.aio
 from mesos_py.errors import Unavailable
 from mesos_py.transport import rpc
 
-# A program that runs for days sees executors by the thousand.
+# A long-running program can see thousands of executors.
 MOST_IDLE: Final = 64
 
 
@@ -24,10 +24,9 @@ class _Kept:
 
 
 class Channels:
-    """One for each address, kept to be used again; those that were used longest ago go when
-    there are too many, and whoever cannot be reached is forgotten at once.
+    """An LRU cache with one channel per address, for use on a single event loop.
 
-    Of one event loop.
+    Channels to unreachable peers are evicted immediately.
     """
 
     def __init__(
@@ -38,11 +37,11 @@ class Channels:
         self._opened = opened
         self._most_idle = most_idle
         self._kept: OrderedDict[str, _Kept] = OrderedDict()
-        # Forgotten while they were used.
+        # Evicted channels that are still in use.
         self._left: set[_Kept] = set()
 
     def held(self, address: str) -> grpc.aio.Channel:
-        """Until `close`."""
+        """Return a channel to `address` that stays open until `close`."""
         return self._take(address).channel
 
     @contextlib.asynccontextmanager
@@ -58,13 +57,13 @@ class Channels:
             await self._tidy()
 
     async def forget(self, address: str) -> None:
-        """Whoever was there is gone; who still reads from it may end."""
+        """Evict the channel to `address`. Fetches in progress can finish."""
         if (kept := self._kept.get(address)) is not None:
             self._leave(address, kept)
             await self._tidy()
 
     async def close(self) -> None:
-        """All of them, whoever uses them."""
+        """Close all channels, including those in use."""
         gone = [*self._kept.values(), *self._left]
         self._kept.clear()
         self._left.clear()

@@ -14,10 +14,10 @@ _PIECE_BYTES: Final = 1 << 20
 
 
 def named_and_sized(path: str) -> tuple[str, int]:
-    """The name of a local file, and its size.  Raises InvalidValue if it cannot be read."""
+    """Return a local file's name and size. Raises InvalidValue if it is unreadable."""
     name = Path(path).name
     if not name:
-        raise InvalidValue("path", path, "names no file")
+        raise InvalidValue("path", path, "has no file name")
     try:
         with io.FileIO(path) as file:
             return name, os.fstat(file.fileno()).st_size
@@ -26,8 +26,10 @@ def named_and_sized(path: str) -> tuple[str, int]:
 
 
 class Content(Iterator[bytes]):
-    """Some of a file in pieces.  Once this is made the file may be closed: another that gets its
-    number is not read instead.  To be closed, read or not."""
+    """An iterator over a byte range of a file. Must be closed, even if unread.
+
+    It duplicates `fd`, so the caller may close the original.
+    """
 
     def __init__(self, fd: int, size: int, start: int = 0) -> None:
         self._next, self._end = start, start + size
@@ -44,7 +46,7 @@ class Content(Iterator[bytes]):
         return piece
 
     def close(self) -> None:
-        """May be called twice."""
+        """Close the duplicated descriptor. Idempotent."""
         fd, self._fd = self._fd, -1
         if fd >= 0:
             os.close(fd)

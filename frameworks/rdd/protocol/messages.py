@@ -1,8 +1,7 @@
-"""What the driver and its executors say to each other over their link, pickled.
+"""Pickled messages between the driver and its executors.
 
-Both ends are of one version and have proved with a secret that they belong together.  The
-link is ordered and reliable while it lasts; when it breaks, the executor is lost, with all
-that it was doing.
+wire.py checks the shared secret and protocol version before anything is unpickled. The link is
+ordered and reliable; if it breaks, the executor and its tasks are lost.
 """
 
 from __future__ import annotations
@@ -20,13 +19,12 @@ BlockId = tuple[str, int, int]
 
 @dataclass(frozen=True, slots=True)
 class MapOutput:
-    """What one map task has left for a shuffle: one file, the partitions in order.
+    """The location of one map task's shuffle file.
 
-    offsets: where each partition begins, and the end of the last, as an array of
-      little-endian 64-bit numbers.
-    path: where the file is on its host; url: where the agent's file server has it, ""
-      without a cluster.
-    host and executor_id say who is to blame if it is gone.
+    Attributes:
+        path: The file's path on `host`.
+        url: The file's URL on the agent's file server; "" in local mode.
+        offsets: The offset of each partition and the end offset, as little-endian u64.
     """
 
     shuffle_id: int
@@ -43,10 +41,10 @@ class MapOutput:
 
 @dataclass(frozen=True, slots=True)
 class DefineStage:
-    """Comes before the first task of a stage's attempt.
+    """Defines a stage attempt, before its first task on an executor.
 
-    key: names this attempt of the stage.  blob: cloudpickle of a `StageWork`.
-    outputs: for each shuffle that it reads, what all its maps have left.
+    `key` identifies the attempt, `blob` is a pickled `StageWork`, and `outputs` lists the map
+    outputs of each shuffle that it reads.
     """
 
     key: str
@@ -56,9 +54,11 @@ class DefineStage:
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """Instead of a payload of `size` bytes: what is made of it is kept where the task runs.
-    If that is gone, the task ends with FetchLost of shuffle `PAYLOAD`, and comes again with
-    all that it needs."""
+    """Replaces a payload of `size` bytes that a cached partition makes unnecessary.
+
+    On a cache miss the task reports FetchLost for shuffle `PAYLOAD` and is retried with all
+    payloads.
+    """
 
     size: int
 
@@ -68,9 +68,9 @@ PAYLOAD: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class RunTask:
-    """task_id: given once.  attempt: of this partition, from 0.
-    payloads: pickled dict of node id -> dict of split -> payload, or LeftOut, for the nodes
-    that have one.
+    """Launches a task. `task_id` is unique, and `attempt` counts from 0 per partition.
+
+    `payloads` is a pickled dict of node id -> split -> payload or `LeftOut`.
     """
 
     task_id: int
@@ -84,7 +84,7 @@ class RunTask:
 
 @dataclass(frozen=True, slots=True)
 class CancelTask:
-    """Its end is told (Killed), unless it ends otherwise first."""
+    """Cancels a task. The executor reports Killed unless the task ends first."""
 
     task_id: int
     reason: str
@@ -92,9 +92,10 @@ class CancelTask:
 
 @dataclass(frozen=True, slots=True)
 class Forget:
-    """Stages that have ended, data sets that are persisted no longer, shuffles that nobody
-    can need any more, broadcasts that were destroyed, tasks whose big results were fetched
-    or are not wanted (there need not be one)."""
+    """Tells an executor to delete stages, cached RDDs, shuffles, broadcasts and task results.
+
+    Unknown ids are ignored.
+    """
 
     stages: tuple[str, ...] = ()
     rdds: tuple[int, ...] = ()
@@ -105,8 +106,10 @@ class Forget:
 
 @dataclass(frozen=True, slots=True)
 class AddFiles:
-    """Of addFile and addPyFile: name -> block of its content; before any task that may need
-    them.  paths: names to put on sys.path."""
+    """Announces added files before any task that may need them.
+
+    `files` maps each name to its blocks. `paths` lists the names to put on sys.path.
+    """
 
     files: Mapping[str, tuple[BlockId, ...]]
     paths: tuple[str, ...] = ()
@@ -114,8 +117,10 @@ class AddFiles:
 
 @dataclass(frozen=True, slots=True)
 class Locations:
-    """The answer to WhereIs: for each block the addresses of other executors' block services
-    that have it.  The driver, who has all broadcasts and files, is not named."""
+    """The reply to `WhereIs`: the addresses of other executors that hold each block.
+
+    The driver has all broadcasts and files and is not listed.
+    """
 
     number: int
     addresses: Mapping[BlockId, tuple[str, ...]]
@@ -123,8 +128,10 @@ class Locations:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """End what runs, remove what is kept, and exit.  for_good: nobody will read the outputs of
-    its shuffles either."""
+    """Tells an executor to kill its tasks, drop its cache and exit.
+
+    With `for_good`, it also deletes its shuffle outputs.
+    """
 
     reason: str
     for_good: bool = False
@@ -135,8 +142,7 @@ class Leave:
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """The first message.  slots: how many tasks at once.  block_address: of its block
-    service.  python: sys.version_info[:3]."""
+    """An executor's registration, sent first. `python` is `sys.version_info[:3]`."""
 
     executor_id: str
     host: str
@@ -148,7 +154,7 @@ class Hello:
 
 @dataclass(frozen=True, slots=True)
 class Metrics:
-    """Of one task.  run_s is wall time in the worker; cpu_s includes its children's."""
+    """Metrics of one task. `run_s` is wall time in the worker; `cpu_s` includes child processes."""
 
     run_s: float = 0.0
     cpu_s: float = 0.0
@@ -160,10 +166,13 @@ class Metrics:
 
 @dataclass(frozen=True, slots=True)
 class Succeeded:
-    """result: pickled, if it is small; otherwise `result_block`, of `result_bytes`, to be
-    fetched.
-    output: of a map task.  accumulators: pickled dict of id -> what this task has added;
-    b"" if nothing.
+    """The outcome of a successful task.
+
+    Attributes:
+        result: The pickled result, if it is small.
+        result_block: The block to fetch for a large result of `result_bytes`.
+        output: The output of a map task.
+        accumulators: A pickled dict of accumulator id -> update, or b"".
     """
 
     result: bytes | None = None
@@ -176,9 +185,13 @@ class Succeeded:
 
 @dataclass(frozen=True, slots=True)
 class Raised:
-    """The user's code, or ours, raised.  traceback: text, the user's frames first and ours
-    left out.  exception: pickled, b"" if that could not be.  fatal: trying again is useless
-    (a module is missing, code cannot be unpickled, Python versions differ)."""
+    """The outcome of a task that raised an exception.
+
+    Attributes:
+        traceback: The formatted traceback without engine frames.
+        exception: The pickled exception, or b"" if it cannot be pickled.
+        fatal: Whether a retry would also fail, as when the stage cannot be unpickled.
+    """
 
     kind: str
     message: str
@@ -190,8 +203,10 @@ class Raised:
 
 @dataclass(frozen=True, slots=True)
 class FetchLost:
-    """What a map has left could not be had.  Not the task's fault, nor its executor's.
-    map_index -1: all of that executor's."""
+    """The outcome of a task that could not fetch a map output. Not counted as a task failure.
+
+    A `map_index` of -1 means all outputs of `executor_id`.
+    """
 
     shuffle_id: int
     map_index: int
@@ -201,15 +216,14 @@ class FetchLost:
 
 @dataclass(frozen=True, slots=True)
 class Killed:
-    """It was cancelled, for this reason."""
+    """The outcome of a cancelled task."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class Died:
-    """The worker process ended in the midst of it: by a signal, for its memory, by
-    os._exit.  What is known, in words."""
+    """The outcome of a task whose worker died, for example from a signal or `os._exit`."""
 
     message: str
 
@@ -225,17 +239,17 @@ class TaskEnded:
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """Blocks of data sets that this executor has now, with their sizes in bytes and whether
-    they are in memory, or no longer has (None).  Sent as it happens; before the end of the
-    task that made them."""
+    """Reports cache changes: block -> (bytes, whether in memory), or None if dropped.
+
+    Sent before the outcome of the task that created the block.
+    """
 
     blocks: Mapping[BlockId, tuple[int, bool] | None]
 
 
 @dataclass(frozen=True, slots=True)
 class WhereIs:
-    """Asked by an executor that needs blocks of others.  `has`: broadcast chunks that it has
-    got meanwhile and serves."""
+    """Requests the locations of `wanted` blocks. `has` lists chunks that the sender now serves."""
 
     number: int
     wanted: tuple[BlockId, ...]
@@ -244,8 +258,7 @@ class WhereIs:
 
 @dataclass(frozen=True, slots=True)
 class Beat:
-    """Every few seconds: bytes kept in memory and on disk, and the tasks that run with the
-    elements that each has read so far."""
+    """A periodic report of storage use and of the records read by each running task."""
 
     memory_bytes: int
     disk_bytes: int
@@ -258,15 +271,15 @@ FromDriver = DefineStage | RunTask | CancelTask | Forget | AddFiles | Locations 
 FromExecutor = Hello | TaskEnded | Kept | WhereIs | Beat
 
 
-# ---- What a stage is ----------------------------------------------------------------------
+# --- Stages --------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class StageWork:
-    """What a task of a stage does, in the blob of DefineStage.
+    """The computation that each task of a stage performs.
 
-    With `shuffle`: write the pairs of the node's partition for it.  Otherwise the result is
-    function(split, iterator of the node's partition).
+    With `shuffle`, the task writes its partition of `node` as a map output. Otherwise it returns
+    `function(split, iterator)`.
     """
 
     node: Any

@@ -9,10 +9,9 @@ from typing import Any
 
 
 def pickled_by_fields(*kinds: type) -> None:
-    """Dataclasses are pickled as a call with the values of their fields, in order.
+    """Make dataclasses pickle as a constructor call with their field values.
 
-    What those with slots do by themselves looks at each field of each object anew, going and
-    coming, and takes five times as long.
+    This is five times faster than the default for slotted dataclasses.
     """
     for kind in kinds:
         kind.__reduce__ = _reducer(kind)  # type: ignore[method-assign, assignment]

@@ -1,8 +1,9 @@
-"""The link's bytes: records in pieces, who may call, and blocks from a block service.
+"""Framing, authentication, version checks and block transfer over gRPC.
 
-A link is one gRPC stream of bytes each way.  What is sent is a pickled list of records, cut
-into pieces: a byte that says whether more follow, then some of it.  Every call bears the
-driver's secret; what comes is unpickled only then.
+A link is a bidirectional byte stream. A pickled list of messages is split into frames whose first
+byte says whether more follow. Every call carries the driver's secret and the protocol version as
+metadata. Nothing is unpickled before the secret is checked, and a link also requires a matching
+version.
 """
 
 from __future__ import annotations
@@ -45,13 +46,13 @@ def pieces(records: Sequence[Any]) -> Iterator[bytes]:
 
 
 class Joiner:
-    """The other end of `pieces`."""
+    """Reassembles messages from the frames that `pieces` produces."""
 
     def __init__(self) -> None:
         self._parts: list[bytes] = []
 
     def add(self, piece: bytes) -> list[Any]:
-        """The records that are whole with this piece."""
+        """Add a frame and return the messages that it completes."""
         self._parts.append(piece[1:])
         if piece[:1] == _MORE:
             return []
@@ -62,7 +63,7 @@ class Joiner:
 
 
 def credentials(secret: str) -> tuple[tuple[str, str], ...]:
-    """The metadata of a call."""
+    """Return the gRPC metadata for a call: the secret and the protocol version."""
     return ((_KEY, f"Bearer {secret}"),)
 
 
@@ -77,16 +78,16 @@ def address(host: str, port: int) -> str:
 
 
 async def refuse(context: grpc.aio.ServicerContext[Any, Any]) -> None:
-    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "another driver's, or nobody's")
+    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "missing or invalid secret")
 
 
 async def fetch(
     channel: grpc.aio.Channel, secret: str, block: BlockId, peer: str
 ) -> AsyncIterator[bytes]:
-    """The content of a block, in pieces.
+    """Stream the content of a block from a peer.
 
-    Raises NotFound if the peer does not have it, Unavailable if it cannot be reached or the
-    block is not whole.
+    Raises NotFound if the peer lacks the block, and Unavailable if the peer is unreachable or the
+    transfer is incomplete.
     """
     method: grpc.aio.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(
         f"/{SERVICE}/{FETCH}", request_serializer=None, response_deserializer=None
@@ -103,17 +104,20 @@ async def fetch(
     except grpc.aio.AioRpcError as error:
         raise rpc.from_rpc_error(error, peer) from None
     if left:
-        raise Unavailable(f"{peer}: block {block} broke off", address=peer)
+        raise Unavailable(f"{peer}: block {block} is truncated", address=peer)
 
 
 class Blocks:
-    """Answers `fetch`; a subclass says what there is."""
+    """The server side of `fetch`. Subclasses implement `find`."""
 
     def __init__(self, secret: str) -> None:
         self._secret = secret
 
     def find(self, block: BlockId) -> tuple[int, Iterator[bytes | memoryview]] | None:
-        """Its size and its content in pieces of at most PIECE_BYTES.  The iterator is closed."""
+        """Return a block's size and its content in pieces of at most PIECE_BYTES, or None.
+
+        The caller closes the iterator.
+        """
         raise NotImplementedError
 
     async def serve(

@@ -1,0 +1,1 @@
+"""The driver's status page and terminal progress bars."""

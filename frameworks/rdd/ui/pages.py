@@ -8,9 +8,9 @@ from typing import Final, TypeVar
 
 from frameworks.rdd.core.views import JobView, StageView, View
 
-# How often browsers ask again.
+# Auto-refresh interval.
 REFRESH_S: Final = 3
-# Of what has ended so much is shown, the latest first.
+# Maximum number of finished jobs and stages shown.
 MOST_ENDED: Final = 50
 
 _AnyView = TypeVar("_AnyView", JobView, StageView)
@@ -26,14 +26,13 @@ border-bottom: 1px solid #ddd; vertical-align: top; } td.n { text-align: right; 
 
 
 def html(title: str, view: View) -> str:
-    """The whole page."""
+    """Render the status page."""
     parts = [
         "<!doctype html><html lang='en'><head><meta charset='utf-8'>",
         f"<meta http-equiv='refresh' content='{REFRESH_S}'><title>{escape(title)}</title>",
         f"<style>{_STYLE}</style></head><body><h1>{escape(title)}</h1>",
         f"<p>{len(view.executors)} executors with {sum(e.slots for e in view.executors)} slots; "
-        f"{len(view.tasks)} tasks run, {view.waiting} wait. "
-        "<a href='/api'>The same as JSON</a></p>",
+        f"{len(view.tasks)} tasks running, {view.waiting} waiting. <a href='/api'>JSON</a></p>",
         _jobs(view),
         _stages(view),
         _tasks(view),
@@ -61,7 +60,7 @@ def _jobs(view: View) -> str:
 def _stages(view: View) -> str:
     rows = [
         (
-            str(stage.id) + (f" (try {stage.attempt + 1})" if stage.attempt else ""),
+            str(stage.id) + (f" (attempt {stage.attempt + 1})" if stage.attempt else ""),
             escape(stage.name),
             _status(stage.status, ""),
             _bar(stage),
@@ -89,8 +88,8 @@ def _tasks(view: View) -> str:
         )
         for task in view.tasks
     ]
-    names = ("task", "stage", "partition", "attempt", "executor", "runs for", "elements read")
-    return _table("Tasks that run", names, rows)
+    names = ("task", "stage", "partition", "attempt", "executor", "duration", "elements read")
+    return _table("Running tasks", names, rows)
 
 
 def _kept(view: View) -> str:
@@ -103,7 +102,7 @@ def _kept(view: View) -> str:
         )
         for each in view.kept
     ]
-    return _table("What is kept", ("data set", "partitions", "in memory", "on disk"), rows)
+    return _table("Storage", ("RDD", "partitions", "in memory", "on disk"), rows)
 
 
 def _executors(view: View) -> str:
@@ -118,15 +117,15 @@ def _executors(view: View) -> str:
         )
         for each in view.executors
     ]
-    names = ("executor", "host", "slots in use", "kept in memory", "on disk", "")
+    names = ("executor", "host", "slots in use", "in memory", "on disk", "")
     return _table("Executors", names, rows)
 
 
-# ---- Parts ---------------------------------------------------------------------------------
+# --- Formatting ----------------------------------------------------------------------------------
 
 
 def _table(title: str, names: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Cells are HTML."""
+    """Render a table, or "" if it has no rows. Cells must already be escaped."""
     body = [f"<tr>{''.join(f'<td>{cell}</td>' for cell in row)}</tr>" for row in rows]
     if not body:
         return ""
@@ -135,7 +134,7 @@ def _table(title: str, names: Sequence[str], rows: Iterable[Sequence[str]]) -> s
 
 
 def _latest(views: Sequence[_AnyView], *going: str) -> list[_AnyView]:
-    """Those that go on, then those that have ended, the latest first."""
+    """Return the active views, followed by the most recently finished ones."""
     found = [each for each in views if each.status in going]
     ended = [each for each in reversed(views) if each.status not in going]
     return found + ended[:MOST_ENDED]

@@ -17,15 +17,12 @@ from mesos_py.telemetry import logs
 log = logs.get("rdd.bars")
 
 PERIOD_S: Final = 0.2
-# What is over sooner needs no bar.
+# Shorter stages need no bar.
 FIRST_S: Final = 0.5
 
 
 class Bars:
-    """A line for each stage that runs, below what the program writes; gone when none does.
-
-    console: for tests; otherwise standard error.
-    """
+    """Shows a transient progress bar for each active stage, on stderr unless `console` is given."""
 
     def __init__(self, console: Console | None = None) -> None:
         self._console = console or Console(stderr=True)
@@ -33,12 +30,12 @@ class Bars:
         self._thread: threading.Thread | None = None
         self._progress: Progress | None = None
         self._lines: dict[int, TaskID] = {}
-        # Of all above; and how many jobs have ended: what was asked before is no news.
+        # Guards the display state. The count of ended jobs identifies stale snapshots.
         self._lock = threading.Lock()
         self._ended = 0
 
     def start(self, stages: Callable[[], Sequence[StageView]]) -> None:
-        """stages: those that run, now; raises MesosPyError when there will be none any more."""
+        """Poll `stages` on a thread until `stop` is called or it raises MesosPyError."""
 
         def run() -> None:
             pause_s = FIRST_S
@@ -53,8 +50,8 @@ class Bars:
             except MesosPyError:
                 pass
             except Exception:
-                # A terminal that has gone is no reason for a job to fail.
-                log.warning("progress cannot be shown", exc_info=True)
+                # A closed terminal must not fail the job.
+                log.warning("cannot show progress", exc_info=True)
             finally:
                 with self._lock:
                     self.show(())
@@ -63,20 +60,21 @@ class Bars:
         self._thread.start()
 
     def stop(self) -> None:
-        """May be called twice."""
+        """Remove the bars and stop the thread. Idempotent."""
         self._stopping.set()
         if self._thread is not None:
             self._thread.join()
 
     def job_ended(self) -> None:
-        """Before its caller hears of it, and goes on writing where the bars are.  Others that run
-        are shown again in a moment."""
+        """Clear the bars before a job's caller resumes printing. The next poll redraws other
+        jobs.
+        """
         with self._lock:
             self._ended += 1
             self.show(())
 
     def show(self, stages: Sequence[StageView]) -> None:
-        """These and no others."""
+        """Update the display to show exactly `stages`."""
         progress = self._progress
         if progress is None:
             if not stages:
@@ -110,7 +108,7 @@ class Bars:
             console=self._console,
             transient=True,
             auto_refresh=False,
-            # What the program prints goes above the bars, unless it goes elsewhere anyway.
+            # Print the program's terminal output above the bars.
             redirect_stdout=sys.stdout is not None and sys.stdout.isatty(),
             redirect_stderr=sys.stderr is not None and sys.stderr.isatty(),
         )

@@ -1,7 +1,7 @@
-"""The status page of a driver: jobs, stages, tasks, what is kept, executors.
+"""The HTTP server of the driver's status page.
 
-A program that nobody watches pays nothing for it: only when somebody calls is the server
-loaded and started, on the socket that has been listening.
+The socket listens from the start, but aiohttp is loaded only on the first connection, so an unused
+page costs nothing.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
 log = logs.get("rdd.page")
 
-# So many further ports are tried if the first is taken, as Spark does.
+# Additional ports to try if the first is in use, as in Spark.
 MORE_PORTS: Final = 16
-# Scripts and styles of others have no place here, nor has this page in those of others.
+# Forbid scripts, external resources and framing.
 HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; "
     "frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
@@ -36,10 +36,7 @@ HEADERS: Final = {
 
 
 class Page:
-    """`url` once it was started, None if no port was free.
-
-    title: the program's name.  port: 0 takes any that is free.
-    """
+    """The status page server. Port 0 picks a free port; `url` is None unless it is listening."""
 
     def __init__(self, title: str, host: str, port: int) -> None:
         self._title = title
@@ -53,7 +50,7 @@ class Page:
         self.url: str | None = None
 
     def start(self, view: Callable[[], View]) -> None:
-        """view: how everything stands, from any thread; may raise MesosPyError."""
+        """Start listening. `view` must be thread-safe and may raise MesosPyError."""
         self._view = view
         self._socket = self._listen()
         if self._socket is None:
@@ -66,7 +63,7 @@ class Page:
         self._thread.start()
 
     def stop(self) -> None:
-        """May be called twice, and by two at once."""
+        """Stop the server. Idempotent and thread-safe."""
         with self._stopping:
             if self._thread is None or self._wake is None or self._socket is None:
                 return
@@ -76,7 +73,7 @@ class Page:
             self._socket.close()
             self._thread = None
 
-    # ---- Its thread --------------------------------------------------------------------------
+    # --- Server thread ---------------------------------------------------------------------------
 
     def _run(self) -> None:
         assert self._socket is not None
@@ -89,8 +86,8 @@ class Page:
             if self._wake[0] not in ready:
                 asyncio.run(self._serve(self._socket, self._wake[0]))
         except Exception:
-            # It is for people to look at: jobs go on without it.
-            log.exception("status page has ended")
+            # Jobs continue without the page.
+            log.exception("status page failed")
 
     async def _serve(self, listening: socket.socket, wake: socket.socket) -> None:
         from aiohttp import web
@@ -126,9 +123,7 @@ class Page:
             return web.json_response(whole, headers=HEADERS)
         if part not in whole:
             known = ", ".join(whole)
-            return web.json_response(
-                {"error": f"{part}: there is none such; known: {known}"}, status=404
-            )
+            return web.json_response({"error": f"{part}: not found; known: {known}"}, status=404)
         return web.json_response(whole[part], headers=HEADERS)
 
     async def _now(self) -> View:
@@ -150,7 +145,7 @@ class Page:
                 )
             except OSError as error:
                 last = error
-        log.warning("no status page", host=self._host, port=self._port, error=str(last))
+        log.warning("cannot serve status page", host=self._host, port=self._port, error=str(last))
         return None
 
 

@@ -233,11 +233,14 @@ def test_what_cannot_be_had_is_said(cluster):
     with context(cluster, **conf) as sc:
         job = Later(lambda: sc.parallelize([1], 1).count())
         runner = sc.runner
-        until(lambda: "no offer has that" in runner.waiting, LIMIT_S)
+        until(lambda: "no offer is large enough" in runner.waiting, LIMIT_S)
         until(lambda: "1 cpus and 2252 MB" in runner.waiting, LIMIT_S)
         sc.cancelAllJobs()
         with pytest.raises(Exception, match="cancelled"):
             job.result()
     conf = {"spark.pyspark.python": "/nowhere/python"}
-    with context(cluster, **conf) as sc, pytest.raises(Exception, match="before they could work"):
+    with (
+        context(cluster, **conf) as sc,
+        pytest.raises(Exception, match="executors failed to start"),
+    ):
         sc.parallelize([1], 1).count()

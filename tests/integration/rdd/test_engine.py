@@ -128,7 +128,7 @@ def test_a_program_is_watched_cancelled_and_told_what_it_did_wrong(sc, tmp_path)
     lock = threading.Lock()
     with pytest.raises(NotPicklable, match="variable 'lock' captured by function"):
         sc.parallelize([1]).map(lambda each: (each, lock)).count()
-    with pytest.raises(NotPicklable, match="only the driver has transformations and actions"):
+    with pytest.raises(NotPicklable, match="only the driver can call transformations and actions"):
         sc.parallelize([1]).map(lambda _: chain.count()).count()
     with pytest.raises(JobFailed, match=r"^Traceback") as caught:
         sc.parallelize([0]).map(lambda each: 1 / each).collect()

@@ -228,7 +228,7 @@ def test_files_are_there_before_the_tasks_that_come_after_them(fresh, tmp_path):
     driver.send(AddFiles({"other": (("file", 2, 0),)}))
     outcome = driver.outcome(driver.start(uses))
     assert isinstance(outcome, Raised)
-    assert outcome.message.startswith("what addFile has added cannot be had: other: ")
+    assert outcome.message.startswith("cannot fetch files from addFile: other: ")
     (tmp_path / "other").write_text("-contents-")
     driver.backend.blocks.put_file(("file", 2, 0), str(tmp_path / "other"), 1, 8)
     assert driver.call(lambda: Path(SparkFiles.get("other")).read_text()) == "contents"

@@ -79,7 +79,7 @@ class Needs(Exception):
         (lambda: os._exit(0), "exit code 0"),
         (lambda: os.kill(os.getpid(), signal.SIGKILL), "SIGKILL"),
         (lambda: os.kill(os.getpid(), signal.SIGSEGV), "SIGSEGV"),
-        (lambda: os.closerange(3, 256), "close files that are not its own"),
+        (lambda: os.closerange(3, 256), "close file descriptors that it does not own"),
     ],
 )
 def test_a_worker_that_dies_is_told_of_and_replaced(driver, act, said):

@@ -171,7 +171,7 @@ async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
         await calls[0].write(piece)
         await asyncio.to_thread(ends.hellos.get, timeout=PATIENCE_S)
         await calls[1].write(piece)
-        with pytest.raises(grpc.aio.AioRpcError, match="is here already"):
+        with pytest.raises(grpc.aio.AioRpcError, match="is already connected"):
             await calls[1].read()
         # Much that is sent at once arrives whole and in order.
         for number in range(3):

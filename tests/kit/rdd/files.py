@@ -59,7 +59,7 @@ class FilesContract:
             with pytest.raises(InvalidValue, match="Input path does not exist"):
                 sc.textFile(f"{here}/{nothing}")
         (tmp_path / "deep").mkdir()
-        with pytest.raises(InvalidValue, match="directory in it"):
+        with pytest.raises(InvalidValue, match="contains a subdirectory"):
             sc.textFile(here)
         with pytest.raises(InvalidValue, match="nonsense"):
             sc.textFile("nonsense://x/y")
@@ -95,7 +95,7 @@ class FilesContract:
         made = sc.binaryRecords(str(file), 3)
         assert made.getNumPartitions() >= 2
         assert made.map(int).collect() == list(range(100))
-        with pytest.raises(JobFailed, match="no whole number of records"):
+        with pytest.raises(JobFailed, match="not a multiple of the record length"):
             sc.binaryRecords(str(file), 7).collect()
         with pytest.raises(InvalidValue, match="recordLength"):
             sc.binaryRecords(str(file), 0)

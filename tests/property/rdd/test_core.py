@@ -270,7 +270,7 @@ class Cluster(RuleBasedStateMachine):
             if failure is None:
                 world.check(number)
                 world.check_sums(number)
-            elif "was gone" in failure.text:
+            elif "could not fetch map outputs" in failure.text:
                 # Each is found at most twice by a stage: as one output, and as all of somebody.
                 assert 2 * self.silent >= world.core.state.rules.stage_attempts
             elif not failure.cancelled:

@@ -1,0 +1,1 @@
+"""Storage of cached partitions, broadcasts and large results in an executor."""

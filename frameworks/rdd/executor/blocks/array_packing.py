@@ -1,7 +1,7 @@
-"""Small numpy arrays of one kind, as elements or in pairs, packed as one big array.
+"""Packing of many small numpy arrays, bare or in tuples, into one large array.
 
-Pickled one by one, each takes microseconds to be made again, more than most programs do with
-it.  Whoever reads them gets arrays of his own, as if they had been pickled.
+Unpickling small arrays one by one often takes longer than processing them. Readers still get
+private, writable data.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     import numpy
 
-# Bigger ones are worth a buffer of their own.
+# Arrays of this size or more get their own out-of-band buffer.
 MAX_BYTES: Final = 4 << 10
 _LEAST: Final = 4
 _MAX_COLUMNS: Final = 8
@@ -20,7 +20,7 @@ _KINDS: Final = "biufc"
 
 
 class Rows:
-    """Is unpickled as the list of its rows."""
+    """A stacked array that unpickles as a list of its rows."""
 
     def __init__(self, array: numpy.ndarray[Any, Any]) -> None:
         self._array = array
@@ -30,7 +30,7 @@ class Rows:
 
 
 class Columns:
-    """Is unpickled as a list of tuples."""
+    """A list of columns that unpickles as a list of tuples."""
 
     def __init__(self, columns: list[Any]) -> None:
         self._columns = columns
@@ -49,8 +49,7 @@ def tuples(*columns: list[Any]) -> list[tuple[Any, ...]]:
 
 
 def packed(values: list[Any]) -> Any:
-    """What is pickled instead of the list, and becomes an equal one; the list itself if it is
-    of another kind."""
+    """Return a compact object that unpickles as `values`, or `values` if it cannot be packed."""
     numpy = sys.modules.get("numpy")
     if numpy is None or len(values) < _LEAST:
         return values

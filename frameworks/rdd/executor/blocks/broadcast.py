@@ -1,5 +1,4 @@
-"""Broadcasts: they come to an executor in blocks, from others that have got them already and in
-the end from the driver."""
+"""Chunked fetching of broadcasts from peer executors, with the driver as fallback."""
 
 from __future__ import annotations
 
@@ -18,13 +17,13 @@ from frameworks.rdd.protocol.messages import BlockId
 from mesos_py.errors import Unavailable
 from mesos_py.telemetry import logs
 
-# Chunks that are fetched before the driver is asked again who has others.
+# Chunks fetched between location queries to the driver.
 _AT_ONCE: Final = 4
 _log = logs.get("rdd.executor")
 
 
 class Broadcasts:
-    """Each is in one file in memory; chunks are served from there as soon as they are whole."""
+    """An executor's broadcasts, one memfd each. Chunks are served to peers once complete."""
 
     def __init__(self, driver: str, uplink: Uplink, peers: Peers) -> None:
         self._driver = driver
@@ -33,23 +32,23 @@ class Broadcasts:
         self._tasks: dict[int, asyncio.Task[int]] = {}
         self._files: dict[int, int] = {}
         self._heads: dict[int, bytes] = {}
-        self._whole: dict[BlockId, int] = {}  # -> length
+        self._whole: dict[BlockId, int] = {}  # complete chunk -> length
         self.memory_bytes = 0
 
     async def get(self, number: int) -> int:
-        """Its file, which stays ours.  Raises Unavailable."""
+        """Fetch a broadcast if needed and return a borrowed descriptor. Raises Unavailable."""
         task = self._tasks.get(number)
         if task is None or (task.done() and (task.cancelled() or task.exception())):
             self._drop_file(number)
             task = self._tasks[number] = asyncio.create_task(self._fetch(number))
         fd = await asyncio.shield(task)
         if self._files.get(number) != fd:
-            # Between its coming and here: the descriptor may be another file's by now.
+            # Destroyed while we waited; the descriptor may have been reused.
             raise Unavailable("it was destroyed")
         return fd
 
     def find(self, block: BlockId) -> tuple[int, Iterator[bytes | memoryview]] | None:
-        """As wire.Blocks."""
+        """Return the size and content of a complete chunk, or None."""
         _, number, chunk = block
         if chunk == 0:
             head = self._heads.get(number)
@@ -92,13 +91,13 @@ class Broadcasts:
         self._heads[number] = bytes(head_bytes)
         os.ftruncate(fd, head.size_bytes)
         missing = [("broadcast", number, chunk) for chunk in range(1, head.chunks + 1)]
-        # Not all in one order: those who fetch at once are to have something to give.
+        # Random order gives concurrent fetchers different chunks to share.
         random.shuffle(missing)
         got: list[BlockId] = [block]
         while missing:
             addresses = await self._uplink.where(missing, got)
             got.clear()
-            # What others have first, and the driver relieved.
+            # Fetch the chunks that peers have first, to offload the driver.
             missing.sort(key=lambda each: not addresses.get(each))
             for each in missing[:_AT_ONCE]:
                 await self._chunk(each, addresses.get(each, ()), fd)

@@ -1,12 +1,12 @@
-"""Elements in a file, in batches, so that big buffers (numpy's arrays) are used where they are.
+"""The block file format, which lets large buffers such as numpy arrays be used without copying.
 
-A batch is a pickle of protocol 5 of a list, and the buffers that pickle left out:
+A file is a sequence of batches. Each is a protocol 5 pickle of a list and its out-of-band buffers:
 
-    u64 length of the pickle, u64 number of buffers, their lengths (u64 each), the pickle,
-    each buffer at the next multiple of 64 bytes, zeros up to the next multiple of 64
+    u64 pickle length, u64 buffer count, u64 length of each buffer, the pickle,
+    each buffer aligned to 64 bytes, zero padding to a multiple of 64
 
-All positions count from the beginning of the file.  Whoever maps the file gets objects whose
-big buffers are copy-on-write views of it.
+Alignment is relative to the start of the file. Readers mmap the file and get copy-on-write views of
+the buffers.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from frameworks.rdd.executor import pickling
 from frameworks.rdd.executor.blocks import array_packing
 
 ALIGNMENT: Final = 64
-# Smaller buffers are copied into the pickle: a view costs more than that.
+# Smaller buffers stay in the pickle, because copying them is cheaper than a view.
 _OWN_BUFFER: Final = array_packing.MAX_BYTES
 _HEAD: Final = struct.Struct("<QQ")
 _MAX_BATCH: Final = 4096
@@ -31,7 +31,7 @@ _BATCH_BYTES: Final = 256 << 10
 
 # (bytes, position in the file)
 Write = Callable[[bytes | memoryview, int], None]
-# As pickling.dumps.
+# The signature of pickling.dumps.
 Dumps = Callable[[Any, pickling.Buffers], bytes]
 
 
@@ -40,7 +40,7 @@ class _Buffers:
         self.views: list[memoryview] = []
 
     def __call__(self, buffer: pickle.PickleBuffer) -> bool:
-        """Whether it stays in the pickle."""
+        """Collect a large contiguous buffer, or return True to leave the buffer in the pickle."""
         try:
             view = buffer.raw()
         except BufferError:
@@ -57,7 +57,7 @@ class _Buffers:
 
 
 def batch(values: Any, start: int, dumps: Dumps = pickling.dumps) -> list[bytes | memoryview]:
-    """The parts of a batch that begins at `start`, a multiple of 64, and ends at one."""
+    """Encode a batch for the aligned file offset `start`; return the byte strings to write."""
     buffers = _Buffers()
     data = dumps(values, buffers)
     sizes = [view.nbytes for view in buffers.views]
@@ -73,16 +73,16 @@ def batch(values: Any, start: int, dumps: Dumps = pickling.dumps) -> list[bytes 
 
 
 def one(value: Any, dumps: Dumps = pickling.dumps) -> bytes:
-    """A file of one batch that is not a list of elements but one value: see `read_one`."""
+    """Encode a single value as a one-batch file for `read_one`."""
     return b"".join(batch(value, 0, dumps))
 
 
 class Sink:
-    """Writes batches one after the other."""
+    """Appends batches to a file. If `write` raises, `size` is unchanged and `add` can be
+    retried.
+    """
 
     def __init__(self, write: Write) -> None:
-        """write: what it raises ends `add`; then `size` is as before, and `add` may be
-        called again after whatever was wrong has been mended."""
         self._write = write
         self.size = 0
         self.elements = 0
@@ -100,9 +100,9 @@ class Sink:
 
 
 def batches(elements: Iterable[Any], size: Callable[[], int]) -> Iterator[list[Any]]:
-    """`elements` in lists whose pickles are of some 256 kB, as far as the last ones tell.
+    """Group `elements` into lists that pickle to about 256 kB, judging by the previous batch.
 
-    size: how many bytes all batches that were given out so far have become.
+    `size` returns the total bytes written so far.
     """
     iterator = iter(elements)
     count, before = 1, size()
@@ -125,7 +125,7 @@ def mapped(fd: int) -> memoryview:
 
 
 def read(view: memoryview, end: int | None = None) -> Iterator[list[Any]]:
-    """The batches of a file, or of its first `end` bytes.  Raises EOFError if it was cut off."""
+    """Yield the batches of a file, up to offset `end`. Raises EOFError if it is truncated."""
     start = 0
     end = len(view) if end is None else end
     while start < end:
@@ -134,7 +134,7 @@ def read(view: memoryview, end: int | None = None) -> Iterator[list[Any]]:
 
 
 def read_one(view: memoryview) -> Any:
-    """What `one` was given."""
+    """Decode the value of a single-value file."""
     return _read_batch(view, 0)[0]
 
 

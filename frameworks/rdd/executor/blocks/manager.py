@@ -1,4 +1,4 @@
-"""The blocks of an executor: kept, moved to disk, given to workers and to other executors."""
+"""The block manager: caches, evicts and spills blocks, and serves them to workers and peers."""
 
 from __future__ import annotations
 
@@ -25,19 +25,18 @@ class Keeper:
         self._peers = peers
         self._own_address = ""
         self.store = store.Store(settings.storage_bytes)
-        # One makes room at a time: what it has chosen is not to be chosen by another.
+        # Serialize evictions so that two requests do not choose the same victim.
         self._making_room = asyncio.Lock()
 
     def find(self, block: BlockId) -> tuple[int, Iterator[bytes | memoryview]] | None:
-        """As wire.Blocks."""
+        """Return the size and content of a local block, or None."""
         found = self.store.get(block)
         if found is None:
             return None
         return found.size_bytes, Content(found.fd, found.size_bytes)
 
     async def get(self, block: BlockId) -> int:
-        """A block's file, of this or another executor, the caller's to close; -1 if there is
-        none."""
+        """Return a descriptor for a local or remote block, or -1. The caller must close it."""
         if (fd := self._own(block)) >= 0:
             return fd
         addresses = (await self._uplink.where((block,))).get(block, ())
@@ -48,11 +47,11 @@ class Keeper:
             size = await self._peers.fetch_from_any(
                 addresses, block, lambda piece, position: packets.write_all(fd, piece, position)
             )
-            # One that broke off may have given more.
+            # A failed fetch may have written more bytes.
             os.ftruncate(fd, size)
         except MesosPyError as error:
-            # Gone meanwhile: computed again.
-            _log.info("a block cannot be fetched", block=str(block), reason=error.message)
+            # The task will recompute the block.
+            _log.info("cannot fetch block", block=str(block), reason=error.message)
             os.close(fd)
             return -1
         except BaseException:
@@ -65,7 +64,7 @@ class Keeper:
         return -1 if found is None else os.dup(found.fd)
 
     async def reserve(self, worker: int, record: worker_messages.Reserve) -> bool:
-        """Whether there is room, now that others have gone for it."""
+        """Reserve memory for a worker's block, evicting others; return whether it fits."""
         async with self._making_room:
             have = self.store.reserved(worker, record.block)
             victims = self.store.victims(record.block, record.size_bytes - have)
@@ -77,24 +76,24 @@ class Keeper:
             return True
 
     def keep(self, worker: int, record: worker_messages.Keep, fds: list[int]) -> None:
-        """What a worker has made.  Takes the file out of `fds`."""
+        """Store a block that a worker has written, taking its descriptor from `fds`."""
         self.store.reserve(worker, record.block, 0)
         fd = fds.pop() if fds else os.open(record.path, os.O_RDONLY | os.O_CLOEXEC)
         block = store.Block(record.block, record.size_bytes, fd, record.path, record.spill)
         if self.store.put(block):
             self._uplink.send(Kept({record.block: (record.size_bytes, block.in_memory)}))
         else:
-            # Two tasks have made it at once.
+            # Another task stored the same block first.
             store.discard(block)
 
     def remove_unfinished(self, task_id: int) -> None:
-        """What a worker was writing to disk as it died."""
+        """Delete the partial block files of a task whose worker died."""
         for path in self._directory.glob(f"*-{task_id}"):
             if not any(block.path == str(path) for block in self.store):
                 path.unlink(missing_ok=True)
 
     def keep_result(self, task_id: int, fds: list[int]) -> None:
-        """Until the driver says Forget."""
+        """Pin a large task result until the driver sends Forget."""
         fd = fds.pop()
         block = store.Block(("result", task_id, 0), os.fstat(fd).st_size, fd, pinned=True)
         if not self.store.put(block):
@@ -123,7 +122,7 @@ class Keeper:
         try:
             fd = await asyncio.to_thread(_to_disk, source, block.size_bytes, str(path))
         except OSError as error:
-            _log.warning("a block cannot go to disk", block=str(block.id), reason=str(error))
+            _log.warning("cannot spill block to disk", block=str(block.id), reason=str(error))
             if self.store.holds(block):
                 self.store.remove(block.id)
                 self._uplink.send(Kept({block.id: None}))
@@ -132,7 +131,7 @@ class Keeper:
             os.close(source)
             block.moving = False
         if not self.store.holds(block):
-            # Forgotten meanwhile; and maybe made again.
+            # The block was removed, and possibly recreated, during the copy.
             os.close(fd)
             path.unlink(missing_ok=True)
             return

@@ -1,8 +1,4 @@
-"""How much memory objects take, measured on samples.
-
-An estimate: containers are looked into at a few places, and what several objects share is
-counted for each.
-"""
+"""Estimates of memory use by sampling. Shared objects are counted once per reference."""
 
 from __future__ import annotations
 
@@ -20,12 +16,12 @@ _MAX_STEP: Final = 4096
 
 
 def size_of(value: Any, depth: int = _DEPTH) -> int:
-    """Bytes of an object with all that it holds."""
+    """Estimate the size in bytes of `value` and the objects it references."""
     kind = type(value)
     try:
         own = sys.getsizeof(value)
     except Exception:
-        # A __sizeof__ of the user's.
+        # A user-defined __sizeof__ raised.
         own = 64
     if kind in _ATOMS or depth == 0:
         return own
@@ -35,7 +31,7 @@ def size_of(value: Any, depth: int = _DEPTH) -> int:
         return own + _of_items(_some(value.items()), len(value), depth)
     if isinstance(value, (set, frozenset)):
         return own + _of_items(_some(value), len(value), depth)
-    # numpy's arrays do not count what they only view, and it may be theirs alone.
+    # getsizeof omits the base of a numpy view, which the view may be keeping alive.
     own = max(own, _number(getattr(value, "nbytes", 0)))
     held = getattr(value, "__dict__", None)
     return own + (size_of(held, depth - 1) if type(held) is dict else 0)
@@ -63,10 +59,10 @@ def _some(values: Iterable[Any]) -> list[Any]:
 
 
 class DictMeter:
-    """Watches a dict that grows, in the number of its keys and in each of its values.
+    """Estimates the size of a dict whose key count and values both grow.
 
-    Two samples of keys: the biggest of those that came last when it was looked at, so that
-    what is seen most is measured by itself; and those that were new, which stand for all others.
+    The largest recently updated entries are measured individually, which covers hot keys. A sample
+    of new keys represents all other entries.
     """
 
     def __init__(self, limit_bytes: int, seed: int = 0) -> None:
@@ -75,8 +71,8 @@ class DictMeter:
         self.reset()
 
     def reset(self) -> None:
-        """The dict is empty."""
-        self._big: dict[Any, int] = {}  # -> size when it was noted or last measured
+        """Reset the estimate after the dict was emptied."""
+        self._big: dict[Any, int] = {}  # key -> last measured size
         self._fresh: list[Any] = []
         self._records = 0
         self._due = 1
@@ -85,7 +81,9 @@ class DictMeter:
         self.step = 1
 
     def is_over(self, held: dict[Any, Any], key: Any) -> bool:
-        """To be asked after each `step` records; `key` is the last one's."""
+        """Return whether the dict exceeds the limit. Call every `step` records with the last
+        key.
+        """
         self._records += self.step
         if key not in self._big:
             self._note(key, _entry(held, key))
@@ -110,7 +108,7 @@ class DictMeter:
     def _measure(self, held: dict[Any, Any]) -> None:
         for key in self._big:
             self._big[key] = _entry(held, key)
-        # None of the others is bigger than the least of these, as far as one knows.
+        # Assume that no other entry is larger than the smallest tracked one.
         most = min(self._big.values())
         mean = sum(min(_entry(held, key), most) for key in self._fresh) / len(self._fresh)
         rest = (len(held) - len(self._big)) * mean
@@ -119,7 +117,7 @@ class DictMeter:
         growth = max(size - before, 1) / max(self._records - records, 1)
         self._last = (self._records, size)
         self.size_bytes = size
-        # Soon enough; but if nothing can be done about it, not again and again.
+        # Measure again well before the limit is reached, but back off once it is exceeded.
         room = (self._limit - size) / 4 / growth if size < self._limit else self._records / 8
         self._due = self._records + max(1, int(room))
 
@@ -129,7 +127,7 @@ def _entry(held: dict[Any, Any], key: Any) -> int:
 
 
 class ListMeter:
-    """Watches records that are held as they come."""
+    """Estimates the size of a growing list of records."""
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit = limit_bytes
@@ -142,13 +140,13 @@ class ListMeter:
 
     @property
     def each_bytes(self) -> int:
-        """The mean of a record."""
+        """The mean record size."""
         return max(1, self.size_bytes // max(1, self._records))
 
     def is_over(self, record: Any, records: int) -> bool:
-        """After so many more, of which one is given."""
+        """Count `records` more records like `record`; return whether the limit is exceeded."""
         self._records += records
-        # And its place in a list.
+        # 8 bytes for the list's pointer.
         self.size_bytes += (size_of(record) + 8) * records
         room = max(self._limit - self.size_bytes, 0)
         self.step = max(1, min(2 * self.step, room // 4 // self.each_bytes, _MAX_STEP))

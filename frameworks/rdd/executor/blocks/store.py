@@ -1,6 +1,6 @@
-"""What blocks an executor has, what they take, and which go when there is no room.
+"""The block store: memory accounting and eviction policy.
 
-It decides and holds the files; moving bytes is for its caller.  Not thread-safe.
+The store owns the block files, but its caller copies data. Not thread-safe.
 """
 
 from __future__ import annotations
@@ -15,8 +15,13 @@ from frameworks.rdd.protocol.messages import BlockId
 
 @dataclass(slots=True)
 class Block:
-    """fd: its file, in memory unless `path` says where it is on disk.  spill: whether it may
-    go to disk when there is no room.  pinned: it stays until it is removed by name."""
+    """A stored block.
+
+    Attributes:
+        fd: The block's file; a memfd unless `path` is set.
+        spill: Whether eviction moves the block to disk instead of dropping it.
+        pinned: Whether the block is exempt from eviction.
+    """
 
     id: BlockId
     size_bytes: int
@@ -32,13 +37,16 @@ class Block:
 
 
 class Store:
-    """Least recently used blocks go first, but for those of the data set that is being made:
-    its own partitions would push out one another, and none would be there the next time."""
+    """An LRU block cache.
+
+    A partition never evicts another of the same RDD. Otherwise every scan of an RDD larger than
+    memory would miss on every partition.
+    """
 
     def __init__(self, budget_bytes: int) -> None:
         self.budget_bytes = budget_bytes
         self._blocks: OrderedDict[BlockId, Block] = OrderedDict()
-        # Of blocks that are being made: (worker, block) -> bytes.
+        # (worker, block being written) -> reserved bytes.
         self._reserved: dict[tuple[int, BlockId], int] = {}
         self.memory_bytes = 0
         self.disk_bytes = 0
@@ -48,7 +56,7 @@ class Store:
         return block in self._blocks
 
     def holds(self, block: Block) -> bool:
-        """This very one, not another of its name that was made since."""
+        """Return whether this exact object is stored, as opposed to a newer block with its id."""
         return self._blocks.get(block.id) is block
 
     def __iter__(self) -> Iterator[Block]:
@@ -56,18 +64,18 @@ class Store:
 
     @property
     def used_bytes(self) -> int:
-        """In memory, with what is reserved."""
+        """Memory in use, including reservations."""
         return self.memory_bytes + sum(self._reserved.values())
 
     def get(self, block: BlockId) -> Block | None:
-        """It counts as used now."""
+        """Return a block and mark it as recently used, or return None."""
         found = self._blocks.get(block)
         if found is not None:
             self._blocks.move_to_end(block)
         return found
 
     def victims(self, block: BlockId, more_bytes: int) -> list[Block] | None:
-        """What is to go before `more_bytes` more are taken for `block`; None if that cannot be."""
+        """Choose blocks to evict so that `block` can grow by `more_bytes`; None if impossible."""
         missing = self.used_bytes + more_bytes - self.budget_bytes
         chosen: list[Block] = []
         for each in self._blocks.values():
@@ -83,19 +91,19 @@ class Store:
         return self._reserved.get((worker, block), 0)
 
     def reserve(self, worker: int, block: BlockId, size_bytes: int) -> None:
-        """In all, for a block that a worker is making; 0: not any more."""
+        """Set the total reservation for a block that a worker is writing; 0 releases it."""
         self._reserved.pop((worker, block), None)
         if size_bytes:
             self._reserved[worker, block] = size_bytes
         self._peak()
 
     def release(self, worker: int) -> None:
-        """Whatever it had reserved: its task has ended."""
+        """Release all reservations of a worker."""
         for key in [key for key in self._reserved if key[0] == worker]:
             del self._reserved[key]
 
     def put(self, block: Block) -> bool:
-        """False if there is one of this name, which stays; its file is the caller's then."""
+        """Store a block. If its id exists, return False and leave its file to the caller."""
         if block.id in self._blocks:
             return False
         self._blocks[block.id] = block
@@ -104,14 +112,14 @@ class Store:
         return True
 
     def to_disk(self, block: Block, fd: int, path: str) -> None:
-        """Its content is in this file now; the one in memory is closed."""
+        """Switch a block to its on-disk copy and close its memfd."""
         self._count(block, -1)
         os.close(block.fd)
         block.fd, block.path = fd, path
         self._count(block, 1)
 
     def remove(self, block: BlockId) -> Block | None:
-        """Its file is closed, and removed from disk."""
+        """Remove a block and delete its file; return the block, or None if unknown."""
         found = self._blocks.pop(block, None)
         if found is not None:
             self._count(found, -1)

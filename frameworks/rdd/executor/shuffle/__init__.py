@@ -1,0 +1,1 @@
+"""Shuffle writing, reading, aggregation and spilling."""

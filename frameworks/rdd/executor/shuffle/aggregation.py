@@ -1,4 +1,4 @@
-"""Bringing the values of equal keys together, and sorting, with more data than memory."""
+"""External aggregation and sorting, for data larger than memory."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ Merge = Callable[[Any, Any], Any]
 Spilled = Callable[[int], None]
 
 _FAN_OUT: Final = 16
-# What has not come apart by then is (nearly) one key, and is combined whatever it takes.
+# A bucket that is still too large at this depth has very few keys, so the limit is ignored.
 _MAX_DEPTH: Final = 4
 _MERGED: Final = 64
 _MIX: Final = 0x9E37_79B9_7F4A_7C15
 _WORD: Final = 0xFFFF_FFFF_FFFF_FFFF
-# Types of keys among which no NaN hides.
+# Key types that cannot contain NaN.
 _PLAIN: Final = frozenset({str, int, bool, bytes, type(None)})
 
 
 class Combiner:
-    """A dict of key -> what its values have become so far."""
+    """An in-memory map from key to combined value, with an estimated size."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class Combiner:
         limit_bytes: int,
         seen: Callable[[int], None] | None = None,
     ) -> None:
-        """seen: told how many more pairs came, from time to time."""
+        """Create an empty map. `seen` is called with the number of pairs in each batch."""
         self._seen = seen
         self._create = create
         self._merge = merge
@@ -51,11 +51,13 @@ class Combiner:
 
     @property
     def each_bytes(self) -> int:
-        """About what an entry takes."""
+        """The estimated size of one entry."""
         return self._meter.size_bytes // max(1, len(self.held))
 
     def add(self, pairs: Iterable[Pair]) -> Iterator[None]:
-        """Gives control back whenever the limit is passed; whoever calls may `clear` then."""
+        """Combine `pairs`, yielding when over the limit so that the caller can spill and
+        `clear`.
+        """
         iterator = iter(pairs)
         while some := list(itertools.islice(iterator, self._meter.step)):
             self._take(some)
@@ -94,10 +96,10 @@ def combined(
     of_combiners: bool,
     depth: int = 0,
 ) -> Iterator[Pair]:
-    """Each key once.  of_combiners: what comes is combined already, as by a map.
+    """Combine values by key and yield each key once.
 
-    More than `limit_bytes` goes to disk, apart by the keys' hashes, and is combined part by
-    part, each again in this manner.
+    `of_combiners` means that the inputs are already partial results. Data beyond `limit_bytes` is
+    spilled to hash buckets, which are combined recursively.
     """
     combiner = Combiner(
         _same if of_combiners else aggregator.create,
@@ -133,7 +135,7 @@ def _same(value: Any) -> Any:
 
 
 class _Parts:
-    """Combiners on disk, those of a key in one part."""
+    """Partial results spilled to disk, bucketed by key hash."""
 
     def __init__(self, scratch: Path, depth: int) -> None:
         self._file = SpillFile(scratch)
@@ -141,11 +143,11 @@ class _Parts:
         self._places: list[list[tuple[int, int]]] = [[] for _ in range(_FAN_OUT)]
 
     def add(self, combiner: Combiner) -> int:
-        """All of it, and clears it.  How many bytes that were."""
+        """Spill and clear `combiner`; return the number of bytes written."""
         parts: list[list[Pair]] = [[] for _ in range(_FAN_OUT)]
         shift = 60 - 4 * self._depth
         for pair in combiner.held.items():
-            # Hashes within one process: the strings' need not last.
+            # The built-in hash is enough, because spills stay within this process.
             parts[(hash(pair[0]) * _MIX & _WORD) >> shift & (_FAN_OUT - 1)].append(pair)
         before = self._file.size
         for part, places in zip(parts, self._places, strict=True):
@@ -174,7 +176,7 @@ def ordered(
     scratch: Path,
     spilled: Spilled,
 ) -> Iterator[Pair]:
-    """Sorted by key; those with equal keys as they came."""
+    """Sort pairs stably by key, spilling sorted runs when they exceed `limit_bytes`."""
     key: Callable[[Pair], Any] = operator.itemgetter(0)
     if (of_key := ordering.key) is not None:
         key = partial(_key_of_first, of_key)
@@ -191,7 +193,7 @@ def ordered(
                 held.sort(key=key, reverse=reverse)
                 file = file or SpillFile(scratch)
                 before = file.size
-                # As they are merged, one chunk of each run is in memory.
+                # The merge holds one chunk of each run in memory.
                 cut = chunks.cut(held, meter.each_bytes, limit_bytes // _MERGED)
                 runs.append([file.add(chunks.packed(part)) for part in cut])
                 spilled(file.size - before)

@@ -1,8 +1,7 @@
-"""Records on disk in chunks, each with its length and checksum:
+"""The chunk format of shuffle and spill files.
 
-u64 length of the pickle, u32 its CRC-32, the pickle of a list of records
-
-One is whole in itself, so that chunks can be put one after the other in any file.
+A chunk is a u64 length, a u32 CRC-32 and a pickled list of records. Chunks are self-contained, so
+they can be concatenated.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _MAX_RECORDS: Final = 8192
 
 
 class Damaged(MesosPyError):
-    """Other bytes than were written, or fewer."""
+    """A chunk is corrupt or truncated."""
 
     code = "damaged"
 
@@ -36,8 +35,7 @@ def packed(records: list[Any]) -> bytes:
 def cut(
     records: Iterable[Any], each_bytes: int, chunk_bytes: int = CHUNK_BYTES
 ) -> Iterator[list[Any]]:
-    """Lists that make chunks of some `chunk_bytes`, at most CHUNK_BYTES; each_bytes: about
-    what a record takes."""
+    """Group records of about `each_bytes` into chunks of `chunk_bytes`, capped at CHUNK_BYTES."""
     size = min(chunk_bytes, CHUNK_BYTES)
     count = max(1, min(size // max(1, each_bytes), _MAX_RECORDS))
     iterator = iter(records)
@@ -46,21 +44,21 @@ def cut(
 
 
 def unpacked(read: Callable[[int], bytes], length: int) -> Iterator[tuple[list[Any], int]]:
-    """Each chunk's records, and how many bytes it took, of the next `length` bytes.
+    """Yield (records, encoded size) for each chunk in the next `length` bytes.
 
-    read: gives so many bytes, fewer only at the end.  Raises Damaged.
+    `read` may return short only at EOF. Raises `Damaged`.
     """
     while length:
         head = read(_HEAD.size)
         if len(head) < _HEAD.size:
-            raise Damaged(f"cut off {length} bytes before its end")
+            raise Damaged(f"truncated {length} bytes before its end")
         size, checksum = _HEAD.unpack(head)
         length -= _HEAD.size + size
         if length < 0:
             raise Damaged("a chunk goes beyond the end of its partition")
         data = read(size)
         if len(data) < size:
-            raise Damaged(f"cut off {length + size - len(data)} bytes before its end")
+            raise Damaged(f"truncated {length + size - len(data)} bytes before its end")
         if zlib.crc32(data) != checksum:
-            raise Damaged("a checksum does not fit")
+            raise Damaged("checksum mismatch")
         yield pickle.loads(data), _HEAD.size + size

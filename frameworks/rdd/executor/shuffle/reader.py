@@ -1,4 +1,4 @@
-"""Reading a partition behind a shuffle: of each map's output its part, in the maps' order."""
+"""The reduce side of a shuffle: reads one partition from each map output, in map order."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from frameworks.rdd.executor.environment import TaskEnvironment
 
 _BUFFER: Final = 1 << 20
-# After a connection could not be made or broke.
+# Retry delays after a connection failure.
 _WAITS_S: Final = (0.5, 2.0)
 
 
@@ -28,7 +28,7 @@ def read(
     outputs: Sequence[MapOutput],
     split: int,
 ) -> Iterator[Any]:
-    """The pairs, combined and sorted as the dependency says.  Raises FetchFailed."""
+    """Read a reduce partition, combined and sorted per `dependency`. Raises FetchFailed."""
     limit = env.memory_bytes
     scratch = env.state.scratch
     spilled = env.state.page.spilled
@@ -62,7 +62,7 @@ def _batches(
         output = have.get(index)
         try:
             if output is None:
-                raise FetchFailed(dependency.shuffle_id, index, "", "its place is not known")
+                raise FetchFailed(dependency.shuffle_id, index, "", "its location is unknown")
             start, end = struct.unpack_from("<2Q", output.offsets, 8 * split)
             if start == end:
                 continue
@@ -95,7 +95,7 @@ def _of_map(
 def _fetched(
     env: TaskEnvironment, output: MapOutput, start: int, end: int
 ) -> Iterator[tuple[list[Any], int]]:
-    """From the file server of its agent; again from where it broke off, if it is that."""
+    """Read a range of a map output from its agent, resuming after connection failures."""
     for wait_s in (*_WAITS_S, None):
         stream = _Stream(env.state.fetcher.fetch(output.url, start, end - start))
         try:
@@ -117,20 +117,20 @@ def _fetched(
 
 
 def _failed(output: MapOutput, reason: str, *, of_host: bool = False) -> FetchFailed:
-    """of_host: the others that are there cannot be had either."""
+    """Build the error for an unreadable output, or with `of_host` for all of its executor's."""
     index = -1 if of_host else output.map_index
     return FetchFailed(output.shuffle_id, index, output.executor_id, reason)
 
 
 class _Stream:
-    """Blocks of bytes, read in other portions."""
+    """A file-like reader over a generator of byte blocks."""
 
     def __init__(self, blocks: Generator[bytes, None, None]) -> None:
         self._blocks = blocks
         self._left = b""
 
     def read(self, size: int) -> bytes:
-        """Fewer only at the end."""
+        """Read `size` bytes, or fewer at EOF."""
         parts = [self._left]
         missing = size - len(self._left)
         while missing > 0 and (block := next(self._blocks, b"")):
@@ -141,7 +141,7 @@ class _Stream:
         return data[:size]
 
     def finish(self) -> None:
-        """All of it was read: its end too, so that the connection is kept."""
+        """Exhaust the generator so that the HTTP connection can be reused."""
         for _ in self._blocks:
             pass
 

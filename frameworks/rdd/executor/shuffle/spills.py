@@ -1,4 +1,4 @@
-"""What a task cannot hold in memory: chunks in a file that has no name."""
+"""Temporary files for data that does not fit in a task's memory."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from frameworks.rdd.executor.shuffle import chunks
 
 
 class SpillFile:
-    """Appended to, and read in any order.  Gone with this object, or the process."""
+    """An unnamed append-only file of chunks, deleted when it is closed or the process exits."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(parents=True, exist_ok=True)
@@ -21,7 +21,7 @@ class SpillFile:
         self.size = 0
 
     def add(self, data: bytes) -> tuple[int, int]:
-        """Where it is: the beginning and the length."""
+        """Append `data` and return its (offset, length)."""
         packets.write_all(self._file.fileno(), data, self.size)
         self.size += len(data)
         return self.size - len(data), len(data)
@@ -37,7 +37,7 @@ class SpillFile:
         self._file.close()
 
     def copy_to(self, target: int, start: int, length: int, position: int) -> None:
-        """Some of it to another file, without a copy in this process."""
+        """Copy a byte range to `position` in `target`, inside the kernel."""
         source = self._file.fileno()
         while length:
             done = os.copy_file_range(source, target, length, start, position)
@@ -47,7 +47,7 @@ class SpillFile:
 
 
 def pickle_of(chunk: bytes) -> list[Any]:
-    """The records of one chunk."""
+    """Decode the records of a single chunk."""
     view = memoryview(chunk)
     position = 0
 

@@ -1,7 +1,7 @@
-"""What a map task leaves for a shuffle: one file, with its partitions in order.
+"""The map side of a shuffle: writes one file with the reduce partitions in order.
 
-Each partition is a row of chunks (chunks.py).  A key that was combined here may still come
-several times, if there was more than memory holds: the reading side combines in any case.
+Each partition is a sequence of chunks. After a spill a key can occur more than once, so the reduce
+side always combines again.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from frameworks.rdd.executor.shuffle.aggregation import Combiner, Pair
 from frameworks.rdd.executor.shuffle.spills import SpillFile
 from frameworks.rdd.protocol.messages import MapOutput
 
-# Pairs are pickled when they have become so many: pickles take less than objects.
+# Pickle buffered pairs at this size, because pickles are smaller than objects.
 _LIVE_BYTES: Final = 16 << 20
 _PLACED: Final = 4096
 
@@ -30,8 +30,11 @@ _PLACED: Final = 4096
 def write(
     env: TaskEnvironment, dependency: ShuffleDependency, elements: Iterator[Any]
 ) -> MapOutput:
-    """Raises what the elements, the user's functions and the partitioner raise; TypeError or
-    ValueError for what is no pair."""
+    """Partition `elements` into a map output file and return its location.
+
+    Raises TypeError or ValueError for an element that is not a pair. Errors from user code
+    propagate.
+    """
     limit = env.memory_bytes
     writer = _Writer(dependency.partitioner, limit, env)
     try:
@@ -60,11 +63,11 @@ class _Writer:
         self._chunks: list[list[bytes]] = [[] for _ in range(self._count)]
         self._bytes = 0
         self._file: SpillFile | None = None
-        # Of each spill, where each partition begins in the file, and the end of the last.
+        # Per spill: the offset of each partition, followed by the end offset.
         self._spills: list[list[int]] = []
 
     def take_all(self, combiner: Combiner) -> None:
-        """What was combined, which is then cleared."""
+        """Move the contents of `combiner` into the partition buffers."""
         buckets: list[list[Pair]] = [[] for _ in range(self._count)]
         pairs = iter(combiner.held.items())
         while some := list(itertools.islice(pairs, _PLACED)):
@@ -75,7 +78,7 @@ class _Writer:
         self._pack(buckets, each)
 
     def take(self, pairs: Iterator[Pair]) -> None:
-        """Pairs as they come."""
+        """Buffer pairs by partition without combining them, spilling as needed."""
         count = self._count
         meter = ListMeter(min(_LIVE_BYTES, self._limit // 2))
         buckets: list[list[Pair]] = [[] for _ in range(count)]

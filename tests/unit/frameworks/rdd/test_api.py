@@ -35,7 +35,7 @@ def test_lineage_is_indented_where_a_shuffle_is(sc):
 
 def test_a_data_set_in_a_task_is_refused_with_a_lesson(sc):
     other = sc.parallelize([1])
-    with pytest.raises(NotPicklable, match="only the driver has transformations and actions"):
+    with pytest.raises(NotPicklable, match="only the driver can call transformations and actions"):
         sc.parallelize([1]).map(lambda x: other.count()).collect()
     with pytest.raises(NotPicklable, match="only the driver has it"):
         sc.parallelize([1]).map(lambda x: sc.appName).collect()

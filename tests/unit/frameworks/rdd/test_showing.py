@@ -184,7 +184,7 @@ def test_the_page_is_served_and_its_parts_as_json(page):
     status, text = get(page.url + "/api/executors")
     assert [each["host"] for each in json.loads(text)] == ["<h1>"]
     status, text = get(page.url + "/api/nothing")
-    assert (status, "nothing: there is none such" in text) == (404, True)
+    assert (status, "nothing: not found" in text) == (404, True)
     views.clear()
     status, text = get(page.url)
     assert (status, text) == (503, "the context was stopped")
@@ -211,7 +211,7 @@ def test_the_next_port_is_taken_and_without_any_there_is_no_page(page, caplog):
     nowhere = Page("test", "192.0.2.1", 4040)
     nowhere.start(lambda: busy().core.view(0.0))
     assert nowhere.url is None
-    assert "no status page" in caplog.text
+    assert "cannot serve status page" in caplog.text
     nowhere.stop()
 
 

@@ -111,7 +111,7 @@ def test_a_context_that_is_stopped_within_its_stop_does_not_wait_for_itself():
     class Interrupted(PlainRunner):
         def stop(self) -> None:
             context.stop()
-            with pytest.raises(Conflict, match="this thread is just stopping"):
+            with pytest.raises(Conflict, match="this thread is currently stopping"):
                 PlainContext.getOrCreate()
             super().stop()
 
@@ -161,7 +161,7 @@ def test_conf():
         conf.setExecutorEnv("a", "b", pairs=[])
     with pytest.raises(ValueError, match="Either pass one"):
         conf.setExecutorEnv()
-    with pytest.raises(InvalidValue, match="must be a whole number"):
+    with pytest.raises(InvalidValue, match="must be an integer"):
         conf.number("c", 1)
     with pytest.raises(InvalidValue, match="must be 2 or more"):
         conf.number("a", 1, 2)

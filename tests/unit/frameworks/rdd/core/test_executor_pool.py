@@ -141,7 +141,7 @@ def test_one_that_was_dropped_is_killed_and_nobodys_fault(scene):
     assert scene.fleet.drop(executor_id, scene.now_s) == Orders()
     assert not scene.join(executor_id)  # its hello crossed the order
     orders = scene.status(executor_id, TASK_KILLED)
-    assert orders.gone == [Gone(executor_id, "was told to leave", False, False)]
+    assert orders.gone == [Gone(executor_id, "was asked to shut down", False, False)]
 
 
 def test_a_task_of_an_agent_that_comes_back_is_killed(scene):
@@ -187,9 +187,7 @@ def test_one_that_does_not_call_is_ended_and_counts_as_failed():
     assert scene.fleet.wake_s(scene.now_s) == scene.now_s + 30
     assert scene.look(after_s=29) == Orders()
     assert scene.look(after_s=1).kills == [(executor_id, "a")]
-    assert "has not called in 30 s; the next one is started 10 s later" in scene.fleet.waiting(
-        scene.now_s
-    )
+    assert "did not register within 30 s; retrying in 10 s" in scene.fleet.waiting(scene.now_s)
     assert scene.started() == []  # not at once
     scene.now_s += 10
     assert scene.started() == ["job-2"]
@@ -198,7 +196,7 @@ def test_one_that_does_not_call_is_ended_and_counts_as_failed():
 def test_what_is_waited_for_is_said_with_numbers(scene):
     scene.fleet.want(3)
     assert scene.fleet.waiting(scene.now_s) == (
-        "2 more executors could work, each with 2 cpus and 1000 MB: no offer has that"
+        "2 more executors are needed, each with 2 cpus and 1000 MB: no offer is large enough"
     )
     scene.started(cpus=4, mem=2000)
     assert scene.fleet.waiting(scene.now_s) == "2 executors are starting"

@@ -213,6 +213,6 @@ def test_a_slow_task_gets_a_twin_elsewhere_and_the_first_result_counts():
     assert twins[1][0] != slow[0]
     world.finish(*twins[1])
     world.check(job)
-    assert CancelTask(slow[1], "another attempt was first") in sent(world, CancelTask)
+    assert CancelTask(slow[1], "another attempt finished first") in sent(world, CancelTask)
     world.finish_all()
     world.check_nothing_left()

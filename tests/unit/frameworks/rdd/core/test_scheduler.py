@@ -127,7 +127,7 @@ def test_a_fatal_failure_ends_the_job_and_cancels_the_rest(world):
     job = world.submit(world.source(3))
     name, task = world.running()[0]
     world.finish(name, task, raised(fatal=True))
-    assert "failed once, and it is of no use to try again" in text(world, job)
+    assert "failed once and cannot be retried" in text(world, job)
     assert len(sent(world, CancelTask)) == 2
     world.finish_all()
     world.check_nothing_left()
@@ -280,7 +280,7 @@ def test_after_four_times_a_stage_that_finds_nothing_gives_up(world):
         world.finish(*world.running()[0])
         if len(world.files) == 2:
             world.delete("")
-    assert "4 times stage 1 found that what maps have left was gone" in text(world, job)
+    assert "stage 1 could not fetch map outputs 4 times" in text(world, job)
     world.check_nothing_left()
 
 

@@ -130,11 +130,11 @@ def test_what_only_the_driver_has_is_explained(monkeypatch):
     runner: Runner = PlainRunner()
     with SparkContext("local", "test", runner=runner) as sc:
         rdd = sc.parallelize([1])
-        assert "only the driver has transformations and actions" in str(
+        assert "only the driver can call transformations and actions" in str(
             refused(lambda _, it: rdd.count())
         )
         assert "only the driver has it" in str(refused(lambda _, it: sc.parallelize(it)))
-        with pytest.raises(NotPicklable, match="only the driver has transformations"):
+        with pytest.raises(NotPicklable, match="only the driver can call transformations"):
             closures.pack_value([rdd])
 
 

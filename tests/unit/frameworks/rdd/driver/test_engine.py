@@ -249,7 +249,7 @@ def test_an_iterator_that_is_left_early_cancels_what_was_fetched_ahead(program):
         jobs = {each.number: each for each in program.engine.view().jobs}
         HELD.set()
         assert [jobs[number].status for number in sorted(jobs)] == ["SUCCEEDED", "FAILED"]
-        assert "nobody waits for the rest" in jobs[1].error
+        assert "the remaining results are not needed" in jobs[1].error
 
 
 def test_an_interrupt_of_who_waits_cancels(waiting):
@@ -384,7 +384,7 @@ def test_broadcasts_and_files_are_blocks_of_the_driver(program, tmp_path):
     for path in (tmp_path, tmp_path / "none"):
         with pytest.raises(InvalidValue, match="cannot be read"):
             program.engine.add_file(str(path), python=False)
-    with pytest.raises(InvalidValue, match="names no file"):
+    with pytest.raises(InvalidValue, match="has no file name"):
         program.engine.add_file("/", python=False)
     with pytest.raises(NotPicklable, match="a broadcast cannot be sent"):
         program.engine.broadcast({"lock": threading.Lock()})

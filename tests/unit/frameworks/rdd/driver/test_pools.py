@@ -36,16 +36,16 @@ def test_jobs_one_after_the_other_have_no_pools():
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("<allocations>", "no XML"),
-        ("", "no XML"),
+        ("<allocations>", "not valid XML"),
+        ("", "not valid XML"),
         ("<allocations><pool/></allocations>", "has no name"),
-        ("<a><pool name='x'/><pool name='x'/></a>", "'x'.*is there twice"),
+        ("<a><pool name='x'/><pool name='x'/></a>", "'x'.*is defined twice"),
         ("<a><pool name='x'><weight>0</weight></pool></a>", "'x': weight: .*from 1 on"),
         ("<a><pool name='x'><weight>1.5</weight></pool></a>", "'x': weight"),
         ("<a><pool name='x'><minShare>-1</minShare></pool></a>", "'x': minShare.*from 0 on"),
         ("<a><pool name='x'><minShare></minShare></pool></a>", "'x': minShare"),
         ("<a><pool name='x'><schedulingMode>BEST</schedulingMode></pool></a>", "BEST"),
-        (" " * (1 << 20) + "<a/>", "has over"),
+        (" " * (1 << 20) + "<a/>", "exceeds"),
     ],
 )
 def test_a_file_that_is_wrong_says_where(text, words, tmp_path):

@@ -110,7 +110,7 @@ def test_a_file_that_is_gone_is_lost(place, written):
 def test_a_file_that_was_cut_off_is_lost(place, written):
     needs, outputs = written
     os.truncate(outputs[2].path, 100)
-    assert "cut off" in lost(place, needs, outputs).message
+    assert "truncated" in lost(place, needs, outputs).message
 
 
 def test_a_file_with_other_bytes_is_lost(place, written):
