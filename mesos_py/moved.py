@@ -14,7 +14,6 @@ MOVED: Final = {
     "frameworks.rdd.approximate": "frameworks.rdd.api.approximate",
     "frameworks.rdd.context": "frameworks.rdd.api.context",
     "frameworks.rdd.hashing": "frameworks.rdd.compute.hashing",
-    "frameworks.rdd.pairs": "frameworks.rdd.api.pairs",
     "frameworks.rdd.partitioners": "frameworks.rdd.compute.partitioners",
     "frameworks.rdd.rdd": "frameworks.rdd.api.rdd",
     "frameworks.rdd.status": "frameworks.rdd.api.status",

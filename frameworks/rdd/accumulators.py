@@ -82,6 +82,7 @@ class Accumulator(Generic[T]):
         self._value = value
 
     def add(self, term: T) -> None:
+        """Add `term` to the value. `+=` does the same."""
         if self._in_task and self.aid not in _of_task:
             _of_task[self.aid] = self
             self._value = self.accum_param.zero(self._zero)

@@ -8,10 +8,7 @@ from __future__ import annotations
 import threading
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
-
-if TYPE_CHECKING:
-    from frameworks.rdd.core.runner import Runner
+from typing import Any, Generic, Protocol, TypeVar
 
 T = TypeVar("T")
 
@@ -21,10 +18,17 @@ _GONE = object()
 source: Callable[[int], Any] | None = None
 
 
+class BroadcastOwner(Protocol):
+    """The methods of `Runner` that delete broadcasts."""
+
+    def destroy(self, broadcast_id: int) -> None: ...
+    def release(self, broadcast_id: int) -> None: ...
+
+
 class Broadcast(Generic[T]):
     """A read-only value shared by all tasks. Create one with `SparkContext.broadcast`."""
 
-    def __init__(self, id: int, value: Any, runner: Runner | None = None) -> None:
+    def __init__(self, id: int, value: Any, runner: BroadcastOwner | None = None) -> None:
         self.id = id
         self._value = value
         self._runner = runner
@@ -66,7 +70,7 @@ class Broadcast(Generic[T]):
             self._value = _GONE
         runner.destroy(self.id)
 
-    def _only_in_driver(self) -> Runner:
+    def _only_in_driver(self) -> BroadcastOwner:
         if self._runner is None:
             raise RuntimeError("Broadcast can only be unpersisted or destroyed in the driver")
         return self._runner

@@ -166,8 +166,8 @@ def submit(script: Path, arguments: Sequence[str], **options: Any) -> None:
         --executor-memory 8g --conf spark.speculation=true pagerank.py links.txt
 
     In the program, `import pyspark` resolves to this engine.  Properties that it sets override
-    those given here.  Other spark-submit options are reported or refused (docs/frameworks/rdd.md).  The
-    exit code is the program's.
+    those given here.  Other spark-submit options are reported or refused
+    (docs/frameworks/rdd.md).  The exit code is the program's.
     """
     if script.suffix in (".jar", ".R"):
         raise InvalidValue("SCRIPT", str(script), _SPARK_REFUSED["--class"])

@@ -20,24 +20,30 @@ class SparkConf:
         self._values = submission.defaults(os.environ) if loadDefaults else {}
 
     def contains(self, key: str) -> bool:
+        """Return whether the property `key` is set."""
         return key in self._values
 
     def set(self, key: str, value: object) -> SparkConf:
+        """Set a property to `str(value)`. Raises InvalidValue if `key` is empty."""
         if not key:
             raise InvalidValue("key", key, "must not be empty")
         self._values[key] = str(value)
         return self
 
     def setIfMissing(self, key: str, value: object) -> SparkConf:
+        """Set a property unless it already has a value."""
         return self if key in self._values else self.set(key, value)
 
     def setMaster(self, value: str) -> SparkConf:
+        """Set the master: `local[N]`, `HOST:PORT` or a `zk://` URL."""
         return self.set("spark.master", value)
 
     def setAppName(self, value: str) -> SparkConf:
+        """Set the application name."""
         return self.set("spark.app.name", value)
 
     def setSparkHome(self, value: str) -> SparkConf:
+        """Set `spark.home`, which is accepted for compatibility."""
         return self.set("spark.home", value)
 
     def setExecutorEnv(
@@ -57,17 +63,21 @@ class SparkConf:
         return self
 
     def setAll(self, pairs: Iterable[tuple[str, object]]) -> SparkConf:
+        """Set several properties from (key, value) pairs."""
         for key, value in pairs:
             self.set(key, value)
         return self
 
     def get(self, key: str, defaultValue: str | None = None) -> str | None:
+        """Return a property's value, or `defaultValue` if it is not set."""
         return self._values.get(key, defaultValue)
 
     def getAll(self) -> list[tuple[str, str]]:
+        """Return all properties as (key, value) pairs."""
         return list(self._values.items())
 
     def toDebugString(self) -> str:
+        """Return the properties as sorted `key=value` lines."""
         return "\n".join(sorted(f"{key}={value}" for key, value in self._values.items()))
 
     def number(self, key: str, default: int, least: int = 1) -> int:

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from frameworks.common.properties import Property
-from mesos_py.config import types as kinds
+from mesos_py.config import types
 from mesos_py.config.types import Kind
 
 _JVM_SIZE: Final = re.compile(r"([0-9]{1,18})\s*(?:([bkmgtp])(?:i?b)?)?", re.ASCII | re.IGNORECASE)
@@ -39,13 +39,13 @@ def _duration(default_unit: str) -> Kind[float]:
     def parse(given: str) -> float:
         text = given.strip().lower()
         if text == "infinity":
-            return kinds.MAX_DURATION_S
+            return types.MAX_DURATION_S
         if text.isdecimal():
             text += default_unit
-        return kinds.parse_duration(re.sub("min$", "m", text))
+        return types.parse_duration(re.sub("min$", "m", text))
 
     allowed = f"a duration such as 250ms, 10s or 5min (without a unit: {default_unit})"
-    return replace(kinds.duration_s, parse=parse, allowed=allowed)
+    return replace(types.duration_s, parse=parse, allowed=allowed)
 
 
 def _double(given: str) -> float:
@@ -64,14 +64,14 @@ def split_list(given: str) -> tuple[str, ...]:
 
 SECONDS: Final = _duration("s")
 MILLISECONDS: Final = _duration("ms")
-DOUBLE: Final = replace(kinds.number, parse=_double)
-LIST: Final = replace(kinds.text_list, parse=split_list)
+DOUBLE: Final = replace(types.number, parse=_double)
+LIST: Final = replace(types.text_list, parse=split_list)
 BYTES: Final = _size("b")
 MEBIBYTES: Final = _size("m")
 
 
-_some = kinds.at_least(1)
-_none_or_more = kinds.at_least(0)
+_some = types.at_least(1)
+_none_or_more = types.at_least(0)
 
 
 def _least_memory(value: int) -> None:
@@ -89,47 +89,47 @@ def _positive(value: float) -> None:
         raise ValueError("must be above 0")
 
 
-# ---- Jobs ------------------------------------------------------------------------------------
+# --- Jobs ----------------------------------------------------------------------------------------
 
-MASTER: Final = Property("spark.master", kinds.text, "", "local[N], or the master's address")
-APP_NAME: Final = Property("spark.app.name", kinds.text, "", "Application name")
-APP_ID: Final = Property("spark.app.id", kinds.text, "", "sc.applicationId; empty: generated")
+MASTER: Final = Property("spark.master", types.text, "", "local[N], or the master's address")
+APP_NAME: Final = Property("spark.app.name", types.text, "", "Application name")
+APP_ID: Final = Property("spark.app.id", types.text, "", "sc.applicationId; empty: generated")
 LOG_LEVEL: Final = Property(
     "spark.log.level",
-    kinds.choice("ALL", "TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"),
+    types.choice("ALL", "TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"),
     "WARN",
     "The driver's log level",
 )
 PARALLELISM: Final = Property(
     "spark.default.parallelism",
-    kinds.integer,
+    types.integer,
     0,
     "Default number of partitions; 0: the number of slots",
     _none_or_more,
 )
 MAX_FAILURES: Final = Property(
     "spark.task.maxFailures",
-    kinds.integer,
+    types.integer,
     4,
     "Failures of one task that fail its job; 1 with local[N], F with local[N,F]",
     _some,
 )
 STAGE_ATTEMPTS: Final = Property(
     "spark.stage.maxConsecutiveAttempts",
-    kinds.integer,
+    types.integer,
     4,
     "Maximum consecutive attempts of a stage when map outputs are lost",
     _some,
 )
 SCHEDULER_MODE: Final = Property(
     "spark.scheduler.mode",
-    kinds.choice("FIFO", "FAIR"),
+    types.choice("FIFO", "FAIR"),
     "FIFO",
     "How concurrent jobs share slots",
 )
 ALLOCATION_FILE: Final = Property(
     "spark.scheduler.allocation.file",
-    kinds.text,
+    types.text,
     "",
     "XML file on the driver that sets the weight, minShare and schedulingMode of FAIR pools",
 )
@@ -140,7 +140,7 @@ LOCALITY_WAIT_S: Final = Property(
     "How long a task waits for a slot near its data; a bare integer is milliseconds",
 )
 SPECULATION: Final = Property(
-    "spark.speculation", kinds.boolean, False, "Start a second attempt of slow tasks"
+    "spark.speculation", types.boolean, False, "Start a second attempt of slow tasks"
 )
 SPECULATION_QUANTILE: Final = Property(
     "spark.speculation.quantile",
@@ -158,7 +158,7 @@ SPECULATION_MULTIPLIER: Final = Property(
 )
 EXCLUDE: Final = Property(
     "spark.excludeOnFailure.enabled",
-    kinds.boolean,
+    types.boolean,
     True,
     "Temporarily exclude executors with repeated task failures",
 )
@@ -170,7 +170,7 @@ MAX_RESULT_BYTES: Final = Property(
     _none_or_more,
 )
 
-# ---- Memory and files ---------------------------------------------------------------------
+# --- Memory and files ----------------------------------------------------------------------------
 
 MEMORY_FRACTION: Final = Property(
     "spark.memory.fraction",
@@ -187,11 +187,11 @@ WORKER_MEMORY: Final = Property(
     _some,
 )
 WORKER_REUSE: Final = Property(
-    "spark.python.worker.reuse", kinds.boolean, True, "Reuse worker processes across tasks"
+    "spark.python.worker.reuse", types.boolean, True, "Reuse worker processes across tasks"
 )
 LOCAL_DIR: Final = Property(
     "spark.local.dir",
-    kinds.text,
+    types.text,
     "",
     "Scratch directory for local[N] (the first of a list); empty: the system's temporary directory",
 )
@@ -199,41 +199,41 @@ PY_FILES: Final = Property("spark.submit.pyFiles", LIST, (), "Passed to addPyFil
 FILES: Final = Property("spark.files", LIST, (), "Passed to addFile at start-up")
 ARCHIVES: Final = Property("spark.archives", LIST, (), "Passed to addArchive at start-up")
 
-# ---- The driver ---------------------------------------------------------------------------
+# --- The driver ----------------------------------------------------------------------------------
 
 DRIVER_HOST: Final = Property(
     "spark.driver.host",
-    kinds.text,
+    types.text,
     "",
     "Driver address that executors connect to; empty: detected from the route to each agent",
 )
 BIND_ADDRESS: Final = Property(
     "spark.driver.bindAddress",
-    kinds.text,
+    types.text,
     "",
     "The address on which the driver listens for executors; empty: spark.driver.host, or all",
 )
 DRIVER_PORT: Final = Property(
-    "spark.driver.port", kinds.port_number, 0, "Port that executors connect to; 0: any"
+    "spark.driver.port", types.port_number, 0, "Port that executors connect to; 0: any"
 )
 PROGRESS: Final = Property(
-    "spark.ui.showConsoleProgress", kinds.boolean, True, "Show stage progress on a terminal"
+    "spark.ui.showConsoleProgress", types.boolean, True, "Show stage progress on a terminal"
 )
-UI: Final = Property("spark.ui.enabled", kinds.boolean, True, "Serve the status page")
+UI: Final = Property("spark.ui.enabled", types.boolean, True, "Serve the status page")
 UI_HOST: Final = Property(
-    "spark.ui.host", kinds.text, "127.0.0.1", "Listen address of the status page"
+    "spark.ui.host", types.text, "127.0.0.1", "Listen address of the status page"
 )
 UI_PORT: Final = Property(
     "spark.ui.port",
-    kinds.port_number,
+    types.port_number,
     4040,
     "Port of the status page; if it is in use, the next 16 are tried",
 )
 
-# ---- Executors on a cluster -----------------------------------------------------------------
+# --- Executors on a cluster ----------------------------------------------------------------------
 
 EXECUTOR_CORES: Final = Property(
-    "spark.executor.cores", kinds.integer, 1, "Concurrent tasks per executor", _some
+    "spark.executor.cores", types.integer, 1, "Concurrent tasks per executor", _some
 )
 EXECUTOR_MEMORY: Final = Property(
     "spark.executor.memory",
@@ -251,34 +251,34 @@ EXECUTOR_OVERHEAD: Final = Property(
 )
 MAX_CORES: Final = Property(
     "spark.cores.max",
-    kinds.integer,
+    types.integer,
     0,
     "Maximum CPUs across all executors; 0: unlimited",
     _none_or_more,
 )
 INSTANCES: Final = Property(
     "spark.executor.instances",
-    kinds.integer,
+    types.integer,
     0,
     "A fixed number of executors, unless dynamic allocation is configured; 0: dynamic",
     _none_or_more,
 )
 DYNAMIC: Final = Property(
     "spark.dynamicAllocation.enabled",
-    kinds.boolean,
+    types.boolean,
     True,
     "Release idle executors; if set to true, spark.executor.instances is only a minimum",
 )
 MIN_EXECUTORS: Final = Property(
     "spark.dynamicAllocation.minExecutors",
-    kinds.integer,
+    types.integer,
     0,
     "Minimum number of executors, even when idle",
     _none_or_more,
 )
 MAX_EXECUTORS: Final = Property(
     "spark.dynamicAllocation.maxExecutors",
-    kinds.integer,
+    types.integer,
     10_000,
     "Maximum number of executors",
     _some,
@@ -292,7 +292,7 @@ IDLE_S: Final = Property(
 CACHED_IDLE_S: Final = Property(
     "spark.dynamicAllocation.cachedExecutorIdleTimeout",
     SECONDS,
-    kinds.MAX_DURATION_S,
+    types.MAX_DURATION_S,
     "Idle timeout of executors with persisted partitions",
 )
 START_S: Final = Property(
@@ -302,22 +302,22 @@ START_S: Final = Property(
     "How long a launched executor has to register with the driver",
     _positive,
 )
-ROLE: Final = Property("spark.mesos.role", kinds.text, "*", "Role to request resources for")
+ROLE: Final = Property("spark.mesos.role", types.text, "*", "Role to request resources for")
 IMAGE: Final = Property(
     "spark.mesos.executor.docker.image",
-    kinds.text,
+    types.text,
     "",
     "Docker image for executors; must contain Python and mesos-py",
 )
 URIS: Final = Property("spark.mesos.uris", LIST, (), "URIs to fetch into each executor's sandbox")
 PYTHON: Final = Property(
     "spark.pyspark.python",
-    kinds.text,
+    types.text,
     "",
     "Python interpreter on the agents; empty: the driver's path, or python3 in an image",
 )
 USER: Final = Property(
-    "spark.mesos_py.user", kinds.text, "", "User that executors run as; empty: the driver's user"
+    "spark.mesos_py.user", types.text, "", "User that executors run as; empty: the driver's user"
 )
 
 ALL: Final[tuple[Property[object], ...]] = tuple(

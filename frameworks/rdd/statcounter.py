@@ -51,21 +51,27 @@ class StatCounter:
         return self
 
     def copy(self) -> StatCounter:
+        """Return an independent copy."""
         return copy.deepcopy(self)
 
     def count(self) -> int:
+        """Return the number of values."""
         return self.n
 
     def mean(self) -> Any:
+        """Return the mean of the values."""
         return self.mu
 
     def sum(self) -> Any:
+        """Return the sum of the values."""
         return self.n * self.mu
 
     def min(self) -> Any:
+        """Return the smallest value, or infinity if there are none."""
         return _as_float(self.minValue)
 
     def max(self) -> Any:
+        """Return the largest value, or negative infinity if there are none."""
         return _as_float(self.maxValue)
 
     def variance(self) -> Any:
@@ -77,9 +83,11 @@ class StatCounter:
         return self.m2 / (self.n - 1) if self.n > 1 else math.nan
 
     def stdev(self) -> Any:
+        """Return the population standard deviation."""
         return self.variance() ** 0.5
 
     def sampleStdev(self) -> Any:
+        """Return the sample standard deviation."""
         return self.sampleVariance() ** 0.5
 
     def asDict(self, sample: bool = False) -> dict[str, Any]:

@@ -34,9 +34,11 @@ class TaskContext:
         TaskContext._current = None
 
     def stageId(self) -> int:
+        """Return the id of this task's stage."""
         return self.stage_id
 
     def partitionId(self) -> int:
+        """Return the index of the partition that this task computes."""
         return self.split
 
     def attemptNumber(self) -> int:
@@ -52,6 +54,7 @@ class TaskContext:
         return self.properties.get(key)
 
     def cpus(self) -> int:
+        """Return the number of CPUs allocated to this task."""
         return self.slots
 
     def resources(self) -> dict[str, object]:

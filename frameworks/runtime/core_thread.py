@@ -169,6 +169,3 @@ def _work(item: _Item) -> Callable[[], None] | None:
     except MesosPyError as error:
         return functools.partial(answer.set_exception, error)
     return functools.partial(answer.set_result, result)
-
-
-__all__ = ["Rounds"]

@@ -111,6 +111,3 @@ def sweep(limit_s: float, spared: Collection[int] = ()) -> set[int]:
         if processes.own_children() - set(spared):
             time.sleep(_STEP_S)
     return set()
-
-
-__all__ = ["ForkLoop", "kill_group", "sweep"]

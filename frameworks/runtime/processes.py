@@ -139,13 +139,3 @@ def reap_orphans() -> None:
         with contextlib.suppress(ProcessLookupError, ChildProcessError):
             if os.getpgid(pid) != group:
                 os.waitpid(pid, os.WNOHANG)
-
-
-__all__ = [
-    "Child",
-    "become_subreaper",
-    "forked",
-    "own_children",
-    "reap_orphans",
-    "set_parent_death_signal",
-]

@@ -59,6 +59,3 @@ def remember(texts: dict[str, str]) -> None:
 def _texts(names: Iterable[str]) -> dict[str, str]:
     texts = {name: "".join(linecache.getlines(name)) for name in sorted(names)}
     return {name: text for name, text in texts.items() if len(text) <= _MAX_TEXT}
-
-
-__all__ = ["Pickler", "Texts", "remember"]

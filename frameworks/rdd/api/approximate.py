@@ -15,7 +15,7 @@ from frameworks.rdd.statcounter import StatCounter
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
-    from frameworks.rdd.api.jobs import Jobs
+    from frameworks.rdd.api.jobs import JobContext
     from frameworks.rdd.compute.lineage import Node
 
 
@@ -46,7 +46,7 @@ def checked(timeout_ms: float, confidence: float) -> None:
 
 
 def within(
-    ctx: Jobs,
+    ctx: JobContext,
     node: Node,
     function: Callable[[int, Iterator[Any]], Any],
     timeout_ms: float,

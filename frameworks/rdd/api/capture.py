@@ -15,10 +15,10 @@ from frameworks.rdd.compute.lineage import Mapped, Node, Shuffled
 from frameworks.rdd.driver import closures
 
 if TYPE_CHECKING:
-    from frameworks.rdd.api.context import SparkContext
+    from frameworks.rdd.api.jobs import JobContext
 
 
-def capture(ctx: SparkContext, node: Node, *, keep_id: bool = False) -> Node:
+def capture(ctx: JobContext, node: Node, *, keep_id: bool = False) -> Node:
     """Copy the pipeline that ends in `node`, or return `node` if it is not live.
 
     Raises NotPicklable.

@@ -10,11 +10,11 @@ from frameworks.rdd.api import output_commit
 from frameworks.rdd.compute import file_input
 
 if TYPE_CHECKING:
-    from frameworks.rdd.api.jobs import Jobs
+    from frameworks.rdd.api.jobs import JobContext
     from frameworks.rdd.compute.lineage import Node
 
 
-def write(ctx: Jobs, node: Node, directory: str) -> None:
+def write(ctx: JobContext, node: Node, directory: str) -> None:
     """Save all partitions of `node` to `directory` and truncate its lineage."""
     output_commit.save(ctx, node, directory, partial(output_commit.pickles, 0), "")
     node.checkpoint = directory

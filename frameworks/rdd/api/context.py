@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import getpass
 import importlib.metadata
+import itertools
 import logging
 import os
 import shutil
@@ -13,26 +15,39 @@ import threading
 import time
 import uuid
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, NoReturn, TypeVar
 
 from frameworks.rdd import accumulators, properties, usermodules, validation
 from frameworks.rdd.accumulators import Accumulator, AccumulatorParam
-from frameworks.rdd.api import master_url
-from frameworks.rdd.api.call_site import place
-from frameworks.rdd.api.sources import Sources
+from frameworks.rdd.api import checkpoints, master_url
+from frameworks.rdd.api.call_site import caller, place
+from frameworks.rdd.api.jobs import Coming
+from frameworks.rdd.api.rdd import RDD
 from frameworks.rdd.api.status import StatusTracker
 from frameworks.rdd.broadcasts import Broadcast
+from frameworks.rdd.compute import file_input, paths
+from frameworks.rdd.compute.actions import RunJobFunction
+from frameworks.rdd.compute.lineage import Node, Slices, Together, Union
+from frameworks.rdd.compute.parallelize import slices
 from frameworks.rdd.compute.paths import opened, url_of
+from frameworks.rdd.compute.transformations import flatten
 from frameworks.rdd.conf import SparkConf
-from frameworks.rdd.core.runner import Runner
+from frameworks.rdd.core.runner import TAGS, Job, Runner
 from frameworks.rdd.errors import NotPicklable, Unsupported
 from frameworks.rdd.sparkfiles import PACKED, SparkFiles, is_archive
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.telemetry import logs
 
 T = TypeVar("T")
+U = TypeVar("U")
+
+
+_GROUP: Final = "spark.jobGroup.id"
+_DESCRIPTION: Final = "spark.job.description"
+
 
 log = logs.get("rdd.context")
 
@@ -49,7 +64,7 @@ _LEVELS = {
 }
 
 
-class SparkContext(Sources):
+class SparkContext:
     """The entry point for creating RDDs and running jobs. A process can have one at a time.
 
     Methods that read files accept any path or URL that fsspec supports, including comma-separated
@@ -90,7 +105,12 @@ class SparkContext(Sources):
         *,
         runner: Runner | None = None,
     ) -> None:
-        super().__init__()
+        self._thread = threading.local()
+        self._checkpoint_dir: str | None = None
+        self._marked: dict[int, Node] = {}
+        self._marking = threading.RLock()
+        self._ids = itertools.count()
+        self._shuffle_ids = itertools.count()
         self.conf = SparkConf(False).setAll((conf or SparkConf()).getAll())
         given = {"spark.master": master, "spark.app.name": appName, "spark.home": sparkHome}
         self.conf.setAll((key, value) for key, value in given.items() if value is not None)
@@ -224,7 +244,7 @@ class SparkContext(Sources):
         return self._stopper != threading.get_ident() and self._stopped.wait()
 
     @property
-    def runner(self) -> Runner:  # type: ignore[override]
+    def runner(self) -> Runner:
         """The engine that runs jobs. Raises Conflict after the context has stopped."""
         if self._runner is None:
             raise Conflict("Cannot call methods on a stopped SparkContext", app=self.appName)
@@ -249,10 +269,12 @@ class SparkContext(Sources):
 
     @property
     def pythonVer(self) -> str:
+        """The driver's Python version as `major.minor`."""
         return f"{sys.version_info.major}.{sys.version_info.minor}"
 
     @property
     def pythonExec(self) -> str:
+        """`spark.pyspark.python`, or else the driver's interpreter."""
         return self._text("spark.pyspark.python") or sys.executable
 
     @property
@@ -262,6 +284,7 @@ class SparkContext(Sources):
 
     @property
     def applicationId(self) -> str:
+        """The id of this application, from `spark.app.id`."""
         return self._text("spark.app.id")
 
     @property
@@ -270,6 +293,7 @@ class SparkContext(Sources):
         return self.runner.page_url
 
     def sparkUser(self) -> str:
+        """Return the user that executors run as."""
         return self._text("spark.mesos_py.user") or getpass.getuser()
 
     def getConf(self) -> SparkConf:
@@ -282,6 +306,7 @@ class SparkContext(Sources):
         return {}
 
     def statusTracker(self) -> StatusTracker:
+        """Return a `StatusTracker` for this context's jobs and stages."""
         return StatusTracker(self.runner)
 
     def setLogLevel(self, logLevel: str) -> None:
@@ -296,6 +321,291 @@ class SparkContext(Sources):
             # Python's fallback handler drops everything below warnings.
             logs.setup(level)
         logs.set_level(level)
+
+    def next_id(self) -> int:
+        return next(self._ids)
+
+    def next_shuffle_id(self) -> int:
+        return next(self._shuffle_ids)
+
+    def rdd(self, node: Node) -> RDD[Any]:
+        """Wrap a lineage node in an RDD."""
+        return RDD(node, self)
+
+    @property
+    def defaultParallelism(self) -> int:
+        """`spark.default.parallelism`, else the current slot count, or 2 without executors."""
+        given = self.conf.number("spark.default.parallelism", 0, 0)
+        return given or self.runner.slots or 2
+
+    @property
+    def defaultMinPartitions(self) -> int:
+        """The default `minPartitions` for files: `defaultParallelism`, at most 2."""
+        return min(self.defaultParallelism, 2)
+
+    # --- Creating RDDs ---------------------------------------------------------------------------
+
+    def parallelize(self, c: Iterable[T], numSlices: int | None = None) -> RDD[T]:
+        """Distribute a local collection as an RDD with `numSlices` partitions.
+
+        The elements are pickled immediately. Raises NotPicklable, naming the offending element.
+        """
+        count = _count("numSlices", numSlices, self.defaultParallelism)
+        parts = slices(c, count, self._batch)
+        made = self.rdd(Slices(self.next_id(), count, place=place(), slices=parts))
+        return made.mapPartitions(flatten) if isinstance(c, range) else made
+
+    def range(
+        self, start: int, end: int | None = None, step: int = 1, numSlices: int | None = None
+    ) -> RDD[int]:
+        """Create an RDD of integers. The arguments work as in the built-in `range`."""
+        numbers = range(start) if end is None else range(start, end, step)
+        return self.parallelize(numbers, numSlices)
+
+    def emptyRDD(self) -> RDD[Any]:
+        """Create an RDD with no elements and no partitions."""
+        return self.rdd(Slices(self.next_id(), 0, place=place(), slices=()))
+
+    def union(self, rdds: Sequence[RDD[Any]]) -> RDD[Any]:
+        """Concatenate RDDs. If all have the same partitioner, merge them partition by partition."""
+        if not rdds:
+            raise InvalidValue("rdds", rdds, "must not be empty")
+        parents = tuple(each._captured() for each in rdds)
+        first = parents[0].partitioner
+        if first is not None and all(each.partitioner == first for each in parents):
+            count = first.partitions
+            return self.rdd(
+                Together(self.next_id(), count, parents, partitioner=first, place=place())
+            )
+        count = sum(each.partitions for each in parents)
+        return self.rdd(Union(self.next_id(), count, parents, place=place()))
+
+    # --- Reading files ---------------------------------------------------------------------------
+
+    def textFile(
+        self, name: str, minPartitions: int | None = None, use_unicode: bool = True
+    ) -> RDD[Any]:
+        """Read text files as an RDD of lines without line terminators.
+
+        The input is split into at least `minPartitions` parts, but compressed files are never
+        split. With `use_unicode=False`, lines are bytes.
+        """
+        files = paths.listed(name)
+        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
+        read = file_input.text if use_unicode else file_input.lines
+        return self._pieces(file_input.split_evenly(files, wanted), read)
+
+    def wholeTextFiles(
+        self, path: str, minPartitions: int | None = None, use_unicode: bool = True
+    ) -> RDD[Any]:
+        """Read text files as `(path, content)` pairs. Intended for many small files."""
+        files = paths.listed(path, skip_directories=True)
+        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
+        read = file_input.whole_text if use_unicode else file_input.whole_bytes
+        return self._pieces(file_input.whole(files, wanted), read)
+
+    def binaryFiles(self, path: str, minPartitions: int | None = None) -> RDD[tuple[str, bytes]]:
+        """Read binary files as `(path, bytes)` pairs."""
+        files = paths.listed(path, skip_directories=True)
+        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
+        return self._pieces(file_input.whole(files, wanted), file_input.content_of)
+
+    def binaryRecords(self, path: str, recordLength: int) -> RDD[bytes]:
+        """Read binary files as fixed-length records of `recordLength` bytes."""
+        size = _count("recordLength", recordLength, 1)
+        files = paths.listed(path)
+        pieces = file_input.split_evenly(files, self.defaultMinPartitions, size)
+        return self._pieces(pieces, partial(file_input.records, size))
+
+    def pickleFile(self, name: str, minPartitions: int | None = None) -> RDD[Any]:
+        """Read the output of `RDD.saveAsPickleFile`, with one partition per file."""
+        return self._pieces(file_input.each_alone(paths.listed(name)), file_input.unpickled)
+
+    def _pieces(
+        self,
+        pieces: Sequence[Sequence[file_input.Piece]],
+        read: Callable[[file_input.Piece], Iterator[Any]],
+    ) -> RDD[Any]:
+        node = file_input.Pieces(
+            self.next_id(), len(pieces), place=place(), pieces=pieces, read=read
+        )
+        return self.rdd(node)
+
+    # --- Thread-local job properties -------------------------------------------------------------
+
+    @property
+    def _local(self) -> dict[str, str]:
+        if not hasattr(self._thread, "values"):
+            self._thread.values = {}
+        values: dict[str, str] = self._thread.values
+        return values
+
+    def setLocalProperty(self, key: str, value: str | None) -> None:
+        """Set a property for this thread's jobs, visible in `TaskContext`. None unsets it."""
+        if value is None:
+            self._local.pop(key, None)
+        else:
+            self._local[key] = str(value)
+
+    def getLocalProperty(self, key: str) -> str | None:
+        """Return a property set in this thread, or None."""
+        return self._local.get(key)
+
+    def setJobGroup(self, groupId: str, description: str, interruptOnCancel: bool = False) -> None:
+        """Assign this thread's future jobs to a group, for use with `cancelJobGroup`.
+
+        `interruptOnCancel` is ignored: cancelled tasks are always interrupted.
+        """
+        self.setLocalProperty(_GROUP, groupId)
+        self.setLocalProperty(_DESCRIPTION, description)
+
+    def setInterruptOnCancel(self, interruptOnCancel: bool) -> None:
+        """Do nothing: cancelled tasks are always interrupted."""
+
+    def setJobDescription(self, value: str | None) -> None:
+        """Set the description that the status page shows for this thread's jobs."""
+        self.setLocalProperty(_DESCRIPTION, value)
+
+    def addJobTag(self, tag: str) -> None:
+        """Add a tag to this thread's jobs. Raises ValueError if it is empty or contains a comma."""
+        self._set_tags(self.getJobTags() | {_checked(tag)})
+
+    def removeJobTag(self, tag: str) -> None:
+        """Remove a tag from this thread's future jobs, if it is set."""
+        self._set_tags(self.getJobTags() - {_checked(tag)})
+
+    def getJobTags(self) -> set[str]:
+        """Return the tags applied to this thread's jobs."""
+        return set(filter(None, self._local.get(TAGS, "").split(",")))
+
+    def clearJobTags(self) -> None:
+        """Remove all tags from this thread's future jobs."""
+        self._set_tags(set())
+
+    def _set_tags(self, tags: set[str]) -> None:
+        self.setLocalProperty(TAGS, ",".join(sorted(tags)) or None)
+
+    @contextlib.contextmanager
+    def in_group(self, group: str, description: str) -> Iterator[None]:
+        """Set the job group for the duration of a `with` block."""
+        before = dict(self._local)
+        self.setJobGroup(group, description)
+        try:
+            yield
+        finally:
+            self._thread.values = before
+
+    def inherited(self, function: Callable[[], U], *, named: bool = True) -> Callable[[], U]:
+        """Wrap `function` to run in another thread with this thread's job properties.
+
+        With `named`, its jobs also use the current call site, because the other thread has no user
+        frames.
+        """
+        values, called = dict(self._local), caller() if named else None
+
+        def run() -> U:
+            self._thread.values = dict(values)
+            self._thread.called = called
+            return function()
+
+        return run
+
+    # --- Cancellation ----------------------------------------------------------------------------
+
+    def cancelJobGroup(self, groupId: str) -> None:
+        """Cancel the running jobs of a group. Later jobs in the group are not affected."""
+        self.runner.cancel(groupId, f"job group {groupId} was cancelled")
+
+    def cancelJobsWithTag(self, tag: str) -> None:
+        """Cancel the running jobs that have `tag`."""
+        self.runner.cancel_tag(_checked(tag), f"jobs with the tag {tag} were cancelled")
+
+    def cancelAllJobs(self) -> None:
+        """Cancel all running jobs."""
+        self.runner.cancel(None, "all jobs were cancelled")
+
+    # --- Running jobs ----------------------------------------------------------------------------
+
+    def runJob(
+        self,
+        rdd: RDD[Any],
+        partitionFunc: Callable[[Iterator[Any]], Any],
+        partitions: Sequence[int] | None = None,
+        allowLocal: bool = False,
+    ) -> list[Any]:
+        """Run `partitionFunc` on `partitions` (default: all) and concatenate the results.
+
+        `allowLocal` is ignored.
+        """
+        parts = self.run(rdd.node, RunJobFunction(partitionFunc), partitions)
+        return [each for part in parts for each in part]
+
+    def run(
+        self,
+        node: Node,
+        function: Callable[[int, Iterator[Any]], U],
+        splits: Sequence[int] | None = None,
+    ) -> list[U]:
+        """Run `function(split, elements)` on `splits` (default: all); return results in order."""
+        return [value for _, value in sorted(self.results(node, function, splits), key=_index)]
+
+    def results(
+        self,
+        node: Node,
+        function: Callable[[int, Iterator[Any]], U],
+        splits: Sequence[int] | None = None,
+    ) -> Coming[U]:
+        """Start a job and return an iterator over its results in completion order."""
+        wanted = list(range(node.partitions) if splits is None else splits)
+        for each in wanted:
+            if not 0 <= each < node.partitions:
+                raise InvalidValue(
+                    "partitions", each, f"is out of range: there are {node.partitions}"
+                )
+        action, where = getattr(self._thread, "called", None) or caller()
+        local_properties = dict(self._local)
+        job = Job(
+            node,
+            function,
+            list(dict.fromkeys(wanted)),
+            action,
+            where,
+            local_properties.get(_GROUP, ""),
+            local_properties.get(_DESCRIPTION, ""),
+            local_properties,
+        )
+        results = self.runner.run(job) if wanted else None
+        return Coming(results, wanted, partial(self._write_checkpoints, node))
+
+    # --- Checkpoints -----------------------------------------------------------------------------
+
+    def setCheckpointDir(self, dirName: str) -> None:
+        """Set the checkpoint directory, which all executors must be able to access.
+
+        Each context writes to its own subdirectory. Checkpoints are not deleted.
+        """
+        fs, path = opened(dirName)
+        path = f"{path.rstrip('/')}/{uuid.uuid4()}"
+        fs.makedirs(path)
+        self._checkpoint_dir = url_of(fs, path)
+
+    def getCheckpointDir(self) -> str | None:
+        """Return this context's checkpoint directory, or None if it is not set."""
+        return self._checkpoint_dir
+
+    def mark(self, node: Node) -> None:
+        """Mark `node` to be checkpointed after the next job that uses it."""
+        with self._marking:
+            if not node.checkpoint:
+                self._marked[node.id] = node
+
+    def _write_checkpoints(self, node: Node) -> None:
+        with self._marking:
+            found = checkpoints.marked(node, set(self._marked)) if self._marked else []
+            for each in found:
+                del self._marked[each.id]
+        for each in found:
+            checkpoints.write(self, each, f"{self._checkpoint_dir}/rdd-{each.id}")
 
     # --- Shared variables and files --------------------------------------------------------------
 
@@ -400,6 +710,24 @@ class SparkContext(Sources):
             if name in ABSENT:
                 raise Unsupported(f"SparkContext.{name} is not supported: {ABSENT[name]}")
             raise AttributeError(f"SparkContext has no attribute {name!r}", name=name, obj=self)
+
+
+def _checked(tag: str) -> str:
+    if not tag or "," in tag:
+        raise ValueError("Spark job tag cannot be an empty string or contain a comma")
+    return tag
+
+
+def _index(pair: tuple[int, Any]) -> int:
+    return pair[0]
+
+
+def _count(name: str, given: int | None, default: int) -> int:
+    if given is None:
+        return default
+    if int(given) < 1:
+        raise InvalidValue(name, given, "must be 1 or more")
+    return int(given)
 
 
 def _remove(directory: Path, pid: int) -> None:

@@ -21,7 +21,7 @@ from frameworks.rdd.taskcontext import TaskContext
 from mesos_py.errors import AlreadyExists
 
 if TYPE_CHECKING:
-    from frameworks.rdd.api.jobs import Jobs
+    from frameworks.rdd.api.jobs import JobContext
     from frameworks.rdd.compute.lineage import Node
 
 SUCCESS: Final = "_SUCCESS"
@@ -32,7 +32,7 @@ _BATCH: Final = 256
 Writer = Callable[[IO[bytes], Iterator[Any]], None]
 
 
-def save(ctx: Jobs, node: Node, directory: str, writer: Writer, extension: str) -> None:
+def save(ctx: JobContext, node: Node, directory: str, writer: Writer, extension: str) -> None:
     """Write each partition to a `part-NNNNN` file in a new directory.
 
     Raises AlreadyExists if `directory` exists. If the job fails, the directory is removed.

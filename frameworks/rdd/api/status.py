@@ -17,6 +17,8 @@ class SparkJobInfo(NamedTuple):
 
 
 class SparkStageInfo(NamedTuple):
+    """The task counts of a stage's latest attempt."""
+
     stageId: int
     currentAttemptId: int
     name: str
@@ -37,12 +39,15 @@ class StatusTracker:
         return [each.number for each in self._jobs() if each.group == (jobGroup or "")]
 
     def getActiveStageIds(self) -> list[int]:
+        """Return the sorted ids of the active stages."""
         return sorted({each.id for each in self._stages() if each.status == "ACTIVE"})
 
     def getActiveJobsIds(self) -> list[int]:
+        """Return the sorted ids of the running jobs."""
         return sorted(each.number for each in self._jobs() if each.status == "RUNNING")
 
     def getJobInfo(self, jobId: int) -> SparkJobInfo | None:
+        """Return a job's stages and status, or None if the job is unknown."""
         for each in self._jobs():
             if each.number == jobId:
                 return SparkJobInfo(jobId, list(each.stages), each.status)

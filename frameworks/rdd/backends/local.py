@@ -219,6 +219,3 @@ def _wait_for(process: subprocess.Popen[bytes]) -> None:
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(wait_s)
             return
-
-
-__all__ = ["LocalBackend"]

@@ -423,6 +423,3 @@ class MesosBackend:
         # If the name does not resolve, use the route to the master.
         towards = address_of(hostname) or self._master_host
         return f"{own_address(towards, properties.DRIVER_HOST.name)}:{port}"
-
-
-__all__ = ["MesosBackend", "rules_of", "shape_of"]

@@ -59,7 +59,7 @@ MODULES: Final[dict[str, list[tuple[str, str]]]] = {
     "pyspark.context": [_TOP["context"], _TOP["conf"]],
     "pyspark.core.rdd": _RDD,
     "pyspark.rdd": _RDD,
-    "pyspark.resultiterable": [("api.pairs", "ResultIterable")],
+    "pyspark.resultiterable": [("pairs", "ResultIterable")],
     "pyspark.statcounter": [("statcounter", "StatCounter")],
     "pyspark.version": [],
 }

@@ -161,7 +161,7 @@ def _name(info: Mapping[str, Any]) -> str:
     return str(info["name"])
 
 
-# ---- Compression -----------------------------------------------------------------------------
+# --- Compression ---------------------------------------------------------------------------------
 
 
 def _unsupported(file: Any, mode: str) -> Any:

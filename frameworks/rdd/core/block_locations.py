@@ -65,6 +65,3 @@ class Where:
             del holders[each]
             holders[each] = None
         return tuple(self._executors[each].address for each in named)
-
-
-__all__ = ["Where"]

@@ -112,6 +112,3 @@ class Kept:
             blocks.discard((rdd_id, split))
             if not blocks:
                 del self._of_executor[executor_id]
-
-
-__all__ = ["Amount", "Kept"]

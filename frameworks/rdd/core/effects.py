@@ -77,5 +77,3 @@ class Ended:
 
 
 Effect = Send | Want | Drop | Fetch | Deliver | Added | Ended
-
-__all__ = ["Added", "Deliver", "Drop", "Effect", "Ended", "Failure", "Fetch", "Send", "Want"]

@@ -284,6 +284,3 @@ def _room(offer: Offer) -> Resources:
         return resources_of(offer)
     except InvalidResources:
         return Resources()
-
-
-__all__ = ["MOST_FAILED_STARTS", "REFUSE_S", "Fleet", "Gone", "Orders", "Shape", "Start"]

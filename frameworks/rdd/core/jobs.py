@@ -30,7 +30,7 @@ class Jobs:
     def __init__(self, state: State) -> None:
         self._state = state
 
-    # ---- Jobs ------------------------------------------------------------------------------
+    # --- Jobs ------------------------------------------------------------------------------------
 
     def submit(self, job: JobState, packed: dict[int, bytes], now_s: float) -> None:
         """Start a job. `packed` has its serialized map stages by shuffle id."""
@@ -71,7 +71,7 @@ class Jobs:
             if (job := self._state.jobs.get(number)) is not None:
                 self.end(job, failure, now_s)
 
-    # ---- Stages ------------------------------------------------------------------------------
+    # --- Stages ----------------------------------------------------------------------------------
 
     def look(self, stage: Stage, now_s: float, packed: dict[int, bytes] | None = None) -> None:
         """Start `stage`, or its missing ancestors. Call on submission and when its inputs
@@ -284,6 +284,3 @@ class Jobs:
             if not attempt.cancelled:
                 attempt.cancelled = reason
                 self._state.send(attempt.executor.id, CancelTask(attempt.task_id, reason))
-
-
-__all__ = ["Jobs"]

@@ -104,6 +104,3 @@ class Rules:
         ):
             if not getattr(self, name) >= 0:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")
-
-
-__all__ = ["EVEN", "Pool", "Rules"]

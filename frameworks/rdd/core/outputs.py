@@ -159,6 +159,3 @@ class Outputs:
         pairs.discard((shuffle_id, map_index))
         if not pairs:
             del self._of_executor[executor_id]
-
-
-__all__ = ["Outputs"]

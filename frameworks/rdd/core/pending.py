@@ -125,6 +125,3 @@ def _put(queue: deque[int], index: int, first: bool) -> None:
         queue.appendleft(index)
     else:
         queue.append(index)
-
-
-__all__ = ["Near", "Pending"]

@@ -180,6 +180,3 @@ class Placing:
             and self._usable(each, now_s)
             for each in state.executors.values()
         )
-
-
-__all__ = ["Placing"]

@@ -291,6 +291,3 @@ class Core:
     def _idle(self) -> Iterable[Executor]:
         # Idle executors have free slots, and that list is short under load.
         return [each for each in self.state.free.values() if each.idle_since_s is not None]
-
-
-__all__ = ["Core"]

@@ -55,6 +55,3 @@ def _pace(attempt: Attempt, stage: Stage, now_s: float) -> AttemptProgress:
     return AttemptProgress(
         attempt.index, progress, now_s - attempt.began_s, now_s - max(attempt.moved_s, 0.0)
     )
-
-
-__all__ = ["Twins"]

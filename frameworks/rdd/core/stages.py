@@ -209,6 +209,3 @@ def _plain(node: Node) -> bool:
         and kind.payload is Node.payload
         and kind.hosts is Node.hosts
     )
-
-
-__all__ = ["NO_PAYLOADS", "Inputs", "Knot", "Plan", "unmade"]

@@ -325,17 +325,3 @@ class State:
 def pool_key(name: str) -> str:
     """Return the `Stage.pool` value of a named pool, which cannot clash with per-job pools."""
     return f"pool {name}"
-
-
-__all__ = [
-    "REMEMBERED",
-    "Attempt",
-    "Coming",
-    "Executor",
-    "JobState",
-    "Pack",
-    "Part",
-    "Stage",
-    "State",
-    "pool_key",
-]

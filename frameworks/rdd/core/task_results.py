@@ -116,7 +116,7 @@ class Hearing:
             if stage.active and stage.pending and not changed.isdisjoint(stage.plan.shuffles):
                 self._jobs.look(stage, now_s)
 
-    # ---- Outcomes ----------------------------------------------------------------------------
+    # --- Outcomes --------------------------------------------------------------------------------
 
     def _unwanted(self, attempt: Attempt, outcome: Outcome) -> None:
         if isinstance(outcome, Succeeded) and outcome.result_block is not None:
@@ -342,6 +342,3 @@ def _unfetched_failure(state: State, stage: Stage, index: int, executor: Executo
 
 def _killed(killed: Killed) -> Raised:
     return Raised("TaskKilled", f"killed by its executor: {killed.reason}", "")
-
-
-__all__ = ["Hearing", "task_failure", "title"]

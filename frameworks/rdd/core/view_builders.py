@@ -136,6 +136,3 @@ def _status(stage: Stage) -> StageStatus:
     if not stage.undone:
         return "COMPLETE"
     return "ACTIVE" if stage.active else "WAITING"
-
-
-__all__ = ["active_stages", "job_view", "stage_view", "view"]

@@ -107,15 +107,3 @@ class View:
     kept: tuple[KeptView, ...]
     waiting: int
     tasks: tuple[TaskView, ...] = ()
-
-
-__all__ = [
-    "ExecutorView",
-    "JobStatus",
-    "JobView",
-    "KeptView",
-    "StageStatus",
-    "StageView",
-    "TaskView",
-    "View",
-]

@@ -48,6 +48,3 @@ class Patience:
         self._quiet_until_s = now_s + self._pause_s
         self._pause_s = min(2 * self._pause_s, MOST_S)
         return self.text
-
-
-__all__ = ["AGAIN_S", "FIRST_S", "MOST_S", "Patience"]

@@ -155,6 +155,3 @@ class Backend(Protocol):
 def all_blocks(kind: str, number: int, chunks: int) -> Sequence[BlockId]:
     """Return the block ids (kind, number, 0) to (kind, number, chunks - 1)."""
     return [(kind, number, chunk) for chunk in range(chunks)]
-
-
-__all__ = ["CHUNK_BYTES", "Backend", "BlockServer", "Head", "Listener", "all_blocks", "cut"]

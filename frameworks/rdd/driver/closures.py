@@ -250,7 +250,7 @@ def _parts(
         yield f"shuffle {shuffle.shuffle_id}", shuffle, ""
 
 
-# ---- Python versions -----------------------------------------------------------------------
+# --- Python versions -----------------------------------------------------------------------------
 
 
 def python_mismatch(python: tuple[int, int, int]) -> str:
@@ -278,16 +278,3 @@ def load_exception(pickled: bytes) -> BaseException | None:
         log.debug("cannot unpickle task exception", exc_info=True)
         return None
     return found if isinstance(found, BaseException) else None
-
-
-__all__ = [
-    "LARGE_BYTES",
-    "assemble",
-    "driver_only",
-    "dumps",
-    "load_exception",
-    "pack",
-    "pack_value",
-    "python_mismatch",
-    "snapshot",
-]

@@ -102,7 +102,7 @@ class Engine:
         if self._bars is not None:
             self._bars.start(lambda: self._call(self._core.active_stages))
 
-    # ---- Runner ----------------------------------------------------------------------------
+    # --- Runner ----------------------------------------------------------------------------------
 
     @property
     def page_url(self) -> str | None:
@@ -407,6 +407,3 @@ class Ears:
 
 def _pack(plan: Plan, shuffle: ShuffleDependency | None, function: Any) -> bytes:
     return closures.pack(plan, shuffle=shuffle, function=function)
-
-
-__all__ = ["Ears", "Engine"]

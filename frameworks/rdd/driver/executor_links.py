@@ -107,7 +107,7 @@ class Link:
         self._said: list[tuple[str, FromDriver]] = []
         self._stopped = False
 
-    # ---- any thread ------------------------------------------------------------------------
+    # --- any thread ------------------------------------------------------------------------------
 
     @property
     def address(self) -> str:
@@ -343,6 +343,3 @@ def _reason(task: asyncio.Task[None]) -> str:
         return ""
     error = task.exception()
     return f"its link broke: {error}" if error is not None else "it closed its link"
-
-
-__all__ = ["Ends", "Link"]

@@ -124,6 +124,3 @@ def _sums(sums: Sums) -> dict[int, Any]:
 
 def _error(failure: Failure) -> MesosPyError:
     return JobCancelled(failure.text) if failure.cancelled else JobFailed(failure.text)
-
-
-__all__ = ["End", "Event", "Partition", "Run", "Sums"]

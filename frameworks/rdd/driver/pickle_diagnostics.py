@@ -164,6 +164,3 @@ def _repr(obj: object) -> str:
         return repr(obj)
     except Exception:
         return "whose repr fails"
-
-
-__all__ = ["Culprit", "find"]

@@ -160,6 +160,3 @@ class _Server:
     def _say(self, gone: Gone) -> None:
         with contextlib.suppress(OSError):
             packets.send(self._link, gone)
-
-
-__all__ = ["ForkServer", "Gone"]

@@ -183,7 +183,7 @@ class Executor:
             return self._broadcasts.find(block)
         return self._blocks.find(block)
 
-    # ---- the driver ------------------------------------------------------------------------
+    # --- the driver ------------------------------------------------------------------------------
 
     async def _be_linked(self, hello: Hello) -> None:
         try:
@@ -299,7 +299,7 @@ class Executor:
                 self._pool.send(worker, self._added.paths)
         self._dispatch()
 
-    # ---- tasks -----------------------------------------------------------------------------
+    # --- tasks -----------------------------------------------------------------------------------
 
     def _dispatch(self) -> None:
         if self._waiting and not self._added.whole:

@@ -78,6 +78,3 @@ class Added:
         finally:
             os.close(fd)
         unfinished.rename(self._directory / name)
-
-
-__all__ = ["Added"]

@@ -164,6 +164,3 @@ class _Worker:
 def _cpu_s() -> float:
     times = os.times()
     return times.user + times.system + times.children_user + times.children_system
-
-
-__all__ = ["UNPLUGGED", "load", "run"]

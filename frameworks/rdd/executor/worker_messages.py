@@ -6,10 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from frameworks.rdd.protocol.messages import BlockId, MapOutput, Outcome, RunTask
-from frameworks.rdd.protocol.records import pickled_by_fields
+from frameworks.rdd.protocol.messages import BlockId, MapOutput, Outcome, RunTask, pickled_by_fields
 
-# ---- To a worker ---------------------------------------------------------------------------
+# --- To a worker ---------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +50,7 @@ class Answer:
     error: Exception | None = None
 
 
-# ---- From a worker -------------------------------------------------------------------------
+# --- From a worker -------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

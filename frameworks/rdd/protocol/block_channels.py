@@ -91,6 +91,3 @@ class Channels:
         self._left.difference_update(gone)
         for each in gone:
             await each.channel.close()
-
-
-__all__ = ["MOST_IDLE", "Channels"]

@@ -53,6 +53,3 @@ class Content(Iterator[bytes]):
 
     def __del__(self) -> None:
         self.close()
-
-
-__all__ = ["Content", "named_and_sized"]

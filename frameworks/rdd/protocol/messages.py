@@ -6,11 +6,10 @@ ordered and reliable; if it breaks, the executor and its tasks are lost.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+import operator
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, fields
 from typing import Any, Final
-
-from frameworks.rdd.protocol.records import pickled_by_fields
 
 # A block: ("rdd", rdd_id, split), ("broadcast", id, chunk), ("file", number, chunk) or
 # ("result", task_id, 0).
@@ -36,7 +35,7 @@ class MapOutput:
     offsets: bytes
 
 
-# ---- From the driver -----------------------------------------------------------------------
+# --- From the driver -----------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +136,7 @@ class Leave:
     for_good: bool = False
 
 
-# ---- From an executor ----------------------------------------------------------------------
+# --- From an executor ----------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -285,6 +284,26 @@ class StageWork:
     node: Any
     shuffle: Any = None
     function: Any = None
+
+
+def pickled_by_fields(*kinds: type) -> None:
+    """Make dataclasses pickle as a constructor call with their field values.
+
+    This is five times faster than the default for slotted dataclasses.
+    """
+    for kind in kinds:
+        kind.__reduce__ = _reducer(kind)  # type: ignore[method-assign, assignment]
+
+
+def _reducer(kind: type) -> Callable[[Any], tuple[Any, ...]]:
+    names = [each.name for each in fields(kind)]
+    values = operator.attrgetter(*names)
+    one = len(names) == 1
+
+    def reduce(record: Any) -> tuple[Any, ...]:
+        return kind, ((values(record),) if one else values(record))
+
+    return reduce
 
 
 pickled_by_fields(

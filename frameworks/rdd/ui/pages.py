@@ -54,7 +54,7 @@ def _jobs(view: View) -> str:
         )
         for job in _latest(view.jobs, "RUNNING")
     ]
-    return _table("Jobs", ("job", "what", "status", "took", "stages"), rows)
+    return _table("Jobs", ("job", "description", "status", "duration", "stages"), rows)
 
 
 def _stages(view: View) -> str:
@@ -71,7 +71,7 @@ def _stages(view: View) -> str:
         )
         for stage in _latest(view.stages, "ACTIVE", "WAITING")
     ]
-    names = ("stage", "what", "status", "tasks", "took", "reads", "writes", "lineage")
+    names = ("stage", "description", "status", "tasks", "duration", "reads", "writes", "lineage")
     return _table("Stages", names, rows)
 
 
@@ -113,7 +113,7 @@ def _executors(view: View) -> str:
             f"{each.running} of {each.slots}",
             _bytes(each.memory_bytes),
             _bytes(each.disk_bytes),
-            "excluded" if each.excluded else "leaves" if each.leaving else "",
+            "excluded" if each.excluded else "draining" if each.leaving else "",
         )
         for each in view.executors
     ]
@@ -180,6 +180,3 @@ def _bytes(count: int) -> str:
             return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
         size /= 1024
     return f"{size:.1f} TB"
-
-
-__all__ = ["html"]

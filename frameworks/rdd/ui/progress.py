@@ -119,6 +119,3 @@ class Bars:
 def _title(stage: StageView) -> str:
     name = f" {stage.name}" if stage.name else ""
     return f"stage {stage.id}{name}"
-
-
-__all__ = ["Bars"]

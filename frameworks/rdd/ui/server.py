@@ -147,6 +147,3 @@ class Page:
                 last = error
         log.warning("cannot serve status page", host=self._host, port=self._port, error=str(last))
         return None
-
-
-__all__ = ["Page"]

@@ -6,24 +6,32 @@ import itertools
 import struct
 import time
 from collections.abc import Generator, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 from frameworks.rdd.compute.lineage import ShuffleDependency
 from frameworks.rdd.errors import FetchFailed
 from frameworks.rdd.executor.shuffle import aggregation, chunks
+from frameworks.rdd.executor.state import WorkerState
 from frameworks.rdd.protocol.messages import MapOutput
 from frameworks.runtime.fetching import Blame, FetchError
-
-if TYPE_CHECKING:
-    from frameworks.rdd.executor.environment import TaskEnvironment
 
 _BUFFER: Final = 1 << 20
 # Retry delays after a connection failure.
 _WAITS_S: Final = (0.5, 2.0)
 
 
+class ReadContext(Protocol):
+    """The part of `TaskEnvironment` that a shuffle read uses."""
+
+    state: WorkerState
+    lost: list[FetchFailed]
+
+    @property
+    def memory_bytes(self) -> int: ...
+
+
 def read(
-    env: TaskEnvironment,
+    env: ReadContext,
     dependency: ShuffleDependency,
     outputs: Sequence[MapOutput],
     split: int,
@@ -51,7 +59,7 @@ def read(
 
 
 def _batches(
-    env: TaskEnvironment,
+    env: ReadContext,
     dependency: ShuffleDependency,
     outputs: Sequence[MapOutput],
     split: int,
@@ -75,7 +83,7 @@ def _batches(
 
 
 def _of_map(
-    env: TaskEnvironment, output: MapOutput, start: int, end: int
+    env: ReadContext, output: MapOutput, start: int, end: int
 ) -> Iterator[tuple[list[Any], int]]:
     try:
         file = open(output.path, "rb", buffering=_BUFFER)  # noqa: PTH123, SIM115
@@ -93,7 +101,7 @@ def _of_map(
 
 
 def _fetched(
-    env: TaskEnvironment, output: MapOutput, start: int, end: int
+    env: ReadContext, output: MapOutput, start: int, end: int
 ) -> Iterator[tuple[list[Any], int]]:
     """Read a range of a map output from its agent, resuming after connection failures."""
     for wait_s in (*_WAITS_S, None):

@@ -11,8 +11,8 @@ import pytest
 
 from frameworks.rdd import SparkContext, StatCounter
 from frameworks.rdd.api.approximate import BoundedFloat
-from frameworks.rdd.api.sampling import poisson
 from frameworks.rdd.compute import hyperloglog
+from frameworks.rdd.compute.sampling import poisson
 from tests.kit.rdd.plain import PlainRunner
 
 

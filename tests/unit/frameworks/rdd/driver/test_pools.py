@@ -3,8 +3,7 @@
 import pytest
 
 from frameworks.rdd.core.options import Pool
-from frameworks.rdd.driver import pools
-from frameworks.rdd.driver.scheduler_config import rules_of
+from frameworks.rdd.driver.scheduler_config import read_pools, rules_of
 from mesos_py.errors import InvalidValue
 
 FILE = """<?xml version="1.0"?>
@@ -23,10 +22,10 @@ def test_pools_are_read(tmp_path):
     path = tmp_path / "pools.xml"
     path.write_text(FILE)
     made = {"production": Pool(weight=2, min_share=3, fair=True), "test": Pool()}
-    assert pools.read(str(path)) == pools.read(f"file://{path}") == made
+    assert read_pools(str(path)) == read_pools(f"file://{path}") == made
     conf = {"spark.scheduler.mode": "FAIR", "spark.scheduler.allocation.file": str(path)}
     assert rules_of(conf).pools == made
-    assert pools.read("") == {}
+    assert read_pools("") == {}
 
 
 def test_jobs_one_after_the_other_have_no_pools():
@@ -52,9 +51,9 @@ def test_a_file_that_is_wrong_says_where(text, words, tmp_path):
     path = tmp_path / "pools.xml"
     path.write_text(text)
     with pytest.raises(InvalidValue, match=words):
-        pools.read(str(path))
+        read_pools(str(path))
 
 
 def test_a_file_that_is_not_there_names_the_property():
     with pytest.raises(InvalidValue, match=r"spark\.scheduler\.allocation\.file.*/no/such"):
-        pools.read("/no/such")
+        read_pools("/no/such")
