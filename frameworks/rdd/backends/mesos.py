@@ -287,7 +287,8 @@ class MesosBackend:
         if orders.needs_offers is not None:
             driver.set_needs_offers(orders.needs_offers)
         if orders.given_up:
-            self.listener.refused(orders.given_up)
+            reasons = (self._link.version_error, orders.given_up)
+            self.listener.refused("; ".join(filter(None, reasons)))
 
     def _settle(self) -> float | None:
         now_s = time.monotonic()

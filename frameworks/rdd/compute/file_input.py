@@ -13,6 +13,9 @@ from typing import IO, Any, Final
 from frameworks.rdd.compute.lineage import Environment, Node
 from frameworks.rdd.compute.paths import File, is_local, is_packed, opened, wrapped
 from mesos_py.errors import InvalidValue
+from mesos_py.formats import check_format
+
+PICKLE_FORMAT: Final = 1
 
 _CHUNK: Final = 1 << 20
 
@@ -208,8 +211,9 @@ def records(size: int, piece: Piece) -> Iterator[bytes]:
 def unpickled(piece: Piece) -> Iterator[Any]:
     """Yield the elements of a pickle file or checkpoint, which is a sequence of pickled lists.
 
-    A pickled dict is a header with the format version. Version 1 files need no header. Raises
-    UnsupportedFormat for a newer version and InvalidValue for a truncated file.
+    A leading pickled integer is the format version. Version 1 is written without it, because
+    older releases expect only lists. Raises UnsupportedFormat for a newer version and
+    InvalidValue for a truncated file.
     """
     with _open(piece.url) as file:
         while True:
@@ -220,4 +224,7 @@ def unpickled(piece: Piece) -> Iterator[Any]:
                 if file.seek(0, 2) > start:
                     raise InvalidValue("path", piece.url, "is truncated") from None
                 return
-            yield from batch
+            if start == 0 and isinstance(batch, int):
+                check_format(piece.url, batch, PICKLE_FORMAT)
+            else:
+                yield from batch

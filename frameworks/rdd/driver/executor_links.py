@@ -20,6 +20,7 @@ from frameworks.rdd.protocol import wire
 from frameworks.rdd.protocol.block_channels import Channels
 from frameworks.rdd.protocol.block_files import Content
 from frameworks.rdd.protocol.messages import BlockId, FromDriver, FromExecutor, Hello
+from frameworks.rdd.protocol.version import version_mismatch
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
@@ -106,6 +107,8 @@ class Link:
         self._lock = threading.Lock()
         self._said: list[tuple[str, FromDriver]] = []
         self._stopped = False
+        # The most recent protocol version mismatch, or "".
+        self.version_error = ""
 
     # --- any thread ------------------------------------------------------------------------------
 
@@ -240,6 +243,10 @@ class Link:
         """Serve one executor's stream until either side closes it."""
         if not wire.is_allowed(context, self._secret):
             await wire.refuse(context)
+        if mismatch := version_mismatch(executor=wire.peer_version(context)):
+            self.version_error = mismatch
+            _log.error("rejecting incompatible executor", peer=context.peer(), reason=mismatch)
+            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, mismatch)
         peer = _Peer()
         writer = asyncio.create_task(self._write(peer, context))
         reader = asyncio.create_task(self._read(peer, requests))

@@ -10,11 +10,16 @@ from pathlib import Path
 from typing import Any, Final
 
 from frameworks.rdd import properties
+from frameworks.rdd.protocol.version import IMPLICIT_VERSION, PROTOCOL_VERSION, version_mismatch
 from frameworks.runtime.addresses import own_address
 from mesos_py.errors import InvalidValue
 
 VARIABLE: Final = "MESOS_PY_RDD_EXECUTOR"
 SECRET_VARIABLE: Final = "MESOS_PY_RDD_SECRET"
+# Separate from VARIABLE: a version 1 executor rejects unknown settings, and it must get far enough
+# to connect for the driver to report the version mismatch.
+PROTOCOL_VARIABLE: Final = "MESOS_PY_RDD_PROTOCOL"
+PYSPARK_VARIABLE: Final = "MESOS_PY_RDD_PYSPARK"
 PUBLISHED: Final = "published"
 # The default for all executors. A recomputed partition must have the same order, even if it comes
 # from a set, or positional operations (repartition, zipWithIndex, sample) would lose and duplicate
@@ -74,15 +79,26 @@ class Settings:
 
     def variables(self, secret: str) -> dict[str, str]:
         """Encode the settings and the secret as environment variables."""
-        return {VARIABLE: json.dumps(asdict(self)), SECRET_VARIABLE: secret}
+        values = asdict(self)
+        pyspark = values.pop("pyspark")
+        return {
+            VARIABLE: json.dumps(values),
+            SECRET_VARIABLE: secret,
+            PROTOCOL_VARIABLE: PROTOCOL_VERSION,
+            PYSPARK_VARIABLE: str(int(pyspark)),
+        }
 
 
 def from_environment(environment: Mapping[str, str] = os.environ) -> tuple[Settings, str]:
     """Read the settings and the secret from the environment. Raises InvalidValue."""
+    version = environment.get(PROTOCOL_VARIABLE, IMPLICIT_VERSION)
+    if VARIABLE in environment and (mismatch := version_mismatch(driver=version)):
+        raise InvalidValue(PROTOCOL_VARIABLE, version, mismatch)
     try:
         given: dict[str, Any] = json.loads(environment[VARIABLE])
         for name in ("python_path", "preload"):
             given[name] = tuple(given.get(name, ()))
+        given["pyspark"] = environment.get(PYSPARK_VARIABLE) == "1"
         return _placed(Settings(**given), environment), environment[SECRET_VARIABLE]
     except KeyError as error:
         raise InvalidValue(str(error.args[0]), "", "is not set") from None
@@ -104,5 +120,5 @@ def _placed(settings: Settings, environment: Mapping[str, str]) -> Settings:
 
 def remove_secret() -> None:
     """Remove the secret and settings from the environment, to hide them from user code."""
-    os.environ.pop(SECRET_VARIABLE, None)
-    os.environ.pop(VARIABLE, None)
+    for name in (SECRET_VARIABLE, VARIABLE, PROTOCOL_VARIABLE, PYSPARK_VARIABLE):
+        os.environ.pop(name, None)

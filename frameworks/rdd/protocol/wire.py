@@ -18,6 +18,7 @@ import grpc
 import grpc.aio
 
 from frameworks.rdd.protocol.messages import BlockId
+from frameworks.rdd.protocol.version import IMPLICIT_VERSION, PROTOCOL_VERSION
 from mesos_py.errors import InvalidValue, NotFound, Unavailable
 from mesos_py.transport import rpc
 
@@ -30,6 +31,7 @@ _LAST: Final = b"\x00"
 _MORE: Final = b"\x01"
 _SIZE: Final = struct.Struct("<Q")
 _KEY: Final = "authorization"
+_VERSION_KEY: Final = "mesos-py-rdd-protocol"
 
 Handlers = dict[str, Any]
 
@@ -64,7 +66,12 @@ class Joiner:
 
 def credentials(secret: str) -> tuple[tuple[str, str], ...]:
     """Return the gRPC metadata for a call: the secret and the protocol version."""
-    return ((_KEY, f"Bearer {secret}"),)
+    return ((_KEY, f"Bearer {secret}"), (_VERSION_KEY, PROTOCOL_VERSION))
+
+
+def peer_version(context: grpc.aio.ServicerContext[Any, Any]) -> str:
+    """Return the caller's protocol version."""
+    return str(dict(context.invocation_metadata() or ()).get(_VERSION_KEY, IMPLICIT_VERSION))
 
 
 def is_allowed(context: grpc.aio.ServicerContext[Any, Any], secret: str) -> bool:

@@ -1,0 +1,84 @@
+"""Version checks of the executor protocol, pickle files and checkpoints."""
+
+import pickle
+from typing import Any
+from unittest.mock import Mock
+
+import grpc
+import pytest
+
+from frameworks.rdd.api import checkpoints, output_commit
+from frameworks.rdd.backends.mesos import MesosBackend
+from frameworks.rdd.compute import file_input
+from frameworks.rdd.core.executor_pool import Orders
+from frameworks.rdd.executor import settings
+from frameworks.rdd.pairs import ResultIterable
+from frameworks.rdd.protocol import wire
+from mesos_py.errors import InvalidValue
+from mesos_py.formats import UnsupportedFormat
+
+
+@pytest.mark.parametrize("version", [None, "3"])
+def test_driver_rejects_another_protocol_before_unpickling(version):
+    backend = MesosBackend("127.0.0.1:1", {})
+    backend.listener = listener = Mock()
+    backend._link.start("127.0.0.1", "127.0.0.1", 0)
+    metadata = [("authorization", f"Bearer {backend._secret}")]
+    if version:
+        metadata.append(("mesos-py-rdd-protocol", version))
+    try:
+        with grpc.insecure_channel(backend._link.address) as channel:
+            connect: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
+            call = connect(iter([b"not a pickle"]), metadata=metadata)
+            code, message = call.code(), call.details()
+        backend.carry_out(Orders(given_up="executors failed to start"))
+    finally:
+        backend.stop()
+    assert code is grpc.StatusCode.FAILED_PRECONDITION
+    assert f"protocol version 2 and the executor version {version or 1};" in message
+    listener.refused.assert_called_once_with(f"{message}; executors failed to start")
+
+
+@pytest.mark.parametrize("version", [None, "3"])
+def test_executor_rejects_another_protocol_before_parsing_settings(version):
+    environment = {settings.VARIABLE: "another format"}
+    if version:
+        environment[settings.PROTOCOL_VARIABLE] = version
+    with pytest.raises(InvalidValue, match=f"version {version or 1} and the executor version 2;"):
+        settings.from_environment(environment)
+
+
+@pytest.mark.parametrize("pyspark", [False, True])
+def test_settings_round_trip(pyspark):
+    sent = settings.Settings("e", "127.0.0.1:1", "/data", 1, 1, "h", "127.0.0.1", pyspark=pyspark)
+    assert settings.from_environment(sent.variables("secret")) == (sent, "secret")
+
+
+@pytest.fixture(params=["pickle file", "checkpoint"])
+def read(request, tmp_path):
+    def read_part(content):
+        path = tmp_path / "part-00000"
+        path.write_bytes(content)
+        if request.param == "checkpoint":
+            return list(checkpoints.read(str(tmp_path), 0))
+        return list(file_input.unpickled(file_input.Piece(str(path), 0, len(content))))
+
+    return read_part
+
+
+@pytest.mark.parametrize("header", [b"", pickle.dumps(1)], ids=["implicit", "explicit"])
+def test_format_1_is_read(read, header):
+    assert read(header + pickle.dumps([2]) + pickle.dumps([3, 4])) == [2, 3, 4]
+
+
+def test_a_newer_format_is_refused_before_its_data_is_unpickled(read):
+    with pytest.raises(UnsupportedFormat, match=r"part-00000.*newer than this release"):
+        read(pickle.dumps(2) + b"not a pickle")
+
+
+def test_saved_groups_have_no_header_and_keep_their_module_path(tmp_path):
+    path = tmp_path / "part"
+    with path.open("wb") as file:
+        output_commit.pickles(0, file, iter([ResultIterable([1])]))
+    assert b"frameworks.rdd.pairs" in path.read_bytes()
+    assert [list(group) for group in pickle.loads(path.read_bytes())] == [[1]]
