@@ -255,6 +255,6 @@ class ElementsContract:
     def test_what_is_absent_says_why(self, sc):
         with pytest.raises(AttributeError, match="JVM"):
             sc.parallelize([1]).saveAsSequenceFile("x")
-        with pytest.raises(AttributeError, match="no 'nonsense'"):
+        with pytest.raises(AttributeError, match="no attribute 'nonsense'"):
             sc.parallelize([1]).nonsense()
         assert not hasattr(sc, "hadoopFile")

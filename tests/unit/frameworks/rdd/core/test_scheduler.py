@@ -363,7 +363,10 @@ def test_a_job_ends_if_the_driver_cannot_fetch_what_executors_have(world):
         (task_id,) = world.fetches
         world.fetched(task_id, ok=False)
     assert not world.running()
-    assert "4 times the result of partition 0 of stage 1 could not be" in world.ended[job].text
+    assert (
+        "result of partition 0 of stage 1 could not be fetched in 4 attempts"
+        in world.ended[job].text
+    )
     world.check_nothing_left()
 
 

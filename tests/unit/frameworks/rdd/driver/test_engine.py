@@ -312,7 +312,7 @@ def test_a_long_wait_for_executors_is_told(caplog):
         assert not caplog.messages
         now_s[0] += FIRST_S
         engine.view()
-        assert caplog.messages == ['jobs wait for executors why="no offers"']
+        assert caplog.messages == ['waiting for executors why="no offers"']
         backend.listener.waiting("")
         engine.view()
         assert engine.waiting == ""

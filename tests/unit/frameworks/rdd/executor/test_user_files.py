@@ -67,7 +67,7 @@ def test_files_come_whole_and_then_their_paths_are_told(driver, added, tmp_path)
 def test_one_that_cannot_be_had_is_named_keeps_none_back_and_is_tried_again(driver, added):
     added.add(AddFiles({"bad": (ONE,), "good": (TWO,)}))
     driver.content = {TWO: b"2"}
-    with pytest.raises(Unavailable, match=r"addFile .*: bad: the driver is busy$"):
+    with pytest.raises(Unavailable, match=r"addFile: bad: the driver is busy$"):
         asyncio.run(added.fetch())
     assert not added.whole
     driver.content[ONE] = b"1"
