@@ -1,15 +1,13 @@
-"""MapReduce on the cluster, for programs that already exist.
+"""MapReduce for Hadoop Streaming programs and Python functions.
 
-::
+Start jobs with `mesos-py mapreduce run`, or from Python with `run` and `submit`. Functions that run
+inside a job can call `count` and `set_status`.
 
-    mesos-py mapreduce run -input /data/*.txt -output /data/counts -mapper words.py -reducer sum.py
-
-From Python: `run` and `submit` (`api.py`); in functions that run as part of a job: `count` and
-`set_status` (`functions.py`).
-
-Who does what: `cli` takes a job from a person, `tracker` (the framework's scheduler) runs it,
-`core` decides, `worker` (the executor) runs attempts of tasks on agents, `data` is what
-records go through.  `job`, `work` and `messages` are the records that these exchange.
+- `cli`, `hadoop` and `client` submit and monitor jobs.
+- `tracker` is the framework scheduler, and `core` holds its I/O-free scheduling logic.
+- `worker` is the executor that runs task attempts on agents.
+- `data` implements input splits, sorting, shuffle and output.
+- `model` defines the records that these packages exchange.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ _HOMES: Final = {
 
 
 def __getattr__(name: str) -> Any:
-    """What programs use of us, loaded when it is used: workers need none of it."""
+    """Import public names lazily, so that workers do not load the client."""
     if name not in _HOMES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(importlib.import_module(f"{__name__}.{_HOMES[name]}"), name)

@@ -1,31 +1,29 @@
-"""MapReduce from Python.
+"""Python API for running MapReduce jobs.
 
-::
+```python
+from frameworks import mapreduce
 
-    from frameworks import mapreduce
+def words(line):
+    for word in line.split():
+        yield word, 1
 
-    def words(line):
-        for word in line.split():
-            yield word, 1
+def total(word, counts):
+    yield word, sum(counts)
 
-    def total(word, counts):
-        yield word, sum(counts)
+done = mapreduce.run(
+    mapper=words, combiner=total, reducer=total,
+    inputs="books/*.txt", output="counts", reduces=4, local=2,
+)
+print(done.counters)
+```
 
-    done = mapreduce.run(
-        mapper=words, combiner=total, reducer=total,
-        inputs="books/*.txt", output="counts", reduces=4, local=2,
-    )
-    print(done.counters)
+A mapper, combiner or reducer is a function (see `frameworks.mapreduce.functions`) or a Hadoop
+Streaming command line. Functions are serialized with cloudpickle: by value if defined in
+`__main__`, otherwise by name. In the latter case tasks must be able to import the module; ship it
+with `files=["module.py"]`.
 
-What maps, combines and reduces is a function (its contract is in `functions.py`) or a command
-line, as for Hadoop Streaming.  Functions travel by cloudpickle: those of `__main__` with all
-that they use, those of a module by its name, so the module must be there for tasks too
-(`files=["module.py"]` brings it).
-
-Where it runs: `local=N` in N processes of this machine, without a cluster; `master=` on a
-cluster, by a tracker in this process, which must stay until the job ends; `tracker=URL` on a
-cluster, by a tracker that runs elsewhere.  With none of them: on the cluster that
-MESOS_PY_MASTER names, or else the one at 127.0.0.1:5050.
+Choose where a job runs with `local`, `master` or `tracker`. The default is the cluster named by
+`MESOS_PY_MASTER`, or 127.0.0.1:5050.
 """
 
 from __future__ import annotations
@@ -53,16 +51,20 @@ from mesos_py.telemetry import logs
 log = logs.get("mapreduce")
 
 _LOOK_S: Final = (0.05, 1.0)
-# So long the end of a job that was killed is waited for.
+# How long to wait for a killed job to stop.
 END_S: Final = 30.0
 
 Work = Callable[..., Any] | str
 
 
 class JobFailed(MesosPyError):
-    """The job has failed or was killed; the text begins with what its program has said.
+    """Error raised when a job fails or is killed.
 
-    view: all that is known of it.  failure: the first cause, if there is one.
+    The message starts with the failing program's error output.
+
+    Attributes:
+        view: The job's final status.
+        failure: The failure that ended the job, if any.
     """
 
     code = "job-failed"
@@ -80,14 +82,18 @@ class JobFailed(MesosPyError):
 
 
 class Known:
-    """A job that was submitted, by whomever."""
+    """A handle to a submitted job, possibly one submitted by another process."""
 
     def __init__(self, client: Client, job_id: str) -> None:
         self._client = client
         self.job_id = job_id
 
     def status(self) -> JobView:
-        """How it is now.  Raises Unavailable."""
+        """Return the job's current status.
+
+        Raises:
+            Unavailable: The tracker does not respond.
+        """
         return self._client.view(self.job_id)
 
     def tasks(self) -> Sequence[TaskView]:
@@ -95,19 +101,26 @@ class Known:
 
     @property
     def counters(self) -> Counters:
-        """{group: {name: count}} so far."""
+        """The current counters, as `{group: {name: count}}`."""
         return self.status().counters
 
-    def kill(self, why: str = "killed by its user") -> None:
+    def kill(self, why: str = "killed by the user") -> None:
         self._client.kill(self.job_id, why)
 
     def wait(
         self, timeout_s: float | None = None, told: Callable[[JobView], None] | None = None
     ) -> JobView:
-        """Until it has ended.  `told` is called with how it is, time and again.
+        """Wait for the job to finish and return its final status.
 
-        Raises JobFailed if it does not succeed, and TimeoutError when the time is over (the job
-        goes on).  A tracker that does not answer is asked until it does.
+        Polling continues while the tracker is unavailable.
+
+        Args:
+            timeout_s: Maximum time to wait, or None for no limit.
+            told: Callback that receives the status after each poll.
+
+        Raises:
+            JobFailed: The job failed or was killed.
+            TimeoutError: The timeout expired. The job keeps running.
         """
         begun = time.monotonic()
         pause = _LOOK_S[0]
@@ -120,7 +133,7 @@ class Known:
                     break
             left = None if timeout_s is None else begun + timeout_s - time.monotonic()
             if left is not None and left <= 0:
-                raise TimeoutError(f"{self.job_id} has not ended within {timeout_s:g} s")
+                raise TimeoutError(f"{self.job_id} did not finish within {timeout_s:g} s")
             time.sleep(pause if left is None else min(pause, left))
             pause = min(pause * 1.3, _LOOK_S[1])
         if view.state != "succeeded":
@@ -135,13 +148,19 @@ class Known:
 
 
 class Job(Known):
-    """A job that this process has submitted.  `close` (or `with`) ends what this process runs for
-    it; a job of a tracker elsewhere goes on."""
+    """A handle to a job submitted by this process.
+
+    Use it as a context manager, or call `close`.
+
+    Attributes:
+        job_id: The job's id.
+        spec: The submitted job specification.
+        resumed_by: The command that resumes the job if this process dies, or "".
+    """
 
     def __init__(self, client: Client, spec: JobSpec) -> None:
         super().__init__(client, spec.job_id)
         self.spec = spec
-        # The command by which it goes on if this process dies; "" if there is none.
         self.resumed_by = client.resumed_by
 
     def close(self) -> None:
@@ -155,14 +174,29 @@ class Job(Known):
 
 
 def failed(view: JobView, tasks: Sequence[TaskView]) -> JobFailed:
-    """The error for a job that has ended, and has not succeeded."""
+    """Build the exception for a failed or killed job."""
     if view.state == "killed":
         return JobFailed(view, f"{view.job_id} was killed: {view.why}")
     return JobFailed(view, "\n".join(report.failure_lines(view, tasks)))
 
 
 class Asked(TypedDict, total=False):
-    """A job, by keyword: see `run`."""
+    """The keyword arguments of `run` and `submit` that describe a job.
+
+    Attributes:
+        mapper: A function or command.
+        reducer: A function or command. Omit it for a map-only job.
+        combiner: A reducer applied to the output of each map.
+        inputs: One or more paths or URLs of files, directories or globs.
+        output: Path or URL of the output directory to create.
+        reduces: Number of reduce tasks (default 1).
+        conf: Job properties, as for `-D`.
+        files: Paths or URLs to copy to each task's working directory. `PATH#NAME` renames a file.
+        archives: Like `files`, but each is extracted into a directory.
+        env: Environment variables for tasks.
+        name: The job's display name.
+        partitioner: "hash" or "key-field".
+    """
 
     mapper: Required[Work]
     reducer: Work | None
@@ -187,23 +221,27 @@ def run(
     timeout_s: float | None = None,
     **asked: Unpack[Asked],
 ) -> JobView:
-    """Run a job and wait for it; how it has ended, with its counters.
+    """Run a job to completion and return its final status, including counters.
 
-    The job:
-    mapper: function or command.  reducer: the same; None: what maps write is the output.
-    combiner: a reducer for what one map has written.
-    inputs: path or URL, or several: of files, directories or globs.
-    output: path or URL of the directory to be made.
-    reduces: how many reduces (1).  conf: properties (`conf.py`).  name: of the job.
-    files, archives: paths or URLs, `PATH#NAME` by another name, for the tasks' directory.
-    env: variables of the tasks.  partitioner: "hash" or "key-field".
+    Give at most one of `master`, `local` and `tracker`. The job is killed if the wait is
+    interrupted by Ctrl-C or any other exception.
 
-    state: with `master`, URL of a directory that agents reach, for what is shipped and what must
-    survive this process; default: one beside the output, until the job has ended.
+    Args:
+        master: Run on this cluster, with a tracker embedded in the calling process. The process
+            must stay alive until the job finishes.
+        local: Run in this many local processes, without a cluster.
+        tracker: Submit to the standalone tracker at this URL.
+        state: With `master`, the URL of a directory for shipped files and recovery state. Agents
+            must be able to read it. Defaults to a temporary directory next to the output.
+        timeout_s: Kill the job if it has not finished after this many seconds.
+        **asked: The job description; see `Asked`. `mapper`, `inputs` and `output` are required.
 
-    Raises InvalidValue, NotFound and AlreadyExists for what is wrong with it, and JobFailed.
-    Interrupted (Ctrl-C, any exception), or not done within `timeout_s`, the job is killed; the
-    latter raises TimeoutError.
+    Raises:
+        InvalidValue: An argument or property is invalid.
+        NotFound: An input or shipped file does not exist.
+        AlreadyExists: The output directory exists.
+        JobFailed: The job failed or was killed.
+        TimeoutError: The timeout expired.
     """
     target = Target(master=master, local=local, tracker=tracker, state=state)
     with _submitted(asked, target) as job:
@@ -217,9 +255,9 @@ def run(
 
 
 def _end(job: Job) -> None:
-    """Kill it, and wait a while until nothing of it is left."""
+    """Kill the job and wait up to `END_S` for its cleanup."""
     with suppress(MesosPyError, TimeoutError):
-        job.kill("its program was interrupted")
+        job.kill("the client was interrupted")
         job.wait(END_S)
 
 
@@ -231,7 +269,10 @@ def submit(
     state: str = "",
     **asked: Unpack[Asked],
 ) -> Job:
-    """As `run`, but do not wait: the job's handle.  Close it when done with it."""
+    """Submit a job and return its handle without waiting.
+
+    Takes the same arguments as `run`, except `timeout_s`. The caller must close the handle.
+    """
     target = Target(master=master, local=local, tracker=tracker, state=state)
     return _submitted(asked, target)
 
@@ -244,7 +285,7 @@ def _submitted(asked: Asked, target: Target) -> Job:
 
 
 def start(options: Options, programs: submission.Programs, target: Target) -> Job:
-    """Ship and submit.  Nothing is left behind if the job is not accepted."""
+    """Stage a job's files and submit it, removing the staged files if it is rejected."""
     job_id = submission.new_job_id()
     output = files.absolute(options.output, options.conf, "-output")
     client = connect(target, output=output, job_id=job_id)
@@ -270,13 +311,13 @@ def start(options: Options, programs: submission.Programs, target: Target) -> Jo
 
 
 def options_of(asked: Asked) -> Options:
-    """Checked.  Raises InvalidValue naming the argument."""
+    """Convert keyword arguments to validated job options. Raises InvalidValue."""
     for name in asked:
         if name not in Asked.__annotations__:
-            raise InvalidValue(name, asked.get(name), "is not an argument")
+            raise InvalidValue(name, asked.get(name), "is not a known argument")
     for name in ("mapper", "inputs", "output"):
         if not asked.get(name):
-            raise InvalidValue(name, asked.get(name), "must be given")
+            raise InvalidValue(name, asked.get(name), "is required")
     given = asked["inputs"]
     inputs = [given] if isinstance(given, (str, os.PathLike)) else list(given)
     conf, warnings = _conf_of(asked)
@@ -328,7 +369,11 @@ def _text(value: object) -> str:
 
 
 def programs_of(asked: Asked, options: Options) -> submission.Programs:
-    """Raises InvalidValue naming the argument and what in it cannot be sent."""
+    """Build the job's mapper, combiner and reducer.
+
+    Raises:
+        InvalidValue: A command is invalid or a function cannot be pickled.
+    """
     shipped = {each.name for each in options.shipped}
     mapper = _program("mapper", asked["mapper"], shipped)
     combiner = reducer = None
@@ -352,14 +397,17 @@ def _program(argument: str, work: Work | None, shipped: set[str]) -> Program | N
 
 
 def _culprits(function: Callable[..., Any]) -> str:
-    """What a function uses that cannot be sent, in words: `cloudpickle` names only its type."""
+    """Return a hint naming the unpicklable variables that a function captures.
+
+    The error from cloudpickle gives only their type.
+    """
     try:
         used = inspect.getclosurevars(function)
     except TypeError:
         return ""
     named = {**used.globals, **used.nonlocals}
     bad = [name for name, value in named.items() if not _can_be_sent(value)]
-    return f"; it uses {', '.join(sorted(bad))}: make that inside of the function" if bad else ""
+    return f"; create {', '.join(sorted(bad))} inside the function" if bad else ""
 
 
 def _can_be_sent(value: object) -> bool:

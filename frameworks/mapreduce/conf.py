@@ -1,8 +1,7 @@
-"""Properties of jobs (`-D name=value`): names, types and defaults, each declared once.
+"""Job properties (`-D name=value`) with their types and defaults.
 
-Names are Hadoop's present ones, and its older ones are taken as well; what Hadoop does not
-have begins with `mesos.`.  A property that nobody here reads is kept and shown to the
-program (as Hadoop does, see `data`), so that programs may have their own.
+Properties use Hadoop's current names and accept its deprecated ones. Extensions start with
+`mesos.`. As in Hadoop, unknown properties are passed to programs in the environment.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
 
-# No more digits than any limit has: int() of thousands is an error of its own.
+# Bound the length, because int() rejects very long strings with its own error.
 _WHOLE: Final = re.compile(r"-?[0-9]{1,25}")
 # Hadoop users give Java's largest long for "unlimited".
 _LONG_MAX: Final = 2**63 - 1
@@ -39,7 +38,7 @@ def _flag(name: str, text: str) -> bool:
 def _whole(least: int, most: int = 2**62) -> Callable[[str, str], int]:
     def parse(name: str, text: str) -> int:
         if not _WHOLE.fullmatch(text.strip()) or not least <= int(text) <= most:
-            raise InvalidValue(name, text, f"must be a whole number from {least} to {most}")
+            raise InvalidValue(name, text, f"must be an integer from {least} to {most}")
         return int(text)
 
     return parse
@@ -98,48 +97,48 @@ def _declare(
 
 # ---- The job -------------------------------------------------------------------------------
 
-JOB_NAME = _declare("mapreduce.job.name", _text, "", "What to call the job.", "mapred.job.name")
+JOB_NAME = _declare("mapreduce.job.name", _text, "", "Display name of the job.", "mapred.job.name")
 PRIORITY = _declare(
     "mapreduce.job.priority",
     _one_of("very_high", "high", "normal", "low", "very_low"),
     "normal",
-    "Its place among other jobs of the same tracker.",
+    "Priority relative to the tracker's other jobs.",
     "mapred.job.priority",
 )
-# A map says where each part of its output is, in at most a megabyte (worker/executor.py).
+# Bounded because a map's segment index must fit in a 1 MB status update.
 REDUCES = _declare(
     "mapreduce.job.reduces",
     _whole(0, 30_000),
     1,
-    "How many reduces; 0: what the maps write is the output.",
+    "Number of reduces; 0 for a map-only job.",
     "mapred.reduce.tasks",
 )
 MAPS_HINT = _declare(
     "mapreduce.job.maps",
     _whole(1, 1_000_000),
     1,
-    "How many maps there should be at least, if the input can be parted so.",
+    "Minimum number of maps, if the input can be split that far.",
     "mapred.map.tasks",
 )
 SLOWSTART = _declare(
     "mapreduce.job.reduce.slowstart.completedmaps",
     _amount(0, 1),
     1.0,
-    "Reduces start when this share of the maps is done; 1: when all are.",
+    "Fraction of maps that must finish before reduces start.",
     "mapred.reduce.slowstart.completed.maps",
 )
 MAX_MAP_FAILURES_PERCENT = _declare(
     "mapreduce.map.failures.maxpercent",
     _whole(0, 100),
     0,
-    "So many percent of the maps may fail for good without failing the job.",
+    "Percentage of maps that may fail without failing the job.",
     "mapred.max.map.failures.percent",
 )
 FAILURES_PER_AGENT = _declare(
     "mapreduce.job.maxtaskfailures.per.tracker",
     _whole(1),
     3,
-    "An agent on which so many attempts of the job have failed is not used for it for a while.",
+    "Number of failed attempts after which the job temporarily excludes an agent.",
     "mapred.max.tracker.failures",
 )
 
@@ -149,75 +148,72 @@ MAP_MEMORY_MB = _declare(
     "mapreduce.map.memory.mb",
     _megabytes(),
     256,
-    "Memory of a map, in MB.",
+    "Memory per map, in MB.",
     "mapred.job.map.memory.mb",
 )
 REDUCE_MEMORY_MB = _declare(
     "mapreduce.reduce.memory.mb",
     _megabytes(),
     256,
-    "Memory of a reduce, in MB.",
+    "Memory per reduce, in MB.",
     "mapred.job.reduce.memory.mb",
 )
-MAP_CPUS = _declare("mapreduce.map.cpu.vcores", _amount(0.01, 1024), 1.0, "Cores of a map.")
-REDUCE_CPUS = _declare(
-    "mapreduce.reduce.cpu.vcores", _amount(0.01, 1024), 1.0, "Cores of a reduce."
-)
+MAP_CPUS = _declare("mapreduce.map.cpu.vcores", _amount(0.01, 1024), 1.0, "CPUs per map.")
+REDUCE_CPUS = _declare("mapreduce.reduce.cpu.vcores", _amount(0.01, 1024), 1.0, "CPUs per reduce.")
 MAP_ATTEMPTS = _declare(
     "mapreduce.map.maxattempts",
     _whole(1, 1000),
     4,
-    "A map that has failed so often fails the job.",
+    "Number of failed attempts of one map that fails the job.",
     "mapred.map.max.attempts",
 )
 REDUCE_ATTEMPTS = _declare(
     "mapreduce.reduce.maxattempts",
     _whole(1, 1000),
     4,
-    "A reduce that has failed so often fails the job.",
+    "Number of failed attempts of one reduce that fails the job.",
     "mapred.reduce.max.attempts",
 )
 MAP_SPECULATIVE = _declare(
     "mapreduce.map.speculative",
     _flag,
     True,
-    "Start a second attempt of a map that is much slower than others.",
+    "Launch speculative attempts for slow maps.",
     "mapred.map.tasks.speculative.execution",
 )
 REDUCE_SPECULATIVE = _declare(
     "mapreduce.reduce.speculative",
     _flag,
     True,
-    "Start a second attempt of a reduce that is much slower than others.",
+    "Launch speculative attempts for slow reduces.",
     "mapred.reduce.tasks.speculative.execution",
 )
 TIMEOUT_MS = _declare(
     "mapreduce.task.timeout",
     _whole(0, _LONG_MAX),
     600_000,
-    "An attempt that reads, writes and reports nothing for so long (ms) is ended; 0: never.",
+    "Milliseconds without input, output or reports before an attempt fails; 0 disables.",
     "mapred.task.timeout",
 )
 SORT_MB = _declare(
     "mapreduce.task.io.sort.mb",
     _megabytes(100_000),
     64,
-    "Memory for sorting, in MB, a part of the task's; what is more goes to disk.",
+    "Sort buffer size in MB, taken from the task's memory. Excess data spills to disk.",
     "io.sort.mb",
 )
 PARALLEL_COPIES = _declare(
     "mapreduce.reduce.shuffle.parallelcopies",
     _whole(1, 100),
     5,
-    "How many map outputs a reduce fetches at once.",
+    "Number of map outputs that a reduce fetches concurrently.",
     "mapred.reduce.parallel.copies",
 )
 SHUFFLE_TIMEOUT_MS = _declare(
     "mapreduce.reduce.shuffle.read.timeout",
     _whole(1, 86_400_000),
     30_000,
-    "A host that lets a reduce wait so long (ms) for a connection, or for more of a map's output,"
-    " has failed, and is tried again.",
+    "Connect and read timeout for fetching map output, in milliseconds.",
     "mapred.shuffle.read.timeout",
 )
 TASK_ENV = _declare("mapred.child.env", _text, "", "Variables for all programs: A=1,B=$B:2.")
@@ -238,21 +234,21 @@ SPLIT_MIN = _declare(
     "mapreduce.input.fileinputformat.split.minsize",
     _whole(0, _LONG_MAX),
     1,
-    "Splits are no smaller than so many bytes, if a file has them.",
+    "Minimum split size in bytes.",
     "mapred.min.split.size",
 )
 SPLIT_MAX = _declare(
     "mapreduce.input.fileinputformat.split.maxsize",
     _whole(1, _LONG_MAX),
     64 * 1024 * 1024,
-    "Splits are no larger than so many bytes.",
+    "Maximum split size in bytes.",
     "mapred.max.split.size",
 )
 LINES_PER_MAP = _declare(
     "mapreduce.input.lineinputformat.linespermap",
     _whole(1),
     1,
-    "With NLineInputFormat: how many lines a map has.",
+    "With NLineInputFormat: number of lines per map.",
     "mapred.line.input.format.linespermap",
 )
 IGNORE_KEY = _declare(
@@ -295,20 +291,20 @@ COMBINE_FILES = _declare(
     "mesos.input.combine",
     _one_of("auto", "true", "false"),
     "auto",
-    "Small files share a map; auto: when there are more than a thousand.",
+    "Combine small files into one split; auto does so above 1,000 files.",
 )
 RECURSIVE = _declare(
     "mapreduce.input.fileinputformat.input.dir.recursive",
     _flag,
     False,
-    "Also what lies in directories of input directories.",
+    "Read subdirectories of input directories.",
     "mapred.input.dir.recursive",
 )
 DEFAULT_FS = _declare(
     "fs.defaultFS",
     _text,
     "",
-    "What hdfs:///path is beneath: a URL or path; else MESOS_PY_MAPREDUCE_FS of the environment.",
+    "URL or path that hdfs:/// maps to. Defaults to $MESOS_PY_MAPREDUCE_FS.",
     "fs.default.name",
 )
 COMPRESS_OUTPUT = _declare(
@@ -322,56 +318,55 @@ OUTPUT_CODEC = _declare(
     "mapreduce.output.fileoutputformat.compress.codec",
     _text,
     "gzip",
-    "gzip, bzip2, zstd or deflate, or the class that Hadoop has for it.",
+    "Output codec: gzip, bzip2, zstd, deflate or the Hadoop class name.",
     "mapred.output.compression.codec",
 )
 OUTPUT_PATIENCE_S = _declare(
     "mesos.output.patience",
     _amount(0, 30 * 24 * 3600),
     600.0,
-    "So many seconds it may go on failing to move parts into the output or to complete it; then "
-    "the job fails.",
+    "Seconds to retry a failing output commit before the job fails.",
 )
 COMPRESS_MAP = _declare(
     "mapreduce.map.output.compress",
     _flag,
     False,
-    "Compress what maps leave for reduces.",
+    "Compress intermediate map output.",
     "mapred.compress.map.output",
 )
 MAP_CODEC = _declare(
     "mapreduce.map.output.compress.codec",
     _text,
     "zstd",
-    "gzip, bzip2, zstd or deflate, or the class that Hadoop has for it.",
+    "Map output codec: gzip, bzip2, zstd, deflate or the Hadoop class name.",
     "mapred.map.output.compression.codec",
 )
 
 # ---- Keys ----------------------------------------------------------------------------------
 
 MAP_SEPARATOR = _declare(
-    "stream.map.output.field.separator", _text, "\t", "Between fields of what a map writes."
+    "stream.map.output.field.separator", _text, "\t", "Field separator in mapper output."
 )
 MAP_KEY_FIELDS = _declare(
-    "stream.num.map.output.key.fields", _whole(1), 1, "How many of these fields are the key."
+    "stream.num.map.output.key.fields", _whole(1), 1, "Number of key fields in mapper output."
 )
 REDUCE_SEPARATOR = _declare(
-    "stream.reduce.output.field.separator", _text, "\t", "Between fields of what a reduce writes."
+    "stream.reduce.output.field.separator", _text, "\t", "Field separator in reducer output."
 )
 REDUCE_KEY_FIELDS = _declare(
-    "stream.num.reduce.output.key.fields", _whole(1), 1, "How many of these fields are the key."
+    "stream.num.reduce.output.key.fields", _whole(1), 1, "Number of key fields in reducer output."
 )
 REDUCE_INPUT_SEPARATOR = _declare(
     "stream.reduce.input.field.separator",
     _text,
     "\t",
-    "Between key and value of what a reduce reads.",
+    "Joins key and value in the reducer's input.",
 )
 KEY_SEPARATOR = _declare(
     "mapreduce.map.output.key.field.separator",
     _text,
     "\t",
-    "Between fields of a key, for key-field partitions and orders.",
+    "Field separator within a key, for the key-field partitioner and comparator.",
     "map.output.key.field.separator",
 )
 PARTITIONER = _declare(
@@ -386,7 +381,7 @@ PARTITION_FIELDS = _declare(
     "mapreduce.partition.keypartitioner.options",
     _text,
     "",
-    "Of what fields of the key the partition is chosen, as -k1,2.",
+    "Key fields to partition by, such as -k1,2.",
     "mapred.text.key.partitioner.options",
 )
 PARTITION_KEY_FIELDS = _declare(
@@ -406,7 +401,7 @@ ORDER_FIELDS = _declare(
     "mapreduce.partition.keycomparator.options",
     _text,
     "",
-    "How keys are ordered, as sort has it: -k1,1 -k2,2nr.",
+    "Key order in sort(1) syntax, such as -k1,1 -k2,2nr.",
     "mapred.text.key.comparator.options",
 )
 
@@ -432,7 +427,7 @@ EXIT_IS_FAILURE = _declare(
     "stream.non.zero.exit.is.failure",
     _flag,
     True,
-    "A program that ends with another code than 0 has failed.",
+    "Treat a non-zero exit code as a failure.",
 )
 
 # ---- Locality and the cluster --------------------------------------------------------------
@@ -441,25 +436,27 @@ WAIT_HOST_S = _declare(
     "mesos.locality.wait.host",
     _amount(0, 3600),
     1.0,
-    "A job waits so many seconds for a host that has the input of a map.",
+    "Seconds to wait for a host that stores a map's input.",
 )
 WAIT_RACK_S = _declare(
     "mesos.locality.wait.rack",
     _amount(0, 3600),
     1.0,
-    "After that, so many seconds for a host of the same rack.",
+    "Further seconds to wait for a host in the same rack.",
 )
 LOCATIONS = _declare(
     "mesos.locations",
     _text,
     "",
-    "Where the input lies: auto, webhdfs://host:port, or the URL of a location manifest.",
+    "Source of input locations: auto, webhdfs://host:port, or the URL of a manifest.",
 )
 
 
 def normalised(given: Mapping[str, str]) -> dict[str, str]:
-    """By present names, each value checked.  Raises InvalidValue: also for a property that is
-    given by both of its names with different values."""
+    """Validate properties and return them under their current names.
+
+    Raises InvalidValue for an invalid value, or for aliases with conflicting values.
+    """
     found: dict[str, str] = {}
     for name, text in given.items():
         present = OLD.get(name, name)

@@ -1,37 +1,35 @@
-"""The contract for Python functions as map, combine and reduce, and how records are written.
+"""Python functions as mappers, combiners and reducers, and their record encoding.
 
-::
+```python
+def mapper(line: str) -> Iterable[tuple[Key, Value]]: ...
+def combiner(key: Key, values: Iterator[Value]) -> Iterable[tuple[Key, Value]]: ...
+def reducer(key: Key, values: Iterator[Value]) -> Iterable[tuple[Key, Value]]: ...
+```
 
-    def mapper(line: str) -> Iterable[tuple[Key, Value]]
-    def combiner(key: Key, values: Iterator[Value]) -> Iterable[tuple[Key, Value]]
-    def reducer(key: Key, values: Iterator[Value]) -> Iterable[tuple[Key, Value]]
+Any callable works, typically a generator; returning None emits nothing. Each attempt runs it in a
+separate process, so it may keep state between calls. `line` has no newline, and invalid UTF-8
+round-trips as surrogates (PEP 383). `values` is a single-pass iterator that need not be exhausted.
+stderr goes to the attempt's log.
 
-A function is mostly a generator; one that returns None has written nothing.  It is sent with
-`packed` and runs in a process of its own for each attempt, so it may keep state between
-calls; a callable object is as good.  `line` is without its newline; bytes that are no UTF-8 are
-there as surrogates (PEP 383), and come out as they were.  `values` can be gone through once,
-and need not be.  In the process `count` and `set_status` report to the job, and stderr is the
-attempt's log.
+**Keys** must be exactly str, bytes, int, float, bool, None or tuples of these. Other types and NaN
+raise InvalidValue. Keys that are equal in Python, such as 1, 1.0 and True, are the same key on
+every machine, and the reducer receives integral numbers as int.
 
-**Keys** are str, bytes, int, float, bool, None and tuples of these, of exactly these types;
-anything else raises InvalidValue.  Keys that are equal in Python are one key: 1, 1.0 and True,
-alone or in tuples; a reducer is given whole numbers as int.  A NaN is refused: it is equal to
-nothing.  All processes and machines agree on that, for a key is what it is written as.
+**Values** may also be lists and dicts, and keep their types. Other objects are pickled.
 
-**Values** are str, bytes, int, float, bool, None, tuples, lists and dicts of these, and come as
-they were; what else is yielded is pickled on its way.
+Between functions, a record is one `key TAB value` line:
 
-Between functions a record is one line, `key TAB value`.  Text is written as it is, with \\\\, \\t
-and \\n for backslash, tab and newline; bytes so too, after `\\:`; what is neither, as JSON after
-`\\=` (in it {"b": base64} is bytes, an array a tuple, {"l": []} a list, {"d": [[key, value], ...]}
-a dict); what is pickled, as base64 after `\\*`.  So keys are in the order of their UTF-8 text;
-others in the order of what they are written as (10 before 9).
+- str is written with backslash, tab and newline escaped as `\\\\`, `\\t` and `\\n`.
+- bytes is escaped the same way, after the prefix `\\:`.
+- Other supported types are JSON after `\\=`. An array is a tuple, `{"b": base64}` is bytes, `{"l":
+  [...]}` a list and `{"d": [[key, value], ...]}` a dict.
+- A pickle is base64 after `\\*`.
 
-Where a command reads what a function writes, and in the output, it is plain text (`text_line`):
-str and bytes as they are, other things as JSON without a mark; only a newline, and a tab in a
-key, are written as \\n and \\t.  A key or a value that is None is left out with its tab.  Where
-a function reads what a command has written, key and value are str; of a line without a tab the
-value is "".
+Keys sort by this encoding, so strings are in UTF-8 order and 10 comes before 9.
+
+Job output and input to commands are plain text: str and bytes unchanged, other types as JSON. Only
+newlines, and tabs in keys, are escaped. A None key or value is omitted with its tab. A function
+that reads a command's output gets str keys and values; a line without a tab has the value "".
 """
 
 from __future__ import annotations
@@ -62,14 +60,13 @@ _KEY_TYPES: Final = "str, bytes, int, float, bool, None, or a tuple of these"
 
 
 def packed(function: Callable[..., Any]) -> bytes:
-    """`function` as `Program.function` has it.
+    """Pickle a function for `Program.function`. Raises InvalidValue on failure.
 
-    Its module goes along by reference, if it can be imported, else by value (`__main__`), with
-    the text of its files for tracebacks.  Raises InvalidValue, with the cause, for what cannot
-    be pickled.
+    Importable functions are pickled by reference. Others are pickled by value, with their source
+    for tracebacks.
     """
     if not callable(function):
-        raise InvalidValue("function", function, "cannot be called")
+        raise InvalidValue("function", function, "is not callable")
     try:
         return _pickled(function)
     except Exception as error:
@@ -79,7 +76,7 @@ def packed(function: Callable[..., Any]) -> bytes:
 
 
 def unpacked(data: bytes) -> Callable[..., Any]:
-    """Raises whatever the loading of the function and its modules raises."""
+    """Load a pickled function. Errors from importing its modules propagate."""
     import cloudpickle
 
     from frameworks.runtime import sources
@@ -100,12 +97,18 @@ def _pickled(function: Callable[..., Any]) -> bytes:
 
 
 def count(group: str, name: str, amount: int = 1) -> None:
-    """Raise a counter of the job, in a function that runs as part of one."""
+    """Increment a job counter from inside a mapper, combiner or reducer.
+
+    Args:
+        group: The counter group. Must not contain commas.
+        name: The counter name.
+        amount: The value to add.
+    """
     sys.stderr.write(f"reporter:counter:{group},{name},{amount}\n")
 
 
 def set_status(text: str) -> None:
-    """What `status` shows for this task."""
+    """Set the running task's status message, shown by `mesos-py mapreduce status`."""
     sys.stderr.write(f"reporter:status:{text}\n".replace("\n", " ").rstrip() + "\n")
 
 
@@ -113,7 +116,7 @@ def set_status(text: str) -> None:
 
 
 def encoded_key(key: Key) -> bytes:
-    """Without tabs and newlines; the same bytes for equal keys.  Raises InvalidValue."""
+    """Encode a key canonically, without tabs or newlines. Raises InvalidValue."""
     if type(key) is str:
         return _coded_text(key, "key")
     if type(key) is bytes:
@@ -122,12 +125,12 @@ def encoded_key(key: Key) -> bytes:
 
 
 def decoded_key(data: bytes) -> Key:
-    """Raises InvalidValue for what `encoded_key` does not write."""
+    """Decode the result of `encoded_key`. Raises InvalidValue for malformed data."""
     return _decoded(data, "key")
 
 
 def encoded_value(value: Value) -> bytes:
-    """Without tabs and newlines.  Raises InvalidValue for what cannot be pickled."""
+    """Encode a value without tabs or newlines. Raises InvalidValue if it cannot be pickled."""
     if type(value) is str:
         return _coded_text(value, "value")
     if type(value) is bytes:
@@ -141,15 +144,15 @@ def encoded_value(value: Value) -> bytes:
 
 
 def decoded_value(data: bytes) -> Value:
-    """Raises InvalidValue for what `encoded_value` does not write."""
+    """Decode the result of `encoded_value`. Raises InvalidValue for malformed data."""
     return _decoded(data, "value")
 
 
-# ---- For commands and in the output ------------------------------------------------------------
+# --- Plain text for commands and job output ------------------------------------------------------
 
 
 def text_line(key: Key, value: Value) -> bytes:
-    """The record as a line, with its newline.  Raises InvalidValue."""
+    """Format a record as a newline-terminated line of plain text. Raises InvalidValue."""
     if key is None:
         return _shown_value(value) + b"\n"
     if value is None:
@@ -187,7 +190,7 @@ def _shown(value: object, what: str) -> bytes:
 
 
 def _visible(value: object) -> object:
-    """For readers: tuples and lists alike, bytes as text."""
+    """Convert a value for plain JSON output: tuples to lists and bytes to strings."""
     if type(value) is bytes:
         return _as_text(value)
     if isinstance(value, tuple | list):
@@ -200,15 +203,15 @@ def _visible(value: object) -> object:
     return value
 
 
-# ---- How -----------------------------------------------------------------------------------------
+# --- Helpers -------------------------------------------------------------------------------------
 
 
 class _NotPlain(Exception):
-    """Has no JSON form that gives the same value back."""
+    """Exception raised for a value that cannot round-trip through JSON."""
 
 
 def _stable(key: Key, whole: Key) -> object:
-    """As JSON has it, one form for all equal keys."""
+    """Convert a key to a JSON-compatible form that is identical for equal keys."""
     kind = type(key)
     if kind is str or key is None:
         return key
@@ -216,13 +219,15 @@ def _stable(key: Key, whole: Key) -> object:
         return int(key)
     if kind is float:
         if math.isnan(key):
-            raise InvalidValue("key", whole, "NaN is equal to no key, not even to itself")
+            raise InvalidValue(
+                "key", whole, "NaN cannot be a key because it is not equal to itself"
+            )
         return int(key) if key.is_integer() else key
     if kind is bytes:
         return {"b": base64.b64encode(key).decode()}
     if kind is tuple:
         return [_stable(part, whole) for part in key]
-    raise InvalidValue("key", whole, f"is or has a {_class(key)}; a key must be {_KEY_TYPES}")
+    raise InvalidValue("key", whole, f"is or contains a {_class(key)}; a key must be {_KEY_TYPES}")
 
 
 def _plain(value: Value) -> object:
@@ -261,7 +266,7 @@ def _decoded(data: bytes, what: str) -> Any:
     if b"\\" not in data:
         return data.decode("utf-8", "surrogateescape")
     if data[:2] == b"\\=" and data[2:].isdigit():
-        # Counts are what there is most of.
+        # Fast path for counts, the most common values.
         return int(data[2:])
     text = data.decode("utf-8", "surrogateescape")
     try:
@@ -306,7 +311,7 @@ def _escaped(text: str) -> str:
 
 
 def _unescaped(text: str) -> str:
-    # What follows a doubled backslash is no escape: so the parts between those, one by one.
+    # Split on escaped backslashes first, so that they cannot start another escape.
     return "\\".join(part.replace("\\t", "\t").replace("\\n", "\n") for part in text.split("\\\\"))
 
 

@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce`: run jobs, and look at them."""
+"""The `mesos-py mapreduce` commands for running and inspecting jobs."""
 
 from frameworks.mapreduce.cli.group import command
 

@@ -1,4 +1,4 @@
-"""A job that is watched, on stderr: bars on a terminal, else lines."""
+"""Job progress on stderr: progress bars on a terminal, plain lines otherwise."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ _NOTE_STYLE: Final = "mapreduce: "
 
 
 def chosen(*, quiet: bool, now_s: Callable[[], float]) -> Display:
-    """What suits stderr."""
+    """Return the display to use, based on `quiet` and whether stderr is a terminal."""
     if quiet:
         return Quiet()
     return Bars(now_s) if sys.stderr.isatty() else Lines(now_s)
 
 
 class Quiet(Display):
-    """Says only what is wrong."""
+    """A display that prints only warnings and failures."""
 
     def begin(self, job_id: str) -> None:
-        """Nothing."""
+        """Print nothing when the job starts."""
 
     def update(self, view: JobView, tasks: Sequence[TaskView]) -> None:
-        """Nothing."""
+        """Ignore progress updates."""
 
     def note(self, text: str) -> None:
         click.echo(f"{_NOTE_STYLE}{text}", err=True)
@@ -47,7 +47,7 @@ class Quiet(Display):
 
 
 class Lines(Quiet):
-    """A line whenever something has changed, but not all the time."""
+    """A display that prints a rate-limited line when progress changes."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
@@ -58,13 +58,13 @@ class Lines(Quiet):
         self._trouble = _TroubleNotes(self.note, now_s)
 
     def begin(self, job_id: str) -> None:
-        self.note(f"{job_id} is accepted")
+        self.note(f"submitted {job_id}")
 
     def update(self, view: JobView, tasks: Sequence[TaskView]) -> None:
         for text in new_failures(tasks, self._failed):
             self.note(text)
         self._trouble.update(view)
-        # That others have the room now is no news.
+        # Waiting for busy resources is normal and not worth a line.
         if view.waiting_for not in ("", "room", self._waiting_for):
             self.note(f"waiting: {view.waiting_for}")
         self._waiting_for = view.waiting_for
@@ -81,7 +81,7 @@ class Lines(Quiet):
 
 
 class _TroubleNotes:
-    """Says what goes wrong with the output: once, and again at times while it lasts."""
+    """A reporter that prints each output error once and repeats it while it persists."""
 
     def __init__(self, note: Callable[[str], None], now_s: Callable[[], float]) -> None:
         self._note = note
@@ -101,7 +101,7 @@ class _TroubleNotes:
 
 
 class Bars(Quiet):
-    """A bar for maps and one for reduces; what is said stands above them."""
+    """A display with progress bars for maps and reduces, and messages above them."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         from rich.console import Console
@@ -159,18 +159,18 @@ class _Bar:
 
 
 def new_failures(tasks: Sequence[TaskView], seen: set[str]) -> list[str]:
-    """A line for each attempt that has failed and is not in `seen`, where it is put."""
+    """Return a line for each failed attempt not yet in `seen`, and add it to `seen`."""
     lines = []
     for _, attempt in report.failed_attempts(tasks):
         if attempt.attempt not in seen and attempt.failure is not None:
             seen.add(attempt.attempt)
             place = f" on {attempt.hostname}" if attempt.hostname else ""
-            lines.append(f"{attempt.attempt}{place} has failed: {attempt.failure.message}")
+            lines.append(f"{attempt.attempt}{place} failed: {attempt.failure.message}")
     return lines
 
 
 def progress_words(view: JobView) -> str:
-    """Both phases in one line."""
+    """Format map and reduce progress on one line."""
     parts = []
     for name, phase in (("map", view.maps), ("reduce", view.reduces)):
         if phase.total:
@@ -180,14 +180,14 @@ def progress_words(view: JobView) -> str:
 
 
 class Rate:
-    """Records per second by a counter, since it was 0 last, while it rises."""
+    """The average rate of a record counter since it was last zero."""
 
     def __init__(self, counter: str) -> None:
         self._counter = counter
         self._begun_s = 0.0
 
     def told(self, view: JobView, now_s: float) -> str:
-        """As "1,200 records/s"; "" if that is no question."""
+        """Return the rate, such as "1,200 records/s", or "" if it is not known yet."""
         count = view.counters.get(_TASKS, {}).get(self._counter, 0)
         if not count:
             self._begun_s = now_s
@@ -197,7 +197,7 @@ class Rate:
 
 
 def bar_words(view: JobView, phase: PhaseView, rate: str = "") -> str:
-    """Beside a bar: counts, rate and the time that is left."""
+    """Format the task counts, rate and remaining time shown next to a progress bar."""
     parts = [report.phase_words(phase)]
     if rate and phase.running:
         parts.append(rate)
@@ -209,7 +209,7 @@ def bar_words(view: JobView, phase: PhaseView, rate: str = "") -> str:
 
 
 def end_lines(view: JobView) -> list[str]:
-    """How it has ended, and its counters."""
+    """Format the outcome and counters of a finished job."""
     took = max(0.0, view.ended_s - view.submitted_s)
     lines = [f"{_NOTE_STYLE}{view.job_id} {_ENDINGS[view.state]} after {_duration(took)}"]
     rate = _rate(view, took)

@@ -1,4 +1,4 @@
-"""What `mesos-py mapreduce tracker` can be told."""
+"""Flags of `mesos-py mapreduce tracker`."""
 
 from __future__ import annotations
 
@@ -20,27 +20,31 @@ ENV_PREFIX: Final = "MESOS_PY_MAPREDUCE_TRACKER_"
 def _resources(text: str) -> None:
     needs = Resources.parse(text)
     if not needs.scalar("mem"):
-        raise ValueError("must have mem")
+        raise ValueError("must include mem")
 
 
 @dataclass(frozen=True)
 class TrackerFlags:
-    """What `mesos-py mapreduce tracker` can be told."""
+    """Command-line configuration of a standalone tracker."""
 
     master: str = flag(
         config.REQUIRED,
         kind=config.text,
         check=config.not_empty,
         secret=True,
-        help="Where the master is: HOST:PORT, several, separated by commas, or where masters"
-        " elect their leader: zk://[user:pass@]h1:p1,h2:p2/path",
+        help=(
+            "Master address: HOST:PORT, a comma-separated list, or a ZooKeeper URL: "
+            "zk://[user:pass@]h1:p1,h2:p2/path"
+        ),
     )
     state: str = flag(
         config.REQUIRED,
         kind=config.text,
         check=config.not_empty,
-        help="URL or path of a directory that agents and clients reach: jobs, what they ship,"
-        " and what lets another tracker take over",
+        help=(
+            "URL or path of the directory for jobs, shipped files and failover state; must "
+            "be accessible to agents and clients"
+        ),
     )
     ip: str = flag(
         "127.0.0.1",
@@ -48,65 +52,70 @@ class TrackerFlags:
         check=config.not_empty,
         help="Address to listen on for clients; there is no authentication",
     )
-    port: int = flag(0, kind=config.port_number, help="Where to listen; 0 picks a port")
+    port: int = flag(0, kind=config.port_number, help="Port to listen on; 0 picks a free port")
     port_file: Path | None = flag(
         None, kind=config.path, help="Write the port to this file once it is known"
     )
     order: str = flag(
         "fair",
         kind=config.choice("fair", "fifo", "priority"),
-        help="Of jobs among each other: fair shares (weighted by priority), first come first"
-        " served, or strictly by priority",
+        help=(
+            "Job scheduling policy: fair sharing weighted by priority, first in first out, "
+            "or strict priority"
+        ),
     )
     name: str = flag(
         "mapreduce", kind=config.text, check=config.not_empty, help="Name of the framework"
     )
     role: str = flag("*", kind=config.text, check=config.not_empty, help="Role to run under")
-    user: str = flag("", kind=config.text, help="Who tasks run as; empty: who runs the tracker")
+    user: str = flag(
+        "", kind=config.text, help="User to run tasks as; defaults to the tracker's user"
+    )
     standby: bool = flag(
         False,
         kind=config.boolean,
-        help="One of several trackers with the same state, of which one is active",
+        help="Run as one of several trackers that share --state; only one is active at a time",
     )
     worker_resources: str = flag(
         "mem:128",
         kind=config.text,
         check=_resources,
-        help="What a worker takes on its agent beside its tasks",
+        help="Resources for each worker, in addition to those of its tasks",
     )
     max_workers: int | None = flag(
-        None, kind=config.integer, check=at_least(1), help="Use at most so many agents at a time"
+        None, kind=config.integer, check=at_least(1), help="Maximum number of agents to use at once"
     )
     idle_s: float = flag(
         60.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="A worker without tasks is kept so long for others",
+        help="How long to keep an idle worker for reuse",
     )
     rack_attribute: str = flag(
-        "rack", kind=config.text, help="The attribute of agents that names their rack"
+        "rack", kind=config.text, help="Agent attribute that holds the rack name"
     )
     worker_python: str = flag(
         "",
         kind=config.text,
-        help="Python on agents that has mesos-py[mapreduce]; empty: the path of the tracker's own",
+        help=(
+            "Python interpreter on agents, with mesos-py[mapreduce] installed; defaults to "
+            "the tracker's interpreter path"
+        ),
     )
     failover_s: float = flag(
         24 * 3600.0,
         kind=config.duration_s,
         check=at_least(0),
-        help="So long the cluster keeps tasks when no tracker is there",
+        help="How long tasks keep running while no tracker is connected",
     )
     log_level: str = flag(
-        "info", kind=config.choice(*logs.LEVELS), help="How much to log, to stderr"
+        "info", kind=config.choice(*logs.LEVELS), help="Minimum level logged to stderr"
     )
-    log_format: str = flag(
-        "text", kind=config.choice(*logs.FORMATS), help="How lines of the log look"
-    )
+    log_format: str = flag("text", kind=config.choice(*logs.FORMATS), help="Log output format")
 
 
 def options_of(flags: TrackerFlags) -> TrackerOptions:
-    """Raises InvalidValue naming the flag."""
+    """Convert flags to tracker options. Raises InvalidValue naming the flag."""
     try:
         return TrackerOptions(
             master=flags.master,

@@ -1,4 +1,4 @@
-"""The group of sub-commands; each is loaded when it is used."""
+"""The `mapreduce` command group, which imports subcommands lazily."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ import click
 from frameworks.mapreduce.extra import explain_missing_extra
 from mesos_py.cli.summaries import SUMMARIES
 
-# Name, module, what it does.
+# Command name -> (module, short help).
 _COMMANDS: Final = {
     "run": ("run", "Run a job and wait for it."),
-    "resume": ("resume", "Go on with a job whose tracker has ended."),
-    "jobs": ("jobs", "List jobs of a tracker."),
+    "resume": ("resume", "Resume a job whose tracker has stopped."),
+    "jobs": ("jobs", "List a tracker's jobs."),
     "status": ("status", "Show a job and its tasks."),
-    "kill": ("kill", "End a job."),
-    "history": ("history", "List jobs that have ended, from a tracker's state."),
-    "tracker": ("tracker", "Run a tracker that others submit jobs to."),
-    "hadoop-home": ("home", "Make a directory with a `hadoop` command for other programs."),
+    "kill": ("kill", "Kill a job."),
+    "history": ("history", "List finished jobs from a state directory."),
+    "tracker": ("tracker", "Run a standalone job tracker."),
+    "hadoop-home": ("home", "Create a HADOOP_HOME for tools that call `hadoop`."),
 }
 
 
@@ -55,9 +55,9 @@ class _Group(click.Group):
 
 @click.command(cls=_Group, short_help=SUMMARIES["mapreduce"])
 def command() -> None:
-    """MapReduce for programs that exist: what reads lines and writes key-TAB-value.
+    """Run MapReduce jobs with programs that read lines and write key-TAB-value.
 
-    Its options are those of Hadoop Streaming:
+    Jobs take Hadoop Streaming options:
 
     \b
     mesos-py mapreduce run --local 2 -input books -output counts \\

@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce hadoop-home`."""
+"""The `mesos-py mapreduce hadoop-home` command, which creates a stand-in HADOOP_HOME."""
 
 from __future__ import annotations
 
@@ -12,25 +12,27 @@ from frameworks.mapreduce.cli.options import tracker_option
 from frameworks.mapreduce.client import Target
 
 
-@click.command(short_help="Make a directory with a `hadoop` command for other programs.")
-@click.option("--fs", metavar="URL", default="", help="What hdfs:/// is.  [default: DIR/fs]")
+@click.command(short_help="Create a HADOOP_HOME for tools that call `hadoop`.")
 @click.option(
-    "--local", type=click.IntRange(1, 1000), metavar="N", help="Run jobs without a cluster."
+    "--fs", metavar="URL", default="", help="Directory that hdfs:/// maps to.  [default: DIR/fs]"
+)
+@click.option(
+    "--local", type=click.IntRange(1, 1000), metavar="N", help="Run jobs in N local processes."
 )
 @click.option("--master", metavar="HOST:PORT[,...]|zk://...", help="Run jobs on this cluster.")
 @tracker_option
 @click.argument("directory", type=click.Path(path_type=Path, file_okay=False), metavar="DIR")
 def command(directory: Path, fs: str, **where: Any) -> None:
-    """Make DIR look like $HADOOP_HOME: with bin/hadoop and the name of a streaming jar.
+    """Set up DIR as a $HADOOP_HOME, with bin/hadoop and a placeholder streaming jar.
 
-    Programs that call `hadoop` run on mesos-py then, for example those written with mrjob:
+    Tools that call `hadoop`, such as mrjob, then run their jobs on mesos-py:
 
     \b
     mesos-py mapreduce hadoop-home --local 2 ~/hadoop
     HADOOP_HOME=~/hadoop python wordcount.py -r hadoop book.txt
 
-    Where jobs run may be said here, or by the environment when `hadoop` is called, which
-    wins.  On a cluster, hdfs:/// must be on a file system that all agents have.
+    Environment variables set when `hadoop` runs override the options given here. On a cluster,
+    hdfs:/// must map to a file system shared by all agents.
     """
     from frameworks.mapreduce.hadoop import home
 

@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce jobs`."""
+"""The `mesos-py mapreduce jobs` command, which lists a tracker's jobs."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ import click
 from frameworks.mapreduce.cli.options import json_option, tracker_of, tracker_option
 
 
-@click.command(short_help="List jobs of a tracker.")
+@click.command(short_help="List a tracker's jobs.")
 @tracker_option
-@click.option("--all", "ended", is_flag=True, help="Those that have ended, too.")
+@click.option("--all", "ended", is_flag=True, help="Include finished jobs.")
 @json_option
 def command(tracker: str | None, ended: bool, as_json: bool) -> None:
-    """List the jobs of a tracker, in the order of their submission."""
+    """List a tracker's jobs in submission order."""
     from frameworks.mapreduce.cli import rows
     from frameworks.mapreduce.client import connect
     from frameworks.mapreduce.client.base import has_ended

@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce kill`."""
+"""The `mesos-py mapreduce kill` command."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ import click
 from frameworks.mapreduce.cli.options import tracker_of, tracker_option
 
 
-@click.command(short_help="End a job.")
+@click.command(short_help="Kill a job.")
 @tracker_option
 @click.argument("jobs", nargs=-1, required=True, metavar="JOB...")
 def command(tracker: str | None, jobs: tuple[str, ...]) -> None:
-    """End jobs: their tasks are killed, and what they have written is removed.
+    """Kill jobs and remove their partial output.
 
-    A job that has ended already stays as it is.
+    Finished jobs are not affected.
     """
     from frameworks.mapreduce.client import connect
 

@@ -1,4 +1,4 @@
-"""Options that sub-commands share."""
+"""Options shared by the subcommands."""
 
 from __future__ import annotations
 
@@ -22,32 +22,36 @@ F = TypeVar("F", bound=Callable[..., Any])
 tracker_option: Final = click.option(
     "--tracker",
     metavar="URL",
-    help=f"Of a tracker that runs elsewhere.  [environment: {TRACKER_VARIABLE}]",
+    help=f"URL of a standalone tracker.  [environment: {TRACKER_VARIABLE}]",
 )
 state_option: Final = click.option(
     "--state",
     metavar="URL",
     default="",
-    help="With --master: a directory that agents reach, for what is shipped and what `resume` "
-    "needs.  [default: one beside the output]",
+    help=(
+        "With --master: directory for shipped files and the state that `resume` needs; must "
+        "be accessible to agents.  [default: next to the output]"
+    ),
 )
 json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
 def where_options(function: F) -> F:
-    """Adds --local, --master, --tracker, --state and --role."""
+    """Add --local, --master, --tracker, --state and --role to a command."""
     decorators = (
         click.option(
             "--local",
             type=click.IntRange(1, 1000),
             metavar="N",
-            help=f"Here, in N processes, without a cluster.  [environment: {LOCAL_VARIABLE}]",
+            help=f"Run in N local processes, without a cluster.  [environment: {LOCAL_VARIABLE}]",
         ),
         click.option(
             "--master",
             metavar="HOST:PORT[,...]|zk://...",
-            help="On the cluster of this master, by a tracker of its own.  "
-            f"[environment: {MASTER_VARIABLE}; default: 127.0.0.1:5050]",
+            help=(
+                "Run on this cluster with an embedded tracker.  [environment: "
+                f"{MASTER_VARIABLE}; default: 127.0.0.1:5050]"
+            ),
         ),
         tracker_option,
         state_option,
@@ -61,7 +65,7 @@ def where_options(function: F) -> F:
 
 
 def target_of(options: dict[str, Any]) -> Target:
-    """Takes what `where_options` has added.  Raises InvalidValue naming the option."""
+    """Pop the options added by `target_options` and build a Target. Raises InvalidValue."""
     state, role = options["state"], check_role("--role", options["role"])
     try:
         target = from_environment(
@@ -82,10 +86,8 @@ def target_of(options: dict[str, Any]) -> Target:
 
 
 def tracker_of(given: str | None) -> Target:
-    """For commands that only a tracker elsewhere can answer.  Raises InvalidValue."""
+    """Return the target for a command that needs a standalone tracker. Raises InvalidValue."""
     target = Target(tracker=given) if given else from_environment(Target())
     if target.tracker is None:
-        raise InvalidValue(
-            "--tracker", "", f"must be given, or {TRACKER_VARIABLE} set: the URL of a tracker"
-        )
+        raise InvalidValue("--tracker", "", f"is required unless {TRACKER_VARIABLE} is set")
     return target

@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce resume`."""
+"""The `mesos-py mapreduce resume` command, which continues jobs after their tracker stops."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ import click
 from frameworks.mapreduce.client import MASTER_VARIABLE
 
 
-@click.command(short_help="Go on with a job whose tracker has ended.")
+@click.command(short_help="Resume a job whose tracker has stopped.")
 @click.option(
-    "--state", metavar="URL", required=True, help="The state of the tracker that has ended."
+    "--state", metavar="URL", required=True, help="State directory of the stopped tracker."
 )
 @click.option(
     "--master",
     metavar="HOST:PORT[,...]|zk://...",
     envvar=MASTER_VARIABLE,
-    help=f"Of the cluster.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5050]",
+    help=f"Master address.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5050]",
 )
-@click.option("--role", default="*", show_default=True, help="The role that it ran under.")
-@click.option("--quiet", is_flag=True, help="Say nothing unless the job fails.")
+@click.option("--role", default="*", show_default=True, help="Role that the job ran under.")
+@click.option("--quiet", is_flag=True, help="Print only warnings and failures.")
 @click.argument("job", required=False)
 def command(state: str, master: str | None, role: str, quiet: bool, job: str | None) -> int:
-    """Go on with JOB from the --state of a tracker that has ended, and wait for its end.
+    """Resume JOB from the --state of a stopped tracker and wait for it to finish.
 
-    Without JOB: with all that have not ended.  What is done is not done again, and tasks that
-    still run are taken over.  Exit codes are those of `run`.
+    Without JOB, resume all unfinished jobs. Completed tasks are not rerun, and running tasks are
+    adopted. Exit codes are the same as for `run`.
     """
     from frameworks.mapreduce import api
     from frameworks.mapreduce.cli.display import chosen
@@ -46,7 +46,7 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     with interrupts() as asked, OwnClient(target, state, temporary=is_beside(state)) as client:
         views = [client.view(job)] if job else [v for v in client.views() if not has_ended(v)]
         if not views:
-            raise NotFound("job", job or "", "the state has none that has not ended")
+            raise NotFound("job", job or "", "the state directory has no unfinished jobs")
         ends = []
         for view in views:
             end = watch(api.Known(client, view.job_id), chosen(quiet=quiet, now_s=time.time), asked)

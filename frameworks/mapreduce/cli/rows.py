@@ -1,4 +1,4 @@
-"""Jobs and tasks as rows of tables, and as JSON."""
+"""Table rows and JSON output for jobs and tasks."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ TASK_COLUMNS: Final = (
 
 
 def job_row(view: JobView, now_s: float) -> Row:
-    """One job."""
+    """Build the table row for a job."""
     why = view.why if view.state in ("failed", "killed", "stopping") else view.waiting_for
     if view.trouble is not None:
         why = f"output: {report.trouble_words(view.trouble, now_s)}"
@@ -50,18 +50,18 @@ def job_row(view: JobView, now_s: float) -> Row:
 
 
 def job_json(view: JobView) -> Row:
-    """One job, for programs."""
+    """Build the `--json` object for a job."""
     return plain(view)
 
 
 def plain(record: msgspec.Struct) -> dict[str, Any]:
-    """As JSON has it."""
+    """Convert a struct to JSON-compatible builtins."""
     found: dict[str, Any] = msgspec.to_builtins(record)
     return found
 
 
 def task_row(task: TaskView, now_s: float) -> Row:
-    """One task, by its last attempt or the one that has done it."""
+    """Build the table row for a task from its most relevant attempt."""
     shown = best(task.attempts)
     return {
         "task": f"{task.kind} {task.number}",
@@ -76,7 +76,7 @@ def task_row(task: TaskView, now_s: float) -> Row:
 
 
 def best(attempts: Sequence[AttemptView]) -> AttemptView | None:
-    """The one that counts: that has done it, or is at it, or was the last."""
+    """Return the successful attempt, else the most advanced running one, else the latest."""
     for states in (("done", "committing"), ("running", "launched")):
         found = [each for each in attempts if each.state in states]
         if found:
@@ -85,7 +85,7 @@ def best(attempts: Sequence[AttemptView]) -> AttemptView | None:
 
 
 def note(task: TaskView) -> str:
-    """What is to be said of it, on one line."""
+    """Return the task's latest failure or status message on one line."""
     shown = best(task.attempts)
     failed = [each for each in task.attempts if each.failure is not None]
     if failed and failed[-1].failure is not None and task.state != "done":
@@ -106,7 +106,7 @@ def _time(attempt: AttemptView | None, now_s: float) -> str:
 
 
 def when(at_s: float) -> str:
-    """A time as people read it, here."""
+    """Format a Unix timestamp in local time, or return "" for 0."""
     if not at_s:
         return ""
     return f"{datetime.datetime.fromtimestamp(at_s).astimezone():%Y-%m-%d %H:%M:%S}"

@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce run`."""
+"""The `mesos-py mapreduce run` command, which submits a job and waits for it."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from frameworks.mapreduce.client import MASTER_VARIABLE, streaming_options
 from frameworks.mapreduce.client.streaming_options import HelpWanted
 from mesos_py.errors import InvalidValue
 
-# Options of ours that take a value; what else begins with "--" may be one of Hadoop's.
+# mesos-py options that take a value. Other "--" arguments may be Hadoop options.
 _OURS: Final = ("--local", "--master", "--tracker", "--state", "--role")
 _FLAGS: Final = ("--quiet", "--help")
 
 
 class _Command(click.Command):
-    """Leaves options with one dash to `streaming`: click would read -help as -h -e -l -p."""
+    """A command that hides Hadoop options from click, which would read -help as -h -e -l -p."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ours, hadoops = parted(args)
@@ -32,7 +32,7 @@ class _Command(click.Command):
 
 
 def parted(args: list[str]) -> tuple[list[str], list[str]]:
-    """Our options and Hadoop's, in any order."""
+    """Split interleaved arguments into mesos-py options and Hadoop options."""
     ours: list[str] = []
     hadoops: list[str] = []
     rest = list(args)
@@ -62,10 +62,10 @@ def parted(args: list[str]) -> tuple[list[str], list[str]]:
 @click.option("--quiet", is_flag=True, help="Print only warnings and failures.")
 @click.pass_context
 def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
-    """Run a job, show how far it is, and wait for its end.
+    """Run a job and show its progress until it finishes.
 
-    The exit code is 0 if it has succeeded, 1 if not, 2 if something of it is wrong.  Ctrl-C
-    kills the job (exit code 130); a second one does not wait for its end.
+    Exits with 0 on success, 1 on failure and 2 for invalid arguments. Ctrl-C kills the job (exit
+    code 130); a second Ctrl-C exits without waiting.
     """
     try:
         options = streaming_options.parse(ctx.meta["hadoop"])
@@ -85,7 +85,9 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
     given = where["master"] or os.environ.get(MASTER_VARIABLE)
     target = target_of(where)
     if options.background and target.tracker is None:
-        raise InvalidValue("-background", "", "needs --tracker: this process would end the job")
+        raise InvalidValue(
+            "-background", "", "needs --tracker: the job would stop when this process exits"
+        )
     programs = submission.commands(options)
     display = chosen(quiet=quiet, now_s=time.time)
     with interrupts() as asked:
@@ -94,7 +96,7 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
                 click.echo(job.job_id)
                 return 0
             if job.resumed_by and not quiet:
-                display.note(f"if this process dies, go on with: {job.resumed_by}")
+                display.note(f"if this process dies, resume with: {job.resumed_by}")
             view = watch(job, display, asked)
     if asked.numbers and (view is None or view.state != "succeeded"):
         return 128 + asked.numbers[0]

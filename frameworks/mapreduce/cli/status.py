@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce status`."""
+"""The `mesos-py mapreduce status` command, which shows a job and its tasks."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from frameworks.mapreduce.core.views import JobView, TaskView
 
 @click.command(short_help="Show a job and its tasks.")
 @tracker_option
-@click.option("--all", "every", is_flag=True, help="All its tasks, not only the first 100 of note.")
+@click.option("--all", "every", is_flag=True, help="Show all tasks instead of the first 100.")
 @json_option
 @click.argument("job")
 def command(tracker: str | None, every: bool, as_json: bool, job: str) -> int:
-    """Show how JOB is: its phases, why it failed, and for each task the host, how near its
-    input is, the number of attempts and the time.
+    """Show the progress of JOB, why it failed, and each task's host, locality, attempts and run
+    time.
 
-    Without --all those that run, wait or have failed come first.  The exit code is 0 unless
-    the job has failed or was killed.
+    Without --all, failed, running and waiting tasks come first. Exits with 1 if the job failed or
+    was killed.
     """
     from frameworks.mapreduce.cli import rows
     from frameworks.mapreduce.client import connect
@@ -40,7 +40,7 @@ def command(tracker: str | None, every: bool, as_json: bool, job: str) -> int:
 def show_job(
     view: JobView, tasks: Sequence[TaskView], now_s: float, limit: int | None = None
 ) -> None:
-    """For people, on stdout."""
+    """Print a job summary and task table to stdout."""
     from frameworks.mapreduce.cli import rows
     from frameworks.mapreduce.cli.display import progress_words
     from frameworks.mapreduce.client import report
@@ -76,18 +76,18 @@ def show_job(
 
 
 def of_note(tasks: Sequence[TaskView]) -> list[TaskView]:
-    """What failed, runs or waits before what is done; else in their order."""
+    """Sort tasks by state: failed, running, waiting, then done."""
     order = {"failed": 0, "running": 1, "committing": 1, "waiting": 2, "done": 3}
     return sorted(tasks, key=lambda task: order[task.state])
 
 
 def locality_words(view: JobView) -> str:
-    """How many maps had their input at hand."""
+    """Summarize the data locality of the map attempts."""
     maps = view.maps
     known = maps.on_host + maps.on_rack + maps.elsewhere
     if not known:
         return ""
     return (
-        f"{100 * maps.on_host // known}% of {known} attempts on a host that has the input, "
-        f"{maps.on_rack} on its rack, {maps.elsewhere} elsewhere"
+        f"{100 * maps.on_host // known}% of {known} attempts data-local, {maps.on_rack} "
+        f"rack-local, {maps.elsewhere} off-rack"
     )

@@ -1,4 +1,4 @@
-"""`mesos-py mapreduce tracker`."""
+"""The `mesos-py mapreduce tracker` command, which runs a standalone tracker."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ from mesos_py.config import flags as config
 from mesos_py.telemetry import logs
 
 
-@click.command("tracker", short_help="Run a tracker that others submit jobs to.")
+@click.command("tracker", short_help="Run a standalone job tracker.")
 @config.click_options(TrackerFlags, ENV_PREFIX)
 def command(**options: Any) -> None:
-    """Run a tracker: it takes jobs from clients (`run --tracker URL`) and runs them on the
-    cluster, many at once.
+    """Run a tracker that accepts jobs from `run --tracker URL` and runs them concurrently.
 
-    Ends on SIGTERM or SIGINT; tasks go on, and the next tracker with the same --state goes on
-    with its jobs.  Where there are no jobs, nothing is left on the cluster.
+    On SIGTERM or SIGINT the tracker exits and tasks keep running; the next tracker with the same
+    --state resumes the jobs. If there are no jobs, the framework is torn down.
     """
     environ = environ_with_master(ENV_PREFIX)
     flags = config.from_command(TrackerFlags, ENV_PREFIX, options, environ)

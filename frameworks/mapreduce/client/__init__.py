@@ -1,5 +1,4 @@
-"""The way to what runs a job: in this process without a cluster, a tracker in this process, or
-a tracker elsewhere that is asked by HTTP."""
+"""Job clients: local (no cluster), embedded tracker, and remote tracker over HTTP."""
 
 from __future__ import annotations
 
@@ -18,10 +17,13 @@ DEFAULT_MASTER: Final = "127.0.0.1:5050"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """Where to run: at most one of the first three.
+    """The place to run jobs. Set at most one of `master`, `local` and `tracker`.
 
-    local: in so many processes here.  tracker: URL of one that is served.  master: of the
-    cluster, for a tracker in this process, which keeps in `state` (a URL) what must survive it.
+    Attributes:
+        master: Cluster address for a tracker embedded in this process.
+        local: Number of local processes.
+        tracker: URL of a standalone tracker.
+        state: URL of the embedded tracker's state directory.
     """
 
     master: str | None = None
@@ -31,7 +33,6 @@ class Target:
     role: str = "*"
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
         chosen = {
             name: value
             for name in ("master", "local", "tracker")
@@ -43,17 +44,17 @@ class Target:
         if self.local is not None and self.local < 1:
             raise InvalidValue("local", self.local, "must be 1 or more")
         if self.state and (self.local is not None or self.tracker is not None):
-            raise InvalidValue("state", self.state, "is for a tracker in this process: give master")
+            raise InvalidValue("state", self.state, "applies only together with master")
 
 
 def from_environment(target: Target) -> Target:
-    """With what the environment says, if nothing was given."""
+    """Return `target`, filled in from environment variables if it selects no mode."""
     if target.master is not None or target.local is not None or target.tracker is not None:
         return target
     local = os.environ.get(LOCAL_VARIABLE, "")
     if local:
         if not local.isdecimal():
-            raise InvalidValue(LOCAL_VARIABLE, local, "must be a whole number from 1")
+            raise InvalidValue(LOCAL_VARIABLE, local, "must be a positive integer")
         return Target(local=int(local))
     tracker = os.environ.get(TRACKER_VARIABLE, "")
     if tracker:
@@ -63,10 +64,10 @@ def from_environment(target: Target) -> Target:
 
 
 def connect(target: Target, *, output: str = "", job_id: str = "") -> Client:
-    """Close it when done with it.  Raises Unavailable, MasterUnreachable.
+    """Create the client for `target`. The caller must close it.
 
-    output, job_id: of the job it is for; a tracker in this process that was given no `state`
-    makes one beside the output, until the job has ended.
+    An embedded tracker without `state` gets a temporary state directory, derived from `output` and
+    `job_id`. Raises Unavailable or MasterUnreachable.
     """
     chosen = from_environment(target)
     if chosen.local is not None:

@@ -1,4 +1,4 @@
-"""What all ways to a tracker have in common."""
+"""The interface shared by all job clients."""
 
 from __future__ import annotations
 
@@ -14,47 +14,44 @@ ENDED: Final = ("succeeded", "failed", "killed")
 
 
 class Client(ABC):
-    """Jobs are submitted to it, and looked at.  May be used from several threads.
+    """A thread-safe client for submitting and inspecting jobs.
 
-    Calls raise Unavailable when the tracker does not answer; they can be made again.
+    Methods raise Unavailable when the tracker does not respond, and are safe to retry.
     """
 
-    # The command by which its jobs go on if this process dies; "" if they do not depend on it,
-    # or cannot go on.
+    # The command that resumes jobs if this process dies; "" if unnecessary or impossible.
     resumed_by = ""
 
     @abstractmethod
     def staging(self, job_id: str) -> str:
-        """The URL of the directory for a job that is to be submitted: its `staging`, where its
-        files are to be put before.  Raises Unavailable."""
+        """Return the URL of the directory to copy a job's files to before submitting it."""
 
     @abstractmethod
     def submit(self, spec: JobSpec) -> None:
-        """Begin the job.  Once it returns, the job has been accepted; said again with the same
-        spec it does nothing.
+        """Submit a job and return once it is accepted. Resubmitting the same spec is a no-op.
 
-        Raises InvalidValue, NotFound (an input), and AlreadyExists (the output).
+        Raises InvalidValue, NotFound (missing input) or AlreadyExists (existing output).
         """
 
     @abstractmethod
     def view(self, job_id: str) -> JobView:
-        """Raises NotFound."""
+        """Return a job's status. Raises NotFound."""
 
     @abstractmethod
     def views(self) -> list[JobView]:
-        """Jobs that it knows, in the order of their submission."""
+        """Return the status of all known jobs in submission order."""
 
     @abstractmethod
     def tasks(self, job_id: str) -> Sequence[TaskView]:
-        """All of them, maps first.  Raises NotFound."""
+        """Return all tasks of a job, maps first. Raises NotFound."""
 
     @abstractmethod
     def kill(self, job_id: str, why: str) -> None:
-        """Ask for its end; nothing if it has ended.  Raises NotFound."""
+        """Request that a job be killed, unless it has finished. Raises NotFound."""
 
     @abstractmethod
     def close(self) -> None:
-        """End what was begun here for it; a tracker elsewhere goes on.  May be called again."""
+        """Release the client's resources. Idempotent; a remote tracker keeps running."""
 
     def __enter__(self) -> Self:
         return self

@@ -1,4 +1,4 @@
-"""Jobs on a cluster by a tracker in this process, which lives as long as it does."""
+"""Client that runs jobs on a cluster through a tracker in this process."""
 
 from __future__ import annotations
 
@@ -28,19 +28,20 @@ log = logs.get("mapreduce.client")
 CONNECT_S: Final = 10.0
 # Covers an election and reading the journal.
 ACTIVE_S: Final = ELECTION_TIMEOUT_S + 60.0
-# So long agents are waited for to be rid of the files of jobs that have ended.
+# How long to wait on close for agents to delete the files of finished jobs.
 REST_S: Final = 5.0
 _ALL: Final = 1_000_000
 
 
 class OwnClient(Client):
-    """target: with a master.  state: URL of the tracker's state.
+    """A client that owns an in-process tracker.
 
-    temporary: the state is of no use once its jobs have ended, and is removed then.
+    `state` is the URL of the state directory. If `temporary` is true, the directory is removed once
+    all its jobs have finished.
     """
 
     def __init__(self, target: Target, state: str, *, temporary: bool) -> None:
-        """Raises MasterUnreachable, and what is wrong with the state."""
+        """Start the tracker. Raises MasterUnreachable, or any error from loading the state."""
         self._temporary = temporary
         master = target.master or ""
         options = TrackerOptions(
@@ -57,7 +58,7 @@ class OwnClient(Client):
             self._tracker.start()
             if not self._tracker.wait_active(ACTIVE_S):
                 raise MasterUnreachable(
-                    f"the master {master} has not taken the tracker on within {ACTIVE_S:.0f} s"
+                    f"the tracker did not register with master {master} within {ACTIVE_S:.0f} s"
                 )
         except UnsupportedFormat:
             # A newer release can still resume this job: keep its state and its framework.
@@ -87,18 +88,18 @@ class OwnClient(Client):
         self._ask(lambda: self._tracker.kill(job_id, why))
 
     def _ask(self, question: Callable[[], T]) -> T:
-        """Unavailable is for a tracker that answers again; one that has ended does not."""
+        """Call the tracker, turning Unavailable into a permanent error if it has stopped."""
         try:
             return question()
         except Unavailable as error:
             try:
                 ended = self._tracker.join(0)
             except MesosPyError as cause:
-                raise MesosPyError(f"the tracker has ended: {cause.message}") from cause
+                raise MesosPyError(f"the tracker has stopped: {cause.message}") from cause
             except Exception as cause:
-                raise InternalError(f"the tracker has ended: {cause!r}") from cause
+                raise InternalError(f"the tracker has stopped: {cause!r}") from cause
             if ended:
-                raise MesosPyError("the tracker has ended") from error
+                raise MesosPyError("the tracker has stopped") from error
             raise
 
     def close(self) -> None:
@@ -111,12 +112,12 @@ class OwnClient(Client):
             self._remove_state()
 
     def _is_over(self) -> bool:
-        """Whether nothing is left to be gone on with."""
+        """Return whether all jobs are known to have finished."""
         try:
             return all(has_ended(view) for view in self._tracker.views(0))
         except Exception as error:
-            # It has ended by itself: what it has kept may be needed.
-            log.warning("not known what is left of jobs", error=repr(error))
+            # The tracker has crashed, so its state may be needed to resume.
+            log.warning("cannot check for unfinished jobs", error=repr(error))
             return False
 
     def _remove_state(self) -> None:
@@ -129,11 +130,13 @@ class OwnClient(Client):
             elif fs.exists(path):
                 fs.rm(path, recursive=True)
         except Exception as error:
-            log.warning("state not removed", state=self.state, error=files.why(error))
+            log.warning(
+                "failed to remove state directory", state=self.state, error=files.why(error)
+            )
 
 
 def check_master(master: str) -> None:
-    """Nothing is begun where there is no cluster.  Raises MasterUnreachable."""
+    """Check that the master responds before creating any state. Raises MasterUnreachable."""
     with OperatorClient(
         master, timeout_s=CONNECT_S, election_timeout_s=ELECTION_TIMEOUT_S
     ) as operator:

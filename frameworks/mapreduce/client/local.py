@@ -1,4 +1,4 @@
-"""Jobs in this process, without a cluster: `worker.local` on a thread."""
+"""Client that runs jobs without a cluster, using `worker.local` on a background thread."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from mesos_py.errors import AlreadyExists, MesosPyError, NotFound
 
 
 class _Stop(Exception):
-    """Ends the job from inside."""
+    """Exception raised from the event callback to abort a job."""
 
 
 class LocalClient(Client):
-    """Runs one job after the other, each in `parallel` processes."""
+    """A client that runs each job in `parallel` local processes."""
 
     def __init__(self, parallel: int) -> None:
         self._parallel = parallel
@@ -46,7 +46,7 @@ class LocalClient(Client):
 
     def submit(self, spec: JobSpec) -> None:
         if spec.job_id in self._runs:
-            raise AlreadyExists(f"job {spec.job_id} is there already", job_id=spec.job_id)
+            raise AlreadyExists(f"job {spec.job_id} already exists", job_id=spec.job_id)
         run = _Run(spec, self._parallel)
         run.start()
         self._runs[spec.job_id] = run
@@ -65,7 +65,7 @@ class LocalClient(Client):
 
     def close(self) -> None:
         for run in self._runs.values():
-            run.kill("its program has ended")
+            run.kill("the client was closed")
             run.join()
         shutil.rmtree(self._directory, ignore_errors=True)
 
@@ -76,7 +76,7 @@ class LocalClient(Client):
 
 
 class _Run:
-    """One job on a thread of its own."""
+    """A local job and the thread that runs it."""
 
     def __init__(self, spec: JobSpec, parallel: int) -> None:
         self._spec = spec
@@ -89,7 +89,7 @@ class _Run:
         self._thread = threading.Thread(target=self._go, name=spec.job_id, daemon=True)
 
     def start(self) -> None:
-        """Raises what is wrong with the job."""
+        """Start the job and wait until it is planned, re-raising any planning error."""
         self._thread.start()
         self._accepted.wait()
         if self._refused is not None:

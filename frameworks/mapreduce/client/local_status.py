@@ -1,4 +1,4 @@
-"""What is known of a job that runs in this process, as the views that trackers show."""
+"""Status tracking for local jobs, using the same views as the tracker."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class _Task:
 
 
 class Book:
-    """Told of events; not safe for threads."""
+    """The status of a local job, updated from runner events. Not thread-safe."""
 
     def __init__(self, spec: JobSpec) -> None:
         self._spec = spec
@@ -73,7 +73,7 @@ class Book:
         self._why = ""
         self._done: Counters = {}
 
-    # ---- Told ----------------------------------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def planned(self, maps: int, reduces: int) -> None:
         for kind, count in zip(_KINDS, (maps, reduces), strict=True):
@@ -95,7 +95,7 @@ class Book:
     def ended(
         self, attempt: str, outcome: MapDone | ReduceDone | Failure | None, now_s: float
     ) -> None:
-        """outcome: None if it was stopped because of another one."""
+        """Record an attempt's outcome, which is None if the attempt was killed."""
         found = self._attempts.get(attempt)
         if found is None:
             return
@@ -117,21 +117,21 @@ class Book:
         cause: tuple[str, Failure] | None = None,
         why: str = "",
     ) -> None:
-        """The job has ended.  cause: the attempt that has failed it, and how."""
+        """Record the job's outcome. `cause` is the attempt id and failure that ended it."""
         self._state, self._ended_s = state, now_s
         self._failure, self._why = cause, why
         if cause is not None:
             self._why = self._why or cause[1].message
         if counters is not None:
             self._done = counters
-        stopped = f"stopped since {cause[0]} had failed" if cause else f"stopped: {self._why}"
+        stopped = f"stopped because {cause[0]} has failed" if cause else f"stopped: {self._why}"
         for each in self._attempts.values():
             if each.state == "running":
                 each.state, each.ended_s = "killed", now_s
             if each.state == "killed":
                 each.why = stopped
 
-    # ---- Asked ---------------------------------------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     def view(self) -> JobView:
         attempt, failure = self._failure or ("", None)
@@ -155,7 +155,7 @@ class Book:
         )
 
     def tasks(self) -> list[TaskView]:
-        """All, maps first."""
+        """Return all tasks, maps first."""
         return [
             self._task_view(kind, task) for kind in _KINDS for task in self._tasks[kind].values()
         ]
@@ -219,7 +219,7 @@ def _attempt_view(each: _Attempt) -> AttemptView:
 
 
 def summed(one: Counters, other: Counters) -> Counters:
-    """Both together."""
+    """Return the sum of two sets of counters."""
     found = {group: dict(counts) for group, counts in one.items()}
     for group, counts in other.items():
         mine = found.setdefault(group, {})

@@ -1,4 +1,4 @@
-"""Jobs of trackers that run elsewhere, by HTTP (`tracker.wire`)."""
+"""HTTP client for standalone trackers. `tracker.wire` defines the API."""
 
 from __future__ import annotations
 
@@ -24,18 +24,17 @@ _ENDED: Final = 1000
 
 
 class ServedClient(Client):
-    """`urls`: of one tracker, or of several that stand by for each other, parted by commas."""
+    """A client for one tracker URL, or a comma-separated list of active and standby trackers."""
 
     def __init__(self, urls: str) -> None:
-        """Raises InvalidValue."""
         self._hosts = [_host_of(each) for each in urls.split(",") if each.strip()]
         if not self._hosts:
-            raise InvalidValue("tracker", urls, "must be a URL, as http://host:port")
+            raise InvalidValue("tracker", urls, "must be a URL such as http://host:port")
         self._state: str | None = None
 
     def staging(self, job_id: str) -> str:
         if self._state is None:
-            # All that stand by for each other have the same.
+            # Active and standby trackers share one state directory.
             self._state = self._ask("GET", "/v1/tracker", wire.TrackerInfo).state
         return f"{self._state.rstrip('/')}/jobs/{job_id}"
 
@@ -63,16 +62,16 @@ class ServedClient(Client):
         self._exchange_any("POST", path, codec.encode(wire.Kill(why)))
 
     def close(self) -> None:
-        """Nothing was begun here."""
+        """Do nothing, because connections last for only one request."""
 
     # ---- HTTP ------------------------------------------------------------------------------
 
     def _ask(self, method: str, path: str, kind: type[T], body: bytes = b"") -> T:
         host, data = self._exchange_any(method, path, body)
-        return codec.decode(kind, data, f"answer of the tracker at {host}")
+        return codec.decode(kind, data, f"response from the tracker at {host}")
 
     def _exchange_any(self, method: str, path: str, body: bytes = b"") -> tuple[str, bytes]:
-        """The one that answers is asked first from then on."""
+        """Try each tracker in turn, and prefer the one that responds for later requests."""
         last: Unavailable | None = None
         for host in list(self._hosts):
             try:
@@ -83,7 +82,7 @@ class ServedClient(Client):
             self._hosts.remove(host)
             self._hosts.insert(0, host)
             return host, data
-        raise last or Unavailable("no tracker answers")
+        raise last or Unavailable("no tracker responded")
 
 
 def _host_of(url: str) -> str:
@@ -94,12 +93,12 @@ def _host_of(url: str) -> str:
     except ValueError:
         valid = False
     if not valid:
-        raise InvalidValue("tracker", url, "must be a URL, as http://host:port")
+        raise InvalidValue("tracker", url, "must be a URL such as http://host:port")
     return parts.netloc
 
 
 def _exchange(host: str, method: str, path: str, body: bytes) -> bytes:
-    """Raises Unavailable, and what the tracker refuses with."""
+    """Send a request and return the response body. Raises Unavailable or the tracker's error."""
     connection = http.client.HTTPConnection(host, timeout=ANSWER_S)
     headers = {"Content-Type": "application/json"} if body else {}
     try:
@@ -107,7 +106,7 @@ def _exchange(host: str, method: str, path: str, body: bytes) -> bytes:
         answer = connection.getresponse()
         status, data = answer.status, answer.read()
     except (OSError, http.client.HTTPException) as error:
-        raise Unavailable(f"the tracker at {host} does not answer: {error}") from error
+        raise Unavailable(f"cannot reach the tracker at {host}: {error}") from error
     finally:
         connection.close()
     if status >= 400:
@@ -119,5 +118,5 @@ def _error(host: str, status: int, data: bytes) -> MesosPyError:
     try:
         return wire.raised(msgspec.json.decode(data, type=wire.Error))
     except msgspec.MsgspecError:
-        text = f"the tracker at {host} has answered {status}"
+        text = f"the tracker at {host} returned HTTP {status}"
         return Unavailable(text) if status >= 500 else MesosPyError(text)

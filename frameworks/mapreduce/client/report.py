@@ -1,4 +1,4 @@
-"""A job in words: why it has failed, its counters, how far it is."""
+"""Text formatting of job failures, counters and progress."""
 
 from __future__ import annotations
 
@@ -9,21 +9,20 @@ from typing import Final
 from frameworks.mapreduce.core.views import AttemptView, JobView, PhaseView, TaskView, Trouble
 from frameworks.mapreduce.model.work import Counters
 
-# So many siblings are named, the others counted.
+# Maximum number of killed attempts listed by id.
 _NAMED: Final = 8
 
 
 def failure_lines(view: JobView, tasks: Iterable[TaskView]) -> list[str]:
-    """Of a job that has failed: what its program said first, where that was, and what was
-    stopped because of it."""
+    """Format a job failure: the program's error output, its location and the attempts killed."""
     lines: list[str] = []
     failure = view.failure
     if failure is None:
-        return [f"{view.job_id} has failed: {view.why or 'nothing is known of why'}"]
+        return [f"{view.job_id} failed: {view.why or 'unknown reason'}"]
     if failure.details.strip():
         lines += failure.details.rstrip("\n").split("\n")
         lines.append("")
-    lines.append(f"{view.job_id} has failed: {failure.message}")
+    lines.append(f"{view.job_id} failed: {failure.message}")
     for word, text in (
         ("input", failure.where),
         ("attempt", view.failed_attempt),
@@ -36,12 +35,12 @@ def failure_lines(view: JobView, tasks: Iterable[TaskView]) -> list[str]:
     if stopped:
         shown = ", ".join(each.attempt for each in stopped[:_NAMED])
         more = f" and {len(stopped) - _NAMED} more" if len(stopped) > _NAMED else ""
-        lines.append(f"  stopped because of it: {shown}{more}")
+        lines.append(f"  killed as a result: {shown}{more}")
     return lines
 
 
 def stopped_because(view: JobView, tasks: Iterable[TaskView]) -> list[AttemptView]:
-    """Attempts that were ended since the job had failed: they are no cause of anything."""
+    """Return the attempts that were killed because the job had already failed."""
     return [
         attempt
         for task in tasks
@@ -53,7 +52,7 @@ def stopped_because(view: JobView, tasks: Iterable[TaskView]) -> list[AttemptVie
 
 
 def failed_attempts(tasks: Iterable[TaskView]) -> Iterator[tuple[TaskView, AttemptView]]:
-    """In the order of their ends."""
+    """Yield each failed attempt with its task, ordered by end time."""
     found = [
         (task, attempt)
         for task in tasks
@@ -64,7 +63,7 @@ def failed_attempts(tasks: Iterable[TaskView]) -> Iterator[tuple[TaskView, Attem
 
 
 def counter_lines(counters: Counters, indent: str = "  ") -> list[str]:
-    """Groups in order, and their counters in order."""
+    """Format counters, sorted by group and name."""
     lines = []
     for group in sorted(counters):
         if counters[group]:
@@ -75,32 +74,32 @@ def counter_lines(counters: Counters, indent: str = "  ") -> list[str]:
 
 
 def counter_total(counters: Counters) -> int:
-    """How many counters there are."""
+    """Return the number of counters in all groups."""
     return sum(len(group) for group in counters.values())
 
 
 def one_line(text: str) -> str:
-    """Without what would end a line."""
+    """Replace line breaks with spaces."""
     return " ".join(text.splitlines()) if not text.isprintable() else text
 
 
 def trouble_words(trouble: Trouble, now_s: float) -> str:
-    """On one line."""
+    """Format an output error and its retry schedule on one line."""
     tries = plural(trouble.tries, "try").replace("trys", "tries")
     facts = [f"{tries} since {clock(trouble.since_s)}"]
     facts.append(f"next in {max(0.0, trouble.next_s - now_s):.0f} s")
     if trouble.until_s:
-        facts.append(f"given up after {clock(trouble.until_s)}")
-    return one_line(f"{trouble.what} fails: {trouble.why} ({', '.join(facts)})")
+        facts.append(f"giving up at {clock(trouble.until_s)}")
+    return one_line(f"{trouble.what} failed: {trouble.why} ({', '.join(facts)})")
 
 
 def clock(at_s: float) -> str:
-    """The time of a day, here."""
+    """Format a Unix timestamp as the local time of day."""
     return f"{datetime.datetime.fromtimestamp(at_s).astimezone():%H:%M:%S}"
 
 
 def phase_words(phase: PhaseView) -> str:
-    """As "12 of 40 done, 4 running, 1 attempt failed"."""
+    """Format task counts, such as "12 of 40 done, 4 running, 1 attempt failed"."""
     parts = [f"{phase.done} of {phase.total} done"]
     if phase.running:
         parts.append(f"{phase.running} running")
@@ -112,7 +111,7 @@ def phase_words(phase: PhaseView) -> str:
 
 
 def percent(progress: float) -> int:
-    """Rounded down: 100 only when all is done."""
+    """Convert a fraction to a percentage, rounding down so that 100 means complete."""
     return max(0, min(100, int(progress * 100 + 1e-9)))
 
 
@@ -121,5 +120,5 @@ def plural(count: int, word: str) -> str:
 
 
 def hosts(attempts: Sequence[AttemptView]) -> str:
-    """Where the last attempt is or was."""
+    """Return the hostname of the latest attempt, or "" if there are no attempts."""
     return attempts[-1].hostname if attempts else ""

@@ -1,8 +1,7 @@
-"""Hadoop Streaming's options: `-input DIR -mapper CMD ...`, in any order, read and checked.
+"""Parser for Hadoop Streaming options (`-input DIR -mapper CMD ...`), in any order.
 
-What comes out (`Options`) says what the user has asked for; `submission.py` makes a job of
-it.  Options that Hadoop has and we do not are refused with the reason, others with the
-nearest name that there is.
+The `submission` module turns the resulting `Options` into a job. Unsupported options are rejected
+with a reason, and unknown ones with the closest valid name.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from mesos_py.errors import InvalidValue
 _ENV_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _JAVA_CLASS: Final = re.compile(r"(?:[a-z_]\w*\.){2,}[A-Z][\w$]*")
 NO_REDUCER: Final = "NONE"
-# A reduce that passes on what it reads: what Hadoop does when it is given no reducer.
+# The identity reducer, which is Hadoop's default.
 IDENTITY: Final = "cat"
 PARTITIONER_CLASS: Final = (properties.PARTITIONER.name, *properties.PARTITIONER.old)
 _IDENTITY_MAPPER: Final = "org.apache.hadoop.mapred.lib.IdentityMapper"
@@ -35,9 +34,9 @@ _BUILT_IN: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Given:
-    """A file or archive to ship: where it is, and the name that tasks find it under.
+    """A file or archive to ship from `source` to `name` in the tasks' working directory.
 
-    option: by which it was given, for messages.
+    `option` is the command-line option to cite in error messages.
     """
 
     option: str
@@ -48,7 +47,7 @@ class Given:
 
 @dataclass(slots=True)
 class Options:
-    """What was asked for.  `conf` has the properties by Hadoop's present names."""
+    """Parsed job options. `conf` uses Hadoop's current property names."""
 
     inputs: list[str] = field(default_factory=list)
     output: str = ""
@@ -70,7 +69,7 @@ class Options:
 
 @dataclass(frozen=True, slots=True)
 class Option:
-    """value: what the option takes, as shown; "" if it takes nothing."""
+    """A streaming option. `value` is its argument's placeholder in help, or "" for a switch."""
 
     name: str
     value: str
@@ -80,36 +79,38 @@ class Option:
 OPTIONS: Final = {
     each.name: each
     for each in (
-        Option("-input", "PATH[,PATH...]", "What maps read: files, directories or globs.  Again."),
-        Option("-output", "PATH", "The directory to be made for what reduces write."),
-        Option("-mapper", "COMMAND", "Reads lines of input, writes key-TAB-value."),
-        Option("-reducer", "COMMAND|aggregate|NONE", "Reads what maps wrote, sorted by key."),
-        Option("-combiner", "COMMAND", "A reducer for what one map has written."),
-        Option("-file", "PATH", "A file for the tasks' directory.  Again."),
-        Option("-files", "PATH[#NAME][,...]", "Files for the tasks' directory, by other names."),
-        Option("-archives", "PATH[#NAME][,...]", "Archives to unpack there, each as a directory."),
-        Option("-cacheFile", "PATH#NAME", "As -files, one at a time."),
-        Option("-cacheArchive", "PATH#NAME", "As -archives, one at a time."),
-        Option("-numReduceTasks", "N", "How many reduces; 0: what maps write is the output."),
+        Option("-input", "PATH[,PATH...]", "Input files, directories or globs. Repeatable."),
+        Option("-output", "PATH", "Output directory to create."),
+        Option("-mapper", "COMMAND", "Program that reads lines and writes key-TAB-value."),
+        Option(
+            "-reducer", "COMMAND|aggregate|NONE", "Program that reads map output sorted by key."
+        ),
+        Option("-combiner", "COMMAND", "Reducer applied to the output of each map."),
+        Option("-file", "PATH", "File to copy to the tasks' directory. Repeatable."),
+        Option("-files", "PATH[#NAME][,...]", "Files to copy, optionally renamed."),
+        Option("-archives", "PATH[#NAME][,...]", "Archives to extract in the tasks' directory."),
+        Option("-cacheFile", "PATH#NAME", "Like -files, for one file."),
+        Option("-cacheArchive", "PATH#NAME", "Like -archives, for one archive."),
+        Option("-numReduceTasks", "N", "Number of reduces; 0 for a map-only job."),
         Option("-partitioner", "CLASS", "HashPartitioner or KeyFieldBasedPartitioner."),
         Option("-inputformat", "CLASS", "Text-, KeyValueText- or NLineInputFormat."),
-        Option("-outputformat", "CLASS", "TextOutputFormat: lines."),
-        Option("-lazyOutput", "", "No part for a task that has written nothing."),
-        Option("-cmdenv", "NAME=VALUE", "A variable in the tasks' environment.  Again."),
-        Option("-D", "NAME=VALUE", "A property of the job.  Again."),
-        Option("-jobconf", "NAME=VALUE", "As -D."),
+        Option("-outputformat", "CLASS", "Only TextOutputFormat is supported."),
+        Option("-lazyOutput", "", "Do not create empty part files."),
+        Option("-cmdenv", "NAME=VALUE", "Environment variable for tasks. Repeatable."),
+        Option("-D", "NAME=VALUE", "Job property. Repeatable."),
+        Option("-jobconf", "NAME=VALUE", "Same as -D."),
         Option("-conf", "FILE", "A Hadoop XML file of properties; -D overrides it."),
-        Option("-fs", "URL", "As -D fs.defaultFS=URL."),
+        Option("-fs", "URL", "Same as -D fs.defaultFS=URL."),
         Option("-io", "text", "Only text is supported."),
         Option("-background", "", "Submit the job and do not wait for it."),
-        Option("-verbose", "", "Say more of what is done."),
+        Option("-verbose", "", "Enable verbose logging."),
         Option("-info", "", "Show these options and the properties."),
         Option("-help", "", "Show these options."),
     )
 }
 
-# Options of Hadoop's that are understood and not done; those without a value: False.
-_NO_JAVA: Final = "there is no Java here"
+# REFUSED maps each unsupported Hadoop option to (takes a value, reason).
+_NO_JAVA: Final = "Java classes cannot be loaded"
 REFUSED: Final[Mapping[str, tuple[bool, str]]] = {
     "-inputreader": (True, f"is not supported: {_NO_JAVA}"),
     "-tokenCacheFile": (True, "is not supported: Hadoop delegation tokens are not used"),
@@ -134,11 +135,11 @@ _OUTPUT_FORMATS: Final = {"TextOutputFormat": "text"}
 
 
 class HelpWanted(Exception):
-    """-help or -info was given; the text is the answer."""
+    """Exception that carries the help text when -help or -info is given."""
 
 
 def parse(words: Sequence[str]) -> Options:
-    """Raises InvalidValue that names the option and what was given; HelpWanted."""
+    """Parse streaming arguments. Raises InvalidValue or HelpRequested."""
     reader = _Reader()
     rest = list(words)
     while rest:
@@ -151,9 +152,9 @@ def parse(words: Sequence[str]) -> Options:
 
 
 def usage(*, with_properties: bool = False) -> str:
-    """The options, and perhaps the properties, as text for people."""
+    """Format help for the options and, if requested, the job properties."""
     width = max(len(each.name) + len(each.value) + 1 for each in OPTIONS.values()) + 2
-    lines = ["Options of jobs:"]
+    lines = ["Job options:"]
     for each in OPTIONS.values():
         lines.append(f"  {f'{each.name} {each.value}':<{width}}{each.help}")
     if with_properties:
@@ -172,9 +173,9 @@ def _shown(value: object) -> str:
 
 
 def _next(rest: list[str]) -> tuple[str, str]:
-    """Takes an option and its value from the front.  Raises InvalidValue."""
+    """Pop the next option and its value. Raises InvalidValue."""
     word = rest.pop(0)
-    # -Dname=value in one word, as for Java.
+    # Java-style -Dname=value in a single argument.
     if word.startswith("-D") and len(word) > 2 and "=" in word:
         return "-D", word[2:]
     name = _single_dash(word)
@@ -197,13 +198,13 @@ def _single_dash(word: str) -> str:
 
 def _unknown(word: str) -> InvalidValue:
     if not word.startswith("-"):
-        return InvalidValue("options", word, "is not an option, and no option takes it")
+        return InvalidValue("options", word, "is an unexpected argument")
     near = difflib.get_close_matches(word, [*OPTIONS, *REFUSED, *IGNORED], n=1, cutoff=0.0)
-    return InvalidValue("options", word, f"is not an option; the nearest is {near[0]}")
+    return InvalidValue("options", word, f"is not a known option; did you mean {near[0]}?")
 
 
 class _Reader:
-    """Collects options; `finish` checks them as a whole."""
+    """A parser that accumulates options and validates them together in `finish`."""
 
     def __init__(self) -> None:
         self._options = Options()
@@ -260,7 +261,7 @@ class _Reader:
             value = properties.AGGREGATE_REDUCER
         is_class = _JAVA_CLASS.fullmatch(value) or value == "aggregate"
         if name != "-output" and is_class and value not in _BUILT_IN[name]:
-            raise InvalidValue(name, value, f"is a Java class, and {_NO_JAVA}: give a program")
+            raise InvalidValue(name, value, f"must be a command: {_NO_JAVA}")
         setattr(self._options, name[1:], value)
 
     def _only_once(self, name: str, value: str) -> None:
@@ -269,7 +270,7 @@ class _Reader:
         self._once.add(name)
 
     def _file(self, name: str, value: str) -> None:
-        # No #NAME here: in Hadoop, too, it is a part of the path.
+        # As in Hadoop, -file treats "#" as part of the path.
         self._ship(Given(name, value, _base_name(value)))
 
     def _files(self, name: str, value: str) -> None:
@@ -306,7 +307,7 @@ class _Reader:
         key, equals, text = value.partition("=")
         if not equals or not key.strip():
             raise InvalidValue(name, value, "must be NAME=VALUE")
-        # The last one counts, by whichever name it is given.
+        # The last value wins, whether it uses the current or a deprecated name.
         key = key.strip()
         present = properties.OLD.get(key, key)
         self._conf[present] = text
@@ -336,7 +337,7 @@ class _Reader:
         raise HelpWanted(usage(with_properties=name == "-info"))
 
     def finish(self) -> Options:
-        """Raises InvalidValue."""
+        """Validate and return the collected options. Raises InvalidValue."""
         options = self._options
         if self._reduces is not None:
             self._conf[properties.REDUCES.name] = self._reduces
@@ -346,10 +347,10 @@ class _Reader:
         for name, value, hint in (
             ("-input", options.inputs, "PATH"),
             ("-output", options.output, "PATH"),
-            ("-mapper", options.mapper, "COMMAND; cat passes lines on as they are"),
+            ("-mapper", options.mapper, "COMMAND; use cat for an identity mapper"),
         ):
             if not value:
-                raise InvalidValue(name, "", f"must be given: {name} {hint}")
+                raise InvalidValue(name, "", f"is required: {name} {hint}")
         options.partitioner = chosen_partitioner(options.conf, self._partitioner)
         options.warnings += compatibility.inactive(
             options.conf, options.partitioner, options.input_format
@@ -444,35 +445,36 @@ def _use_identity_mapper(options: Options) -> None:
 
 
 def given(option: str, text: str, *, archive: bool = False) -> Given:
-    """PATH#NAME parted; without a name it is the last part of the path."""
+    """Parse `PATH#NAME`. The name defaults to the path's base name."""
     source, mark, name = text.partition("#")
     if not source:
         raise InvalidValue(option, text, "must not be empty")
     if mark and (not name or "/" in name):
-        raise InvalidValue(option, text, "the name after # must be one without slashes")
+        raise InvalidValue(
+            option, text, "the name after # must be non-empty and contain no slashes"
+        )
     return Given(option, source, name if mark else _base_name(source), archive)
 
 
 def check_names(shipped: Sequence[Given]) -> list[Given]:
-    """Without what is there twice.  Raises InvalidValue for two that have one name."""
+    """Drop duplicate files. Raises InvalidValue if different files share a name."""
     kept: dict[str, Given] = {}
     for item in shipped:
         if not item.name or item.name in (".", ".."):
-            raise InvalidValue(item.option, item.source, "has no name to be found under")
+            raise InvalidValue(item.option, item.source, "has no usable file name")
         other = kept.setdefault(item.name, item)
         if other.source != item.source or other.archive != item.archive:
             raise InvalidValue(
                 item.option,
                 item.source,
-                f"has the name {item.name!r}, as {other.source!r} of {other.option} has; "
-                f"give one of them another by -files PATH#NAME",
+                f"shares the name {item.name!r} with {other.source!r} from {other.option}; rename "
+                "one with -files PATH#NAME",
             )
     return list(kept.values())
 
 
 def parts_of(text: str) -> list[str]:
-    """Parted at commas, but not at those within braces nor after a backslash: `a,b{c,d}` is `a`
-    and `b{c,d}`."""
+    """Split a path list at unescaped commas outside braces: `a,b{c,d}` gives `a` and `b{c,d}`."""
     parts, depth, begin, escaped = [], 0, 0, False
     for index, char in enumerate(text):
         if escaped or char == "\\":
@@ -493,7 +495,7 @@ def _base_name(path: str) -> str:
 
 
 def _short(name: str, text: str, known: Mapping[str, str]) -> str:
-    """A class by its full or short name."""
+    """Look up a Java class by its qualified or simple name. Raises InvalidValue."""
     short = text.rpartition(".")[2]
     found = known.get(short)
     if found is None:

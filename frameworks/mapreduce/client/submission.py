@@ -1,8 +1,7 @@
-"""A job made of what was asked for: its record, and what is shipped with it.
+"""Construction of job specifications and staging of shipped files.
 
-What tasks need is copied to the job's `staging` directory before the job is submitted, so a
-file that is changed afterwards changes nothing.  Files that are on a file system of the
-cluster already (they have a scheme, as `hdfs:///a`) stay where they are.
+Local files are copied to the staging directory before submission, so later edits do not affect the
+job. Files already on a cluster file system, such as `hdfs:///a`, are used in place.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ _FILES: Final = "files"
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """What maps, combines and reduces; `None`: nothing."""
+    """A job's mapper, and its optional combiner and reducer."""
 
     mapper: Program
     combiner: Program | None
@@ -44,7 +43,7 @@ class Programs:
 
 
 def commands(options: Options) -> Programs:
-    """The programs as commands (see `command`)."""
+    """Build the job's programs from the command lines in `options`."""
     shipped = {each.name for each in options.shipped}
     combiner, reducer = options.combiner, options.reducer
     return Programs(
@@ -55,12 +54,15 @@ def commands(options: Options) -> Programs:
 
 
 def command(option: str, text: str, shipped: Set[str]) -> Program:
-    """Raises InvalidValue for what cannot be parted into words, and for a file of this
-    directory that tasks will not have (`shipped`: the names that they will)."""
+    """Build a program from a command line.
+
+    Raises InvalidValue if it cannot be parsed, or runs a file in the current directory whose name
+    is not in `shipped`.
+    """
     try:
         words = shlex.split(text)
     except ValueError as error:
-        raise InvalidValue(option, text, f"cannot be parted into words: {error}") from None
+        raise InvalidValue(option, text, f"is not a valid command line: {error}") from None
     if not words or not PurePosixPath(words[0]).parts:
         raise InvalidValue(option, text, "must not be empty")
     path = PurePosixPath(words[0])
@@ -69,14 +71,14 @@ def command(option: str, text: str, shipped: Set[str]) -> Program:
         raise InvalidValue(
             option,
             text,
-            f"is a file of this directory, which tasks do not have: "
-            f"ship it (-file {shlex.quote(words[0])}) and call it {path.name}",
+            f"is a local file that tasks will not have: ship it (-file {shlex.quote(words[0])}) "
+            f"and run it as {path.name}",
         )
     return Program(command=text)
 
 
 def new_job_id(now_s: float | None = None) -> str:
-    """One that no other client makes: by the time, and by chance."""
+    """Generate a job id from the current time and a random number."""
     at = time.gmtime(time.time() if now_s is None else now_s)
     return ids.job_id(f"{time.strftime('%Y%m%d%H%M%S', at)}{secrets.randbelow(10**6):06}", 1)
 
@@ -90,11 +92,9 @@ def job_of(
     staging: str,
     now_s: float,
 ) -> JobSpec:
-    """The job's record; nothing is written.
+    """Build and validate a job specification without writing any files.
 
-    staging: URL of a directory for the job's own.
-    Raises InvalidValue for paths that mean nothing, for a file system that cannot be used, and
-    for properties that contradict each other.
+    Raises InvalidValue for invalid paths, unusable file systems and conflicting properties.
     """
     conf = {properties.RECORDS.name: properties.RECORDS.default, **options.conf}
     inputs = tuple(files.absolute(each, conf, "-input") for each in options.inputs)
@@ -121,7 +121,7 @@ def job_of(
         staging=files.absolute(staging, conf, "staging"),
         submitted_s=now_s,
     )
-    # What only tasks look at would else be told by each of them.
+    # Validate task-side settings now, instead of letting every task fail.
     Partitioner.of(spec)
     separator(properties.REDUCE_INPUT_SEPARATOR, conf)
     formats.reducer_keys(conf)
@@ -138,7 +138,7 @@ def _default_name(options: Options, programs: Programs) -> str:
         return "mapreduce"
     words = shlex.split(programs.mapper.command)
     shipped = {each.name for each in options.shipped}
-    # `python3 wc.py --mapper` is known as wc.py.
+    # Name `python3 wc.py --mapper` after wc.py.
     named = next((word for word in words if word in shipped), words[0])
     return PurePosixPath(named).name or "mapreduce"
 
@@ -147,10 +147,9 @@ def _default_name(options: Options, programs: Programs) -> str:
 
 
 def ship(spec: JobSpec, given: Sequence[Given]) -> JobSpec:
-    """Copy files to `spec.staging`; the record that says where they are.
+    """Copy files to `spec.staging` and return the spec updated with their URLs.
 
-    May be done again after it has failed.  Raises NotFound, InvalidValue and, for what the
-    file systems say, MesosPyError; each names the option and the file.
+    Safe to retry. Raises NotFound, InvalidValue or, for file system errors, MesosPyError.
     """
     if not given:
         return spec
@@ -159,7 +158,7 @@ def ship(spec: JobSpec, given: Sequence[Given]) -> JobSpec:
 
 
 def unship(spec: JobSpec) -> None:
-    """Remove what `ship` has left of a job that was not accepted, or has ended."""
+    """Remove the staging directory of a rejected or finished job."""
     fs, path = files.resolve(spec.staging, spec.conf, "staging")
     if fs.exists(path):
         fs.rm(path, recursive=True)
@@ -170,13 +169,13 @@ def _shipped(each: Given, spec: JobSpec, number: int) -> Shipped:
     directory = kind == "directory"
     if directory and each.archive:
         raise InvalidValue(each.option, each.source, "is a directory, not an archive")
-    # Whatever is shipped may be run: as Hadoop has it, and programs count on that.
+    # Hadoop makes every shipped file executable, and programs rely on that.
     archive = each.archive or directory
     if _is_shared(each.source) and not directory:
         url = files.absolute(each.source, spec.conf, each.option)
     else:
-        # The number keeps two files apart that have one name at their sources; the name
-        # keeps the extension, which says how an archive is packed.
+        # The number separates files with the same base name. The extension identifies the archive
+        # format.
         base = PurePosixPath(each.source.rstrip("/")).name + (".tar" if directory else "")
         url = f"{spec.staging}/{_FILES}/{number}/{base}"
         try:
@@ -199,14 +198,14 @@ def _found(each: Given, conf: Mapping[str, str]) -> tuple[tuple[Any, str], str]:
             f"{each.option}: {each.source}: cannot be read: {files.why(error)}"
         ) from error
     if entry is None:
-        raise NotFound(f"file of {each.option}", each.source, "is not there")
+        raise NotFound(f"file of {each.option}", each.source, "does not exist")
     if entry.kind == "other":
         raise InvalidValue(each.option, each.source, "is neither a file nor a directory")
     return (fs, path), entry.kind
 
 
 def _is_shared(source: str) -> bool:
-    """Whether it is on a file system of the cluster by what it is called."""
+    """Return whether the URL's scheme names a cluster file system."""
     return files.scheme_of(source) != "file"
 
 
@@ -228,7 +227,7 @@ def _chunks(file: Any) -> Iterator[bytes]:
 
 
 def _pack(fs: Any, path: str, target: Any) -> None:
-    """A directory as a tar of what is in it."""
+    """Write a directory's contents to `target` as a tar archive."""
     root = path.rstrip("/")
     with tarfile.open(fileobj=target, mode="w|") as tar:
         for name in sorted(fs.find(root)):

@@ -1,4 +1,4 @@
-"""Stay with a job until it ends, show how far it is, and end it when asked to."""
+"""Job monitoring: show progress until a job finishes, and kill it on a signal."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from mesos_py.errors import MesosPyError, Unavailable
 
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _LOOK_S: Final = (0.05, 0.5)
-# So long the end of a job that is to be killed is waited for.
+# How long to wait for a killed job to stop.
 _KILL_S: Final = 30.0
 
 
 class Watched(Protocol):
-    """What is asked of a job (`api.Job`)."""
+    """The subset of `api.Job` that `watch` uses."""
 
     @property
     def job_id(self) -> str: ...
@@ -35,51 +35,51 @@ class Watched(Protocol):
 
 
 class Display(ABC):
-    """Shows a job to someone.  Called from one thread."""
+    """Interface for showing job progress. Methods are called from a single thread."""
 
     @abstractmethod
     def begin(self, job_id: str) -> None:
-        """It was accepted."""
+        """Report that the job was accepted."""
 
     @abstractmethod
     def update(self, view: JobView, tasks: Sequence[TaskView]) -> None:
-        """How it is.  `tasks` are given when attempts have failed since the last time, else ()."""
+        """Show the current status. `tasks` is empty unless more attempts have failed."""
 
     @abstractmethod
     def note(self, text: str) -> None:
-        """Something to know."""
+        """Show an informational message."""
 
     @abstractmethod
     def end(self, view: JobView, tasks: Sequence[TaskView]) -> None:
-        """It has ended."""
+        """Show the job's final status."""
 
 
 class Interrupts:
-    """Signals that ask for the end, counted."""
+    """A record of the termination signals received."""
 
     def __init__(self) -> None:
         self.numbers: list[int] = []
         self._told = threading.Event()
 
     def asked(self, number: int, frame: FrameType | None) -> None:
-        """The handler."""
+        """Record a signal and wake up `wait`."""
         self.numbers.append(number)
         self._told.set()
 
     def wait(self, seconds: float) -> None:
-        """Shorter, if a signal comes."""
+        """Sleep for `seconds` or until a signal arrives."""
         self._told.wait(seconds)
         self._told.clear()
 
 
 @contextmanager
 def interrupts() -> Iterator[Interrupts]:
-    """Inside, SIGINT, SIGTERM and SIGHUP are only counted."""
+    """Record SIGINT, SIGTERM and SIGHUP instead of exiting while the context is active."""
     found = Interrupts()
     before: dict[int, Any] = {}
     try:
         for number in map(int, SIGNALS):
-            # Who was started to ignore one (nohup) goes on doing so.
+            # Keep ignoring signals that were ignored at start-up, as under nohup.
             if signal.getsignal(number) is not signal.SIG_IGN:
                 before[number] = signal.signal(number, found.asked)
         yield found
@@ -89,10 +89,10 @@ def interrupts() -> Iterator[Interrupts]:
 
 
 def watch(job: Watched, display: Display, asked: Interrupts) -> JobView | None:
-    """Until it has ended, or a second signal comes: then None.
+    """Show progress until the job finishes and return its final status.
 
-    The first signal kills the job, and says so.  That nobody reads what is shown any more (a
-    terminal that was closed) is no matter for the job.
+    The first signal kills the job. A second one stops waiting and returns None. Display errors,
+    such as a closed terminal, do not affect the job.
     """
     watcher = _Watcher(job, _Unread(display))
     pause = _LOOK_S[0]
@@ -108,7 +108,7 @@ def watch(job: Watched, display: Display, asked: Interrupts) -> JobView | None:
 
 
 class _Unread(Display):
-    """Shows as another one does, and does not fail when that cannot write."""
+    """A display wrapper that ignores write errors."""
 
     def __init__(self, display: Display) -> None:
         self._display = display
@@ -141,18 +141,18 @@ class _Watcher:
         self._kill_sent = False
 
     def look(self) -> JobView | None:
-        """None if the tracker does not answer now."""
+        """Fetch and show the job's status. Return None if the tracker is unavailable."""
         try:
             view = self._job.status()
             failures = view.maps.attempts_failed + view.reduces.attempts_failed
             tasks = self._job.tasks() if failures > self._failures else ()
         except Unavailable as error:
             if not self._away:
-                self._display.note(f"the tracker does not answer, asking on: {error.message}")
+                self._display.note(f"the tracker is unavailable, retrying: {error.message}")
             self._away = True
             return None
         if self._away:
-            self._display.note("the tracker answers again")
+            self._display.note("the tracker is available again")
         self._away = False
         self._failures = failures
         self._display.update(view, tasks)
@@ -162,21 +162,23 @@ class _Watcher:
         self._display.end(view, self._job.tasks())
 
     def end_is_asked(self, numbers: Sequence[int]) -> bool:
-        """False: do not wait any longer."""
+        """Kill the job after a signal and return whether to keep waiting for it."""
         name = signal.Signals(numbers[0]).name
         if self._killed_at is None:
             self._killed_at = time.monotonic()
-            self._display.note(f"{name}: killing {self._job.job_id}; once more: do not wait")
+            self._display.note(
+                f"{name}: killing {self._job.job_id}; repeat to exit without waiting"
+            )
         elif len(numbers) > 1:
-            self._display.note(f"not waiting for the end of {self._job.job_id}")
+            self._display.note(f"not waiting for {self._job.job_id} to stop")
             return False
         if not self._kill_sent:
             try:
-                self._job.kill(f"its user ended it ({name})")
+                self._job.kill(f"interrupted by the user ({name})")
                 self._kill_sent = True
             except MesosPyError as error:
-                self._display.note(f"cannot kill it: {error.message}")
+                self._display.note(f"cannot kill the job: {error.message}")
         if time.monotonic() - self._killed_at > _KILL_S:
-            self._display.note(f"{self._job.job_id} has not ended within {_KILL_S:.0f} s")
+            self._display.note(f"{self._job.job_id} did not stop within {_KILL_S:.0f} s")
             return False
         return True

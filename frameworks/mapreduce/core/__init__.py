@@ -1,1 +1,1 @@
-"""What is to be done next, for all jobs: no IO, no clock; told of events, asked for orders."""
+"""The tracker's scheduling logic: events in, effects out, with no I/O or clock."""

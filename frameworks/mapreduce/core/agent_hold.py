@@ -1,9 +1,8 @@
-"""An agent that is kept for a job whose tasks are too large for what becomes free at a time.
+"""Starvation avoidance for jobs with large tasks.
 
-Beside many small tasks a large one may wait for ever: whatever one of them frees is taken by the
-next.  So for the job whose turn it is, and of which nothing runs, nothing else is started on one
-agent, on which there is room for it once ours have ended.  One agent at a time, and not for long:
-what ends there may take too long, or be given to another framework.
+Small tasks can consume resources as fast as they are freed, so a large task never fits. When the
+next job in line has nothing running, one agent is held for it: no other job launches there. The
+hold expires, because running tasks may be slow or another framework may take the freed resources.
 """
 
 from __future__ import annotations
@@ -17,18 +16,18 @@ from frameworks.mapreduce.core.offer_pool import Place, may_have_worker
 from frameworks.mapreduce.core.state import Hold, State
 from mesos_py.resources import Resources
 
-# How often what is free on the agent is to be offered.
+# Offer filter duration for the held agent.
 OFFERED_S: Final = 1.0
-# So many jobs are looked at in each round, the first by their turn.
+# Number of jobs at the head of the queue to check in each round.
 _LOOK: Final = 8
 
 
 def choose(state: State, places: Sequence[Place], ready: Iterable[int]) -> None:
-    """Before anything is started in a round.  ready: jobs with something to start, by turn.
+    """Update the hold at the start of an offer round.
 
-    Who has something that runs does not starve; nor does who comes after it, by whose turn it
-    is.  Unless turns are shared fairly, that goes for who can start something here, too: of
-    those that have nothing, each is as good as the other, and the older one always comes first.
+    `ready` lists jobs with launchable tasks in scheduling order. The scan stops at a job with
+    running tasks, since neither it nor later jobs are starving. It also stops at a job that fits an
+    offer, except under fair sharing, where idle jobs tie and the oldest would always win.
     """
     _let_go(state)
     fair = state.options.order == "fair"
@@ -42,7 +41,7 @@ def choose(state: State, places: Sequence[Place], ready: Iterable[int]) -> None:
             if not fair:
                 break
             if phase.waiting.only_near and job.delay.allowed(state.now_s) == "host":
-                # It waits by its own choice.
+                # The job is waiting for locality, not starving.
                 phase.cramped_s = None
                 continue
         if phase.cramped_s is None:
@@ -57,13 +56,13 @@ def choose(state: State, places: Sequence[Place], ready: Iterable[int]) -> None:
 
 
 def is_kept(state: State, place: Place, job: Job) -> bool:
-    """Whether the place is kept for another job."""
+    """Return whether the agent is held for a different job."""
     hold = state.hold
     return hold is not None and place.agent.agent_id == hold.agent_id and job.number != hold.job
 
 
 def started(state: State, job: Job, phase: Phase) -> None:
-    """An attempt of it was: it had room."""
+    """Clear the job's starvation timer and hold after it launches an attempt."""
     phase.cramped_s = None
     if state.hold is not None and state.hold.job == job.number:
         state.hold = None
@@ -74,7 +73,7 @@ def _waiting(job: Job) -> Phase:
 
 
 def _let_go(state: State) -> None:
-    """Of an agent that is gone, for a job that has nothing to start, or for too long."""
+    """Release the hold if it expired, its agent is gone or its job has no pending tasks."""
     hold = state.hold
     if hold is None:
         return
@@ -84,12 +83,12 @@ def _let_go(state: State) -> None:
         state.hold = None
     elif state.now_s - hold.since_s >= state.options.hold_s:
         state.hold = None
-        # It waits as long as at first before another try.
+        # Wait the full delay before holding an agent again.
         phase.cramped_s = state.now_s
 
 
 def _hold(state: State, job: Job, phase: Phase, places: Sequence[Place]) -> None:
-    """Where least of ours has to end first, of agents where that is enough."""
+    """Hold the agent with the fewest running attempts among those that could fit the task."""
     found: list[tuple[int, str]] = []
     for place in places:
         agent_id = place.agent.agent_id
@@ -104,7 +103,7 @@ def _hold(state: State, job: Job, phase: Phase, places: Sequence[Place]) -> None
 
 
 def _needs_there(state: State, place: Place) -> list[Resources]:
-    """Of attempts of ours on the agent."""
+    """Return the resources of each attempt running on the agent."""
     worker = place.agent.worker
     names = sorted(worker.running) if worker is not None else []
     attempts = [attempt for name in names if (attempt := state.attempt(name)) is not None]

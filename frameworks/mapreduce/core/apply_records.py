@@ -1,6 +1,6 @@
-"""What records mean: each changes the state in one way, now and when it is read again.
+"""State transitions for journal records, shared by live operation and replay.
 
-Nothing is decided here, and nothing ordered: whoever writes a record does that afterwards.
+These functions make no decisions and emit no effects. The code that writes a record does that.
 """
 
 from __future__ import annotations
@@ -32,13 +32,15 @@ from frameworks.mapreduce.model.ids import AttemptName, parse_attempt
 from frameworks.mapreduce.model.work import Counters, Failure
 from mesos_py.errors import InvalidValue
 
-# So many times its limit may a reduce fail to fetch before that counts.
+# A reduce's fetch failures count only after this multiple of its attempt limit.
 FETCH_PATIENCE = 3
 
 
 class Facts:
-    """What records make.  jobs: by id, in the order of submission.  current: those that
-    have not ended, by number."""
+    """The state that can be rebuilt from the journal.
+
+    `jobs` holds all jobs by id, in submission order. `current` holds unfinished jobs by number.
+    """
 
     def __init__(self, cluster: Cluster, blame: ExclusionList, options: Options) -> None:
         self.cluster = cluster
@@ -50,20 +52,20 @@ class Facts:
 
 
 def apply(facts: Facts, record: Record) -> None:
-    """Raises InvalidValue for one that contradicts those before it."""
+    """Apply a record to the state. Raises InvalidValue if it contradicts earlier records."""
     _apply(record, facts)
 
 
 @singledispatch
 def _apply(record: Record, facts: Facts) -> None:
-    raise InvalidValue("journal", type(record).__name__, "is no record of a tracker")
+    raise InvalidValue("journal", type(record).__name__, "is not a known record type")
 
 
 @_apply.register
 def _(record: Submitted, facts: Facts) -> None:
     spec = record.spec
     if spec.job_id in facts.jobs:
-        raise InvalidValue("journal.submitted", spec.job_id, "is there twice")
+        raise InvalidValue("journal.submitted", spec.job_id, "was submitted twice")
     rules = rules_of(spec.conf, len(record.splits))
     facts.submitted += 1
     job = Job(facts.submitted, spec, record.splits, rules, facts.options.exclude_s)
@@ -97,7 +99,7 @@ def _(record: Launched, facts: Facts) -> None:
         record.agent_id, record.hostname, record.worker_id, record.at_s
     )
     if not worker.running:
-        # Who idles has nothing to say: its silence begins now.
+        # Idle workers send no heartbeats, so the timeout starts now.
         worker.heard_s = record.at_s
     worker.running.add(attempt.name)
     worker.jobs.add(job.job_id)
@@ -126,7 +128,7 @@ def _(record: MapOutputKept, facts: Facts) -> None:
     attempt.progress = 1.0
     task.attempts.ended(name.attempt, None)
     if not phase.commits.choose(name.task, name.attempt):
-        raise InvalidValue("journal.output", record.attempt, "another attempt was first")
+        raise InvalidValue("journal.output", record.attempt, "another attempt finished first")
     phase.commits.confirm(name.task, name.attempt)
     phase.durations.append((attempt.agent_id, attempt.ended_s - attempt.launched_s))
     task.state = "done"
@@ -166,7 +168,7 @@ def _(record: CommitChosen, facts: Facts) -> None:
     attempt.progress = 1.0
     task.attempts.ended(name.attempt, None)
     if not phase.commits.choose(name.task, name.attempt):
-        raise InvalidValue("journal.commit", record.attempt, "another attempt was first")
+        raise InvalidValue("journal.commit", record.attempt, "another attempt finished first")
     phase.durations.append((attempt.agent_id, attempt.ended_s - attempt.launched_s))
     task.state = "committing"
     phase.waiting.take(name.task)
@@ -190,7 +192,7 @@ def _(record: CommitFailed, facts: Facts) -> None:
     job, phase, task, name = _named(facts, record.attempt)
     attempt = task.attempt(name.attempt)
     if attempt is None or not phase.commits.void(name.task, name.attempt):
-        raise InvalidValue("journal.commit_failed", record.attempt, "was not to be committed")
+        raise InvalidValue("journal.commit_failed", record.attempt, "has no pending commit")
     attempt.state = "failed"
     attempt.why, attempt.failure = record.failure.message, record.failure
     phase.ended["failed"] += 1
@@ -204,7 +206,7 @@ def _(record: CommitFailed, facts: Facts) -> None:
 def _(record: Stopping, facts: Facts) -> None:
     job = _job(facts, record.job_id)
     if not job.active:
-        raise InvalidValue("journal.stopping", record.job_id, "was stopped before")
+        raise InvalidValue("journal.stopping", record.job_id, "was already stopped")
     job.state = "stopping"
     job.outcome = record.outcome
     job.why, job.failure, job.failed_attempt = record.why, record.failure, record.attempt
@@ -241,7 +243,7 @@ def _(record: WorkerGone, facts: Facts) -> None:
     facts.cluster.worker_gone(record.agent_id, record.worker_id)
 
 
-# ---- Parts ---------------------------------------------------------------------------------
+# --- Helpers -------------------------------------------------------------------------------------
 
 
 def _job(facts: Facts, job_id: str) -> Job:
@@ -254,11 +256,11 @@ def _job(facts: Facts, job_id: str) -> Job:
 def _named(facts: Facts, attempt: str) -> tuple[Job, Phase, Task, AttemptName]:
     name = parse_attempt(attempt)
     if name is None:
-        raise InvalidValue("journal.attempt", attempt, "is not the name of an attempt")
+        raise InvalidValue("journal.attempt", attempt, "is not a valid attempt id")
     job = _job(facts, name.job_id)
     phase = job.phase(name.kind)
     if name.task >= phase.total:
-        raise InvalidValue("journal.attempt", attempt, f"the job has {phase.total} of these")
+        raise InvalidValue("journal.attempt", attempt, f"the job has only {phase.total} such tasks")
     return job, phase, phase.task(name.task), name
 
 
@@ -267,7 +269,7 @@ def _end(
 ) -> Attempt:
     attempt = phase.live.pop(str(name), None)
     if attempt is None:
-        raise InvalidValue("journal.attempt", str(name), "does not run")
+        raise InvalidValue("journal.attempt", str(name), "is not running")
     attempt.ended_s = at_s
     attempt.counters = {}
     if name.task in phase.twins:
@@ -284,7 +286,7 @@ def _end(
 def _failed(
     facts: Facts, job: Job, phase: Phase, task: Task, attempt: Attempt, failure: Failure
 ) -> None:
-    """Whose fault it was: the task's, the job's on that agent, the agent's."""
+    """Count a failure against the task and, depending on its cause, the agent."""
     fetch = failure.blame == "fetch"
     task.fetch_failures += fetch
     patient = fetch and task.fetch_failures < FETCH_PATIENCE * phase.rules.limit
@@ -299,7 +301,7 @@ def _failed(
 
 
 def _settle_task(job: Job, phase: Phase, task: Task) -> None:
-    """After an attempt has ended without a result: what the task is now."""
+    """Requeue or fail a task after an attempt ends without a result."""
     number = task.number
     if phase.commits.chosen(number) is not None:
         return
@@ -334,7 +336,7 @@ def _needed_again(job: Job) -> None:
 
 
 def _count(job: Job, task: Task, counters: Counters) -> None:
-    """Once per task, however often its output has to be made."""
+    """Add a task's counters to the job once, even if the task is rerun."""
     if not task.counted:
         task.counted = True
         job.count(counters)

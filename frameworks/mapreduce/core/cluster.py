@@ -1,4 +1,4 @@
-"""Agents, as far as offers and workers show them."""
+"""The tracker's view of agents and workers, built from offers and worker messages."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Final
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.resources import Resources
 
-# An agent of which nothing was seen for so long may be full, or gone: it is not counted on.
+# An agent without offers for this long may be full or gone, and is not considered usable.
 RECENT_S: Final = 60.0
 
 
 @dataclass(slots=True)
 class Forgetting:
-    """A job whose files the worker is to remove, said again until it has answered."""
+    """Retry state of a request for a worker to delete a job's files."""
 
     tries: int = 0
     next_s: float = 0.0
@@ -23,11 +23,10 @@ class Forgetting:
 
 @dataclass(slots=True)
 class Worker:
-    """An executor of ours.
+    """A MapReduce executor on one agent.
 
-    sure: it is known to run, or will with the launch that was ordered; not so after a
-        restart, and when an attempt could not be started in it, until it is heard of: its room may
-        have to be paid for once more.
+    `confirmed` means that it is known to be running or being launched. After a tracker restart or a
+    failed launch it is false until the worker reports, and placement budgets for a new executor.
     """
 
     worker_id: str
@@ -45,7 +44,7 @@ class Worker:
 
 @dataclass(slots=True)
 class Agent:
-    """offered: what it had free when it was offered last.  seen_s: when that was."""
+    """An agent, with the resources (`offered`) and time (`seen_s`) of its latest offer."""
 
     agent_id: str
     hostname: str
@@ -56,7 +55,7 @@ class Agent:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """By which places of inputs are named."""
+        """The names by which input locations may refer to this agent."""
         return (*agent_names(self.hostname), self.agent_id)
 
 
@@ -106,7 +105,7 @@ class Cluster:
         return f"{prefix}-{self._numbers + 1}"
 
     def has_worker(self, agent_id: str, hostname: str, worker_id: str, at_s: float) -> Worker:
-        """A worker runs there, or will.  One with another id is replaced: it is gone."""
+        """Register a running or launching worker, replacing any with a different id."""
         agent = self.agent(agent_id, hostname)
         number = worker_id.rpartition("-")[2]
         if number.isdigit():
@@ -128,7 +127,7 @@ class Cluster:
                 self.hosts_of_rack.get(rack, set()).discard(name)
 
     def usable(self, now_s: float) -> list[str]:
-        """Agents to be counted on: seen not long ago, or with a worker."""
+        """Return the ids of agents that have a worker or made a recent offer."""
         return [
             agent.agent_id
             for agent in self.agents.values()
@@ -136,7 +135,7 @@ class Cluster:
         ]
 
     def offered(self, now_s: float) -> set[Resources]:
-        """What agents had free when they were offered, not long ago."""
+        """Return the resources of each agent's latest offer, if it is recent."""
         return {
             agent.offered
             for agent in self.agents.values()

@@ -1,6 +1,6 @@
-"""What the brain is told, beside records, and what it wants done.
+"""Inputs to the scheduler core and the effects that it emits.
 
-The shell carries orders out one after the other, as they come from `Brain.take_orders`.
+The tracker executes effects in the order returned by `SchedulerCore.take_effects`.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ Outcome = Literal["succeeded", "failed", "killed"]
 
 @dataclass(frozen=True, slots=True)
 class Room:
-    """An offer, as the shell has read it.
+    """A resource offer, reduced to the fields that the core uses.
 
-    rack: from the agent's attributes; "" if it has none.
-    max_task_s: the offer is for tasks that take no longer (`max_task_duration`); else None.
+    `rack` comes from the agent's attributes and may be empty. `max_task_s` is the offer's
+    `max_task_duration`, if it has one.
     """
 
     offer_id: str
@@ -33,44 +33,45 @@ class Room:
     max_task_s: float | None = None
 
 
-# ---- How attempts end ----------------------------------------------------------------------
+# --- Attempt outcomes ----------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """TASK_FINISHED, with what its data says."""
+    """Outcome for TASK_FINISHED, with the result decoded from the status data."""
 
     done: MapDone | ReduceDone
 
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """TASK_FAILED with a Failure in its data; or without one (the agent's own word: out of
-    memory, the worker could not be started), which the shell words as one with blame "place".
-    So is TASK_ERROR: an offer was used up as if a worker were there that had just ended, and
-    the next attempt is launched with room for one; what can be launched nowhere in that form
-    comes to its limit of attempts."""
+    """Outcome for TASK_FAILED or TASK_ERROR.
+
+    Failures reported by the agent, such as running out of memory, have blame "place". So does
+    TASK_ERROR, which occurs when a launch assumed a worker that had just exited. The retry budgets
+    for a new worker, and a task that can never launch reaches its attempt limit.
+    """
 
     failure: Failure
 
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """TASK_LOST, TASK_DROPPED, TASK_GONE, TASK_UNREACHABLE: nobody's fault, not counted."""
+    """Outcome for a lost, dropped, gone or unreachable task. Not counted as a failure."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True)
 class Preempted:
-    """The cluster has taken its room (`mesos_py.is_preempted`): not counted."""
+    """Outcome for a task whose resources were revoked. Not counted as a failure."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True)
 class Killed:
-    """TASK_KILLED: by our own order or by a person's: not counted."""
+    """Outcome for a task killed by the tracker or an operator. Not counted as a failure."""
 
     why: str
 
@@ -78,12 +79,12 @@ class Killed:
 End = Finished | Failed | Lost | Preempted | Killed
 
 
-# ---- Orders --------------------------------------------------------------------------------
+# --- Effects -------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """One attempt to be launched; its name is the task's id."""
+    """An attempt to launch. The attempt id is also the Mesos task id."""
 
     attempt: str
     work: Work
@@ -92,11 +93,10 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Launch:
-    """Accept these offers, all of `agent_id`, in one call with all of `starts` (never none).
+    """Effect that accepts offers from one agent and launches one or more attempts.
 
-    worker_id: the executor's id.  It may be there already or not: the call is the same, with
-        an ExecutorInfo that holds `Options.worker_needs`.
-    refuse_s: the filter for what is left of the offers.
+    `worker_id` is the executor id; the call is the same whether or not the executor is running.
+    `refuse_s` is the filter duration for unused resources.
     """
 
     offer_ids: tuple[str, ...]
@@ -114,17 +114,17 @@ class Decline:
 
 @dataclass(frozen=True, slots=True)
 class AskOffers:
-    """Revive: there is something to be placed that earlier offers were not asked for."""
+    """Effect that revives offers because new tasks are pending."""
 
 
 @dataclass(frozen=True, slots=True)
 class StopOffers:
-    """Suppress: nothing waits."""
+    """Effect that suppresses offers because no tasks are pending."""
 
 
 @dataclass(frozen=True, slots=True)
 class KillAttempt:
-    """Kill the task of this name, wherever it is.  May name one that has ended."""
+    """Effect that kills an attempt, which may already have ended."""
 
     attempt: str
 
@@ -138,7 +138,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseWorker:
-    """Shut the executor down; it has no tasks."""
+    """Effect that shuts down an executor with no tasks."""
 
     agent_id: str
     worker_id: str
@@ -146,18 +146,21 @@ class ReleaseWorker:
 
 @dataclass(frozen=True, slots=True)
 class Journal:
-    """These records must be durable before the orders that follow are carried out, and before
-    the status update that has led to them is acknowledged."""
+    """Effect that appends records to the journal.
+
+    The records must be durable before later effects run and before the status update that caused
+    them is acknowledged.
+    """
 
     records: tuple[Record, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """Move the attempt's part file from `part_url` to its name in the output directory.
+    """Effect that moves an attempt's part file from `part_url` into the output directory.
 
-    Answered by `Brain.committed` or `Brain.commit_failed`.  Comes again after `restore`: a
-    part that is in its place already, and is gone from `part_url`, is committed.
+    The tracker replies with `SchedulerCore.committed` or `commit_failed`. The effect is repeated
+    after `restore`, so a part that was already moved counts as committed.
     """
 
     job_id: str
@@ -169,10 +172,10 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class FinishJob:
-    """All is decided, and no attempt of the job runs that could be waited for.
+    """Effect that commits or aborts a job's output once its attempts have stopped.
 
-    succeeded: all parts are in place; write `_SUCCESS`.  Else remove what there is.  In either
-    case clean up, then call `Brain.finished`.  Comes again after `restore` until then.
+    The tracker writes `_SUCCESS` or removes partial output, cleans up, and calls
+    `SchedulerCore.finished`. Until then the effect is repeated after each `restore`.
     """
 
     job_id: str

@@ -1,4 +1,4 @@
-"""Reduces that fetch the outputs of maps: what they are told, and what they could not have."""
+"""Shuffle coordination: sending map output locations to reduces and handling fetch failures."""
 
 from __future__ import annotations
 
@@ -15,20 +15,21 @@ from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.messages import Maps, WantMaps
 from frameworks.mapreduce.model.work import Failure
 
-# So many times an agent alone may say that an output cannot be fetched; then it is the agent
-# that cannot.
+# After this many fetch failures that no other agent confirms, the reporting agent is at fault.
 ALONE: Final = 3
 
 
 def wanted(state: State, attempt: Attempt, message: WantMaps) -> None:
-    """Answered now, or as soon as there is something new and all maps are done; it is asked
-    again in any case."""
+    """Handle a reduce's poll for map output locations.
+
+    Reply now if there are new outputs, otherwise when all maps are done.
+    """
     attempt.wants = max(0, message.since)
     _answer(state, state.jobs[attempt.job_id], attempt)
 
 
 def answer_waiting(state: State, job: Job) -> None:
-    """Reduces that have heard of all maps but the last need not ask again to hear of it."""
+    """Reply to waiting reduces once all maps are done, saving them another poll."""
     if job.maps.settled:
         for attempt in job.reduces.live.values():
             if attempt.wants is not None:
@@ -50,12 +51,11 @@ def _answer(state: State, job: Job, attempt: Attempt) -> None:
 
 
 def lost(state: State, job: Job, reduce: Attempt, names: Iterable[str], why: str) -> bool:
-    """A reduce could not fetch what these attempts made.  Whether it is at fault itself.
+    """Handle a fetch failure report and return whether the reduce itself is at fault.
 
-    Two agents that say so are believed, and so is one if no other has reduces of the job: the
-    maps are done again.  One that is alone with what it says, several times, is at fault
-    itself, and so is one that cannot fetch again what was made again: the reduce is done
-    elsewhere.
+    A map is rerun if two agents report it, or if the reporter is the only agent running the job's
+    reduces. The reduce is at fault if it repeatedly reports alone, or cannot fetch an output that
+    was already regenerated for it.
     """
     if not job.active:
         return False
@@ -64,7 +64,7 @@ def lost(state: State, job: Job, reduce: Attempt, names: Iterable[str], why: str
     for name in dict.fromkeys(names):
         parsed = parse_attempt(name)
         if parsed is None or job.outputs.attempt_of(parsed.task) != name:
-            continue  # replaced, or lost, already
+            continue  # already replaced or lost
         reports = job.outputs.report(name, reduce.agent_id)
         others = {attempt.agent_id for attempt in job.reduces.live.values()} - {reduce.agent_id}
         again = job.maps.tasks[parsed.task].last_fetch_agent == reduce.agent_id
@@ -80,7 +80,7 @@ def lost(state: State, job: Job, reduce: Attempt, names: Iterable[str], why: str
 
 
 def lose(state: State, job: Job, names: list[str], why: str, fetch: bool) -> None:
-    """These outputs are gone: exactly those are made again, if any reduce needs them."""
+    """Mark map outputs as lost, so that the maps rerun if a reduce still needs them."""
     state.write(OutputsLost(tuple(names), why, fetch, state.now_s))
     state.revive = True
     if not fetch:
@@ -89,7 +89,7 @@ def lose(state: State, job: Job, names: list[str], why: str, fetch: bool) -> Non
         parsed = parse_attempt(name)
         assert parsed is not None
         if job.maps.tasks[parsed.task].fetch_failures >= job.maps.rules.limit:
-            message = f"the output of {parsed.task_id} could not be fetched, made again and again"
+            message = f"too many fetch failures for the output of {parsed.task_id}"
             failure = Failure(blame="fetch", message=f"{message}: {why}", lost=(name,))
             job_completion.stop(state, job, "failed", failure.message, failure, name)
             return

@@ -1,4 +1,4 @@
-"""How jobs come to their ends."""
+"""Job completion: deciding the outcome, killing attempts and finalizing output."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def stop(
     failure: Failure | None = None,
     attempt: str = "",
 ) -> None:
-    """Decide the outcome, once: what comes later is no cause."""
+    """Set the job's outcome and kill its attempts. Only the first call takes effect."""
     if not job.active:
         return
     state.write(Stopping(job.job_id, outcome, why, failure, attempt, state.now_s))
@@ -28,7 +28,7 @@ def stop(
 
 
 def because(job: Job) -> str:
-    """Why its attempts are stopped."""
+    """Return the reason to report for attempts killed when the job stops."""
     if job.outcome == "succeeded":
         return "not needed: the job is done"
     if job.outcome == "killed":
@@ -46,14 +46,14 @@ def fail_for(state: State, job: Job, attempt: Attempt, failure: Failure) -> None
 
 
 def advance(state: State, job: Job) -> None:
-    """See whether something is decided now, after anything of the job has changed."""
+    """Move the job towards completion after a change to its tasks."""
     if job.active and job.last.settled:
         stop(state, job, "succeeded", "")
     finish(state, job)
 
 
 def finish(state: State, job: Job) -> None:
-    """Have the output completed, once nothing of the job runs, or that takes too long."""
+    """Emit FinishJob once a stopping job has no running attempts or commits, or times out."""
     if job.state != "stopping":
         return
     late = state.now_s - job.stopping_s >= state.options.stop_s
@@ -72,7 +72,7 @@ def output_failed(state: State, job_id: str, trouble: Trouble) -> None:
     job.troubles.pop(trouble.what, None)
     lasted = f"{trouble.tries} tries in {max(0.0, state.now_s - trouble.since_s):.0f} s"
     often = f" ({lasted}; mesos.output.patience)" if trouble.since_s else ""
-    message = f"output {job.spec.output}: {trouble.what} has failed: {trouble.why}{often}"
+    message = f"output {job.spec.output}: {trouble.what} failed: {trouble.why}{often}"
     failure = Failure(blame="job", message=message)
     if job.active:
         stop(state, job, "failed", message, failure)

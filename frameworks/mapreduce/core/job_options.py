@@ -1,4 +1,4 @@
-"""What a job's properties say about how it is to be run, parsed once."""
+"""Scheduling options parsed from a job's properties."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from mesos_py.resources import Resources
 
 @dataclass(frozen=True, slots=True)
 class PhaseRules:
-    """Of the maps or the reduces.  limit: a task that has failed so often is failed.
-    tolerated: so many of the tasks may be, without failing the job."""
+    """Scheduling options for a job's maps or reduces.
+
+    A task fails after `limit` failed attempts. Up to `tolerated` tasks may fail without failing the
+    job.
+    """
 
     needs: Resources
     mem_mb: int
@@ -24,7 +27,7 @@ class PhaseRules:
 
 @dataclass(frozen=True, slots=True)
 class JobRules:
-    """start_reduces_at: so many maps must be done before reduces start."""
+    """A job's scheduling options. Reduces start after `start_reduces_at` maps are done."""
 
     priority: str
     maps: PhaseRules
@@ -36,7 +39,7 @@ class JobRules:
 
 
 def rules_of(conf: Mapping[str, str], maps: int) -> JobRules:
-    """Raises InvalidValue that names the property."""
+    """Parse the scheduling options of a job with `maps` map tasks. Raises InvalidValue."""
     conf = props.normalised(conf)
     percent = props.MAX_MAP_FAILURES_PERCENT.of(conf)
     slowstart = props.SLOWSTART.of(conf)

@@ -1,4 +1,4 @@
-"""A job, its maps and its reduces: what is known, and where it stands."""
+"""Scheduling state of a job and its map and reduce phases."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from frameworks.mapreduce.model.ids import Kind
 from frameworks.mapreduce.model.job import JobSpec, Split
 from frameworks.mapreduce.model.work import Counters, Failure
 
-# So many of the latest times of tasks say how long the next ones will take.
+# Number of recent task durations kept for estimates.
 _TIMES: Final = 1000
 
 
 class Phase:
-    """The maps or the reduces.
+    """The state of a job's maps or reduces.
 
-    durations: (agent, seconds) of attempts that have finished, the latest.
-    twins: tasks that are to get a second attempt, the most urgent first, but not on
-        `slow_agents`.
-    cramped_s: since when nothing of it runs and nothing could be started, although it was its
-        turn; None if that is not so.
+    Attributes:
+        durations: (agent id, seconds) of recently finished attempts.
+        stragglers: Tasks due for a speculative attempt, most urgent first.
+        slow_agents: Agents that get no speculative attempts.
+        blocked_since_s: When the phase, next in line with nothing running, first failed to launch.
     """
 
     def __init__(self, kind: Kind, total: int, rules: PhaseRules, splits: Sequence[Split]) -> None:
@@ -69,18 +69,20 @@ class Phase:
 
     @property
     def settled(self) -> bool:
-        """Nothing is left to be done."""
+        """Whether every task has succeeded or permanently failed."""
         return self.done + self.failed == self.total
 
 
 class Job:
-    """number: by the order of submission.
+    """The scheduling state of a job.
 
-    missing: maps whose output is lost, and that are not done again since no reduce needs them.
-    starved_since_s: since when its maps have waited while reduces hold room.
-    troubles: with its output, by what was to be done.
-    lacking: agents (with their host names) on which a program was missing, by its name.
-    why_not: what the last offers were not used for, in words.
+    Attributes:
+        number: Position in submission order.
+        missing: Maps whose output is lost but not currently needed by any reduce.
+        starved_since_s: When maps began waiting for resources held by reduces.
+        troubles: Output errors being retried, by operation.
+        missing_programs: Program name -> {agent id: hostname} of agents that lack it.
+        wait_reason: Why the job did not use the latest offers.
     """
 
     def __init__(
@@ -115,7 +117,7 @@ class Job:
 
     @property
     def active(self) -> bool:
-        """Its outcome is open."""
+        """Whether the job's outcome is still undecided."""
         return self.state in ("waiting", "running")
 
     @property
@@ -124,7 +126,7 @@ class Job:
 
     @property
     def last(self) -> Phase:
-        """The phase whose parts are the output."""
+        """The phase that writes the job's output."""
         return self.reduces if self.spec.reduces else self.maps
 
     def phase(self, kind: Kind) -> Phase:
@@ -142,11 +144,11 @@ class Job:
 
     @property
     def outputs_needed(self) -> bool:
-        """Whether any reduce may yet fetch outputs: one that is being committed does not."""
+        """Whether any reduce may still fetch map outputs."""
         return self.reduces.total > self.reduces.commits.chosen_count
 
     def reduces_may_start(self) -> bool:
-        """Not while a map waits: it gets the room first."""
+        """Return whether reduces can launch: slow start is satisfied and no map is pending."""
         if not self.reduces.waiting.count or self.maps.waiting.count:
             return False
         return self.maps.settled or self.maps.done + self.maps.failed >= self.start_reduces_at

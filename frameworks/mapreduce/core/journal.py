@@ -1,7 +1,7 @@
-"""Records of what must survive the tracker.  `Brain.restore` makes its state of them again.
+"""Journal records, from which `SchedulerCore.restore` rebuilds its state.
 
-Each is of one job (`job_of`), but WorkerGone, so a shell may keep a journal per job and one
-for workers.  Times are Unix times.
+Every record except WorkerGone belongs to one job (see `job_of`), so each job can have its own
+journal. Times are Unix timestamps. Tags and field names are part of the stored format.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ class Submitted(msgspec.Struct, frozen=True, tag="Submitted"):
 
 
 class Launched(msgspec.Struct, frozen=True, tag="Launched"):
-    """An attempt is about to be launched.  Its number is never given again.
+    """Record written before an attempt launches, so that its number is never reused.
 
-    level: how near its input is; "any" for reduces.  twin: beside another one that runs.
+    `level` is its data locality ("any" for reduces). `twin` marks a speculative attempt.
     """
 
     attempt: str
@@ -40,7 +40,7 @@ class Launched(msgspec.Struct, frozen=True, tag="Launched"):
 
 
 class AttemptEnded(msgspec.Struct, frozen=True, tag="AttemptEnded"):
-    """An attempt has ended without a result that counts.  `failure` is set with "failed"."""
+    """Record of an attempt that ended without a usable result. `failure` is set if it failed."""
 
     attempt: str
     how: Literal["failed", "lost", "preempted", "killed"]
@@ -50,7 +50,7 @@ class AttemptEnded(msgspec.Struct, frozen=True, tag="AttemptEnded"):
 
 
 class MapOutputKept(msgspec.Struct, frozen=True, tag="MapOutputKept"):
-    """A map is done, and this attempt's output is the one that reduces fetch."""
+    """Record of the successful map attempt whose output reduces will fetch."""
 
     attempt: str
     done: MapDone
@@ -58,9 +58,9 @@ class MapOutputKept(msgspec.Struct, frozen=True, tag="MapOutputKept"):
 
 
 class OutputsLost(msgspec.Struct, frozen=True, tag="OutputsLost"):
-    """Of these attempts (of one job) the kept outputs cannot be fetched any more.
+    """Record of one job's map outputs that are no longer available.
 
-    fetch: because reduces have said so; else their agent is gone.
+    `fetch` is true if reduces reported fetch failures, and false if the agent was lost.
     """
 
     attempts: tuple[str, ...]
@@ -70,8 +70,7 @@ class OutputsLost(msgspec.Struct, frozen=True, tag="OutputsLost"):
 
 
 class CommitChosen(msgspec.Struct, frozen=True, tag="CommitChosen"):
-    """Of this attempt, and of no other of its task, the part file becomes output.
-    part: its size."""
+    """Record of the one attempt allowed to commit a task's part file of `part` bytes."""
 
     attempt: str
     part: int
@@ -85,7 +84,7 @@ class Committed(msgspec.Struct, frozen=True, tag="Committed"):
 
 
 class CommitFailed(msgspec.Struct, frozen=True, tag="CommitFailed"):
-    """The part was not there: the choice is void, and the attempt has failed."""
+    """Record of a commit whose part file was missing, which fails the attempt."""
 
     attempt: str
     failure: Failure
@@ -93,7 +92,7 @@ class CommitFailed(msgspec.Struct, frozen=True, tag="CommitFailed"):
 
 
 class Stopping(msgspec.Struct, frozen=True, tag="Stopping"):
-    """The outcome is decided.  With "failed": the first cause and, if any, its attempt."""
+    """Record of a job's outcome, with the failure and attempt that caused it, if any."""
 
     job_id: str
     outcome: Literal["succeeded", "failed", "killed"]
@@ -104,7 +103,7 @@ class Stopping(msgspec.Struct, frozen=True, tag="Stopping"):
 
 
 class OutputFailed(msgspec.Struct, frozen=True, tag="OutputFailed"):
-    """Of a job that would have succeeded: all was done, and its output could not be completed."""
+    """Record of a job whose tasks succeeded but whose output could not be committed."""
 
     job_id: str
     failure: Failure
@@ -112,14 +111,14 @@ class OutputFailed(msgspec.Struct, frozen=True, tag="OutputFailed"):
 
 
 class JobEnded(msgspec.Struct, frozen=True, tag="JobEnded"):
-    """The job's output is as it is to be, and nothing else is left of it."""
+    """Record that a job's output is finalized and its cleanup is done."""
 
     job_id: str
     at_s: float
 
 
 class WorkerGone(msgspec.Struct, frozen=True, tag="WorkerGone"):
-    """A worker was lost, or is being released."""
+    """Record of a lost or released worker."""
 
     agent_id: str
     worker_id: str
@@ -143,8 +142,7 @@ Record = (
 
 
 def job_of(record: Record) -> str | None:
-    """The job that a record is of; None for a worker's.  Raises InvalidValue for one that
-    names no attempt in the form of `names`."""
+    """Return a record's job id, or None for WorkerGone. Raises InvalidValue for a bad id."""
     if isinstance(record, WorkerGone):
         return None
     if isinstance(record, Submitted):
@@ -154,5 +152,5 @@ def job_of(record: Record) -> str | None:
     attempt = record.attempts[0] if isinstance(record, OutputsLost) else record.attempt
     name = parse_attempt(attempt)
     if name is None:
-        raise InvalidValue("journal.attempt", attempt, "is not the name of an attempt")
+        raise InvalidValue("journal.attempt", attempt, "is not a valid attempt id")
     return name.job_id

@@ -1,4 +1,4 @@
-"""What agents offer in one round, and what is taken of it."""
+"""Per-agent pooling of offers during one placement round."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 _LEAST_REFUSAL_S: Final = 0.05
-# With so many known times, of which the longest counts, an offer for short tasks is used.
+# Minimum number of task durations needed before using a time-limited offer.
 _KNOWN_TIMES: Final = 3
 _SAFE: Final = 1.5
 
 
 @dataclass(slots=True)
 class Place:
-    """Offers of one agent.
+    """The combined offers of one agent.
 
-    room: what is left for tasks, a worker's own needs taken off if there is none yet.
-    refuse_s: for how long what is left is of no use.
+    `available` is the amount left for tasks, after subtracting a new worker's resources if one is
+    needed. `refuse_s` is the filter duration for the unused remainder.
     """
 
     agent: Agent
@@ -35,7 +35,7 @@ class Place:
     starts: list[Start] = field(default_factory=list)
 
     def later(self, seconds: float) -> None:
-        """What is left may be of use so soon."""
+        """Shorten the offer filter so that the remainder is offered again within `seconds`."""
         self.refuse_s = max(_LEAST_REFUSAL_S, min(self.refuse_s, seconds))
 
     def fits(self, phase: Phase) -> bool:
@@ -48,7 +48,7 @@ class Place:
 
 
 def places_of(state: State, rooms: Sequence[Room]) -> list[Place]:
-    """Offers of one agent are used together, but for those that are for short tasks only."""
+    """Pool offers by agent, keeping each time-limited offer separate."""
     usual: dict[str, list[Room]] = {}
     short: list[Room] = []
     seen: set[str] = set()
@@ -77,16 +77,16 @@ def _place(state: State, rooms: Sequence[Room]) -> Place:
 
 
 def may_have_worker(state: State, place: Place) -> bool:
-    """Whether there is a worker, or may be one more."""
+    """Return whether the agent has a worker or may start one."""
     if place.agent.worker is not None:
         return True
     most = state.options.max_workers
-    # An offer for short tasks is none for a worker, which stays.
+    # Workers are long-lived, so they cannot start on a time-limited offer.
     return place.max_task_s is None and (most is None or state.cluster.worker_count() < most)
 
 
 def most_left(places: Iterable[Place]) -> Resources:
-    """Of each resource, the most that any of them has left."""
+    """Return the largest remaining amount of each resource across the pools."""
     most: dict[str, int] = {}
     for place in places:
         for name, milli in place.room.scalars.items():

@@ -1,4 +1,4 @@
-"""How a tracker decides: what its operator may choose."""
+"""Tracker-wide scheduling options."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ Order = Literal["fair", "fifo", "priority"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """Of one tracker, for all its jobs.
+    """Scheduling options that apply to all of a tracker's jobs.
 
-    worker_needs: what a worker itself takes, beside its tasks: `cpus` and `mem`.
-    worker_prefix: what the ids of its workers begin with.
-    extension: what the name of a part file ends with, by the properties of its job (".gz").
-    max_workers: at most so many agents are used at a time.
-    idle_s: a worker without tasks, and without outputs that are needed, is released then.
-    refuse_s: what could not be used is not offered again for so long, at most.
-    exclude_s: how long an agent is not used after too many failures.
-    agent_failures: so many failures by blame "place", of all jobs within `exclude_s`, exclude
-        an agent for all of them.
-    preempt_s: so long maps of a job wait, while none of them runs and reduces of the same job
-        wait for them, before a reduce is ended to make room.
-    hold_after_s, hold_s: a job of which nothing could be started for so long has an agent kept
-        for it, on which there may be room, for so long at most.
-    stop_s: so long a job that is being stopped waits for the ends of its attempts.
-    silence_s: a worker with attempts of which nothing is heard for so long is given up.  Longer
-        than the master's patience with an agent, which may only be cut off.
-    speculate_s: how often attempts are looked at for those that need a twin.
-    twin_share: of a job's running attempts (of one kind), twins are at most this share, and
-        one is always allowed.
-    twin_after_s: no attempt gets a twin before it has run for so long.
+    Attributes:
+        worker_needs: CPUs and memory for a worker, excluding its tasks.
+        extension: Maps job properties to the part file extension, such as ".gz".
+        worker_prefix: Prefix of worker ids.
+        max_workers: Maximum number of agents used at once.
+        idle_s: Time before releasing a worker that has no tasks or needed outputs.
+        refuse_s: Maximum offer filter duration.
+        exclude_s: How long an agent is excluded after too many failures.
+        agent_failures: Number of agent-caused failures within `exclude_s` that exclude an agent for
+            all jobs.
+        preempt_s: How long maps may starve before the job's reduces are preempted.
+        hold_after_s: How long a job may starve before an agent is held for it.
+        hold_s: Maximum duration of a hold.
+        stop_s: How long a stopping job waits for its attempts to end.
+        heartbeat_timeout_s: Time without messages before a busy worker counts as lost. Longer than
+            the master's agent timeout, because the agent may only be partitioned.
+        speculate_s: Interval between checks for stragglers.
+        speculative_share: Maximum fraction of a phase's running attempts that are speculative. One
+            is always allowed.
+        speculate_after_s: Minimum run time before an attempt counts as a straggler.
     """
 
     worker_needs: Resources
@@ -57,7 +57,6 @@ class Options:
     twin_after_s: float = 5.0
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
         if self.order not in ("fair", "fifo", "priority"):
             raise InvalidValue("order", self.order, "must be fair, fifo or priority")
         if self.max_workers is not None and self.max_workers < 1:

@@ -1,7 +1,7 @@
-"""Outputs of a job's maps: where they are, for reduces, and which are lost.
+"""Locations of a job's map outputs.
 
-To reduces they are a list that only grows: a map whose output is lost gets another entry when
-it is done again, and whoever has read up to some entry needs only those after it.
+Reduces see an append-only list, like Hadoop's task completion events. A rerun map adds a new entry,
+so a reduce only requests entries after the last one it saw.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from typing import Final
 from frameworks.mapreduce.model.messages import MapOutput
 from frameworks.mapreduce.model.work import MapDone, Segment
 
-# Entries in one message: far below what a message may hold.
+# Entries per message, well below the message size limit.
 MOST_IN_ONE: Final = 2000
 _FIELDS: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """A map's output file.  segments: four numbers per partition, since there are many."""
+    """A map's output file. `segments` packs four integers per partition to save memory."""
 
     map: int
     attempt: str
@@ -36,7 +36,10 @@ class Output:
 
 
 class Outputs:
-    """reports: attempts whose output could not be fetched -> {agent of the reduce: times}."""
+    """The registry of a job's map outputs.
+
+    `reports` counts fetch failures as {map attempt: {reporting agent: count}}.
+    """
 
     def __init__(self, partitions: int) -> None:
         self._partitions = partitions
@@ -51,7 +54,7 @@ class Outputs:
         self._keep(Output(map, attempt, agent_id, done.url, done.path, numbers))
 
     def add_nothing(self, map: int) -> None:
-        """A map that has failed and may: reduces get nothing of it, and do not wait for it."""
+        """Register empty output for a tolerated map failure, so that reduces do not wait."""
         self._keep(Output(map, "", "", "", "", array("q", bytes(8 * _FIELDS * self._partitions))))
 
     def lose(self, map: int) -> None:
@@ -70,11 +73,11 @@ class Outputs:
         return {output.agent_id for output in self._kept.values()}
 
     def since(self, entry: int, partition: int) -> tuple[MapOutput, ...]:
-        """Entries from this one on, as a reduce gets them; no more than go into a message."""
+        """Return up to one message's worth of a partition's outputs, starting at `entry`."""
         return tuple(output.part(partition) for output in self._list[entry : entry + MOST_IN_ONE])
 
     def report(self, attempt: str, agent_id: str) -> dict[str, int]:
-        """A reduce on that agent could not fetch it.  All reports of it until now."""
+        """Count a fetch failure and return the attempt's failure counts by reporting agent."""
         reports = self.reports.setdefault(attempt, {})
         reports[agent_id] = reports.get(agent_id, 0) + 1
         return reports

@@ -1,7 +1,7 @@
-"""Tasks that wait, found by where their input lies.
+"""Queues of pending tasks, indexed by input location.
 
-One may be in several queues: what is taken from one stays in the others, and is passed over
-there when its turn comes.  A waiting task costs a byte, and eight more per queue.
+A task can be in several queues and is removed from them lazily. Each pending task costs one byte,
+plus eight per queue.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Final
 
 from frameworks.common.delay import LEVELS, Level
 
-# Of those that failed before, so many are looked at per offer.
+# Maximum number of retried tasks considered per offer.
 _LOOK: Final = 64
 
 
 class Waiting:
-    """Numbers of tasks.  hosts(task): names of hosts or agents that have its input."""
+    """A set of pending task numbers. `hosts(task)` names the hosts or agents with its input."""
 
     def __init__(self, count: int, hosts: Callable[[int], Sequence[str]]) -> None:
         self._hosts = hosts
@@ -26,11 +26,11 @@ class Waiting:
         self._all: deque[int] = deque()
         self._anywhere: deque[int] = deque()
         self._by_host: dict[str, deque[int]] = {}
-        # Those that have failed somewhere: first to be served, and choosy about where.
+        # Retries go first, but avoid the agents on which they failed.
         self._again: dict[int, None] = {}
 
     def add(self, task: int, first: bool = False) -> None:
-        """first: before those that wait.  Nothing if it waits already."""
+        """Queue a task, at the front if `first`, unless it is already pending."""
         if self._waits[task]:
             return
         self._waits[task] = 1
@@ -45,21 +45,21 @@ class Waiting:
                 queue.append(task)
 
     def add_again(self, task: int) -> None:
-        """One that has failed.  Nothing if it waits already."""
+        """Queue a failed task for retry, unless it is already pending."""
         if not self._waits[task]:
             self._waits[task] = 1
             self.count += 1
             self._again[task] = None
 
     def take(self, task: int) -> None:
-        """It waits no more.  Nothing if it does not wait."""
+        """Remove a task if it is pending."""
         if self._waits[task]:
             self._waits[task] = 0
             self.count -= 1
             self._again.pop(task, None)
 
     def drain(self) -> list[int]:
-        """All that wait, which then wait no more."""
+        """Remove and return all pending tasks."""
         found = [task for task, waits in enumerate(self._waits) if waits]
         self.clear()
         return found
@@ -73,23 +73,23 @@ class Waiting:
         self._again.clear()
 
     def again(self, fits: Callable[[int], bool]) -> int | None:
-        """One that has failed before, and may be tried here."""
+        """Return a task awaiting retry that `fits` accepts, or None."""
         for task in list(self._again)[:_LOOK]:
             if fits(task):
                 return task
         return None
 
     def choosy(self) -> bool:
-        """Whether all that wait are tasks that have failed before."""
+        """Return whether tasks are pending and all of them are retries."""
         return 0 < self.count == len(self._again)
 
     @property
     def only_near(self) -> bool:
-        """Whether no task is at home everywhere, or has failed before (which are not choosy)."""
+        """Whether every pending task has a locality preference. Retries have none."""
         return not self._again and self._head(self._anywhere) is None
 
     def hosts_among(self, agent_of: Mapping[str, str]) -> set[str]:
-        """Of these names, those with input of tasks, as what they stand for."""
+        """Return the agents that hold task input, given a map from host name to agent id."""
         mine = self._by_host
         if len(mine) < len(agent_of):
             return {agent_of[name] for name in mine if name in agent_of}
@@ -98,8 +98,11 @@ class Waiting:
     def find(
         self, names: Iterable[str], rack: Set[str], allowed: Level
     ) -> tuple[int, Level] | None:
-        """The next one for a host with these `names`, in a `rack` of these hosts; no farther
-        from its input than `allowed`.  Tasks without places are at home everywhere."""
+        """Return the most local task for a host, and its locality, within the `allowed` level.
+
+        `names` identifies the host and `rack` lists the hosts in its rack. Tasks without input
+        locations can run anywhere.
+        """
         for name in names:
             task = self._head(self._by_host.get(name))
             if task is not None:
@@ -120,7 +123,7 @@ class Waiting:
         return None
 
     def _of(self, rack: Set[str]) -> list[str]:
-        """Names in a rack that have input, sorted: the same choice on every run."""
+        """Return the rack's hosts that hold input, sorted for determinism."""
         mine = self._by_host
         if len(mine) < len(rack):
             return sorted(name for name in mine if name in rack)
@@ -137,7 +140,7 @@ class Waiting:
 def level_of(
     hosts: Sequence[str], names: Iterable[str], rack: str, racks: Mapping[str, str]
 ) -> Level:
-    """How near a host with these `names`, in `rack`, is to an input on `hosts`."""
+    """Return the locality level of a host (`names`, `rack`) for an input stored on `hosts`."""
     if any(name in hosts for name in names):
         return "host"
     if rack and any(racks.get(host) == rack for host in hosts):

@@ -1,4 +1,4 @@
-"""What time brings: twins for stragglers, room for maps, workers that idle or hang."""
+"""Periodic checks: speculation, reduce preemption, and idle or unresponsive workers."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from frameworks.mapreduce.core.state import State
 from frameworks.mapreduce.core.tasks import Attempt
 from frameworks.mapreduce.model.messages import Forget
 
-# How often to look, while there is anything to look at.
+# Tick interval while there are jobs or workers.
 EVERY_S: Final = 1.0
-# A worker is told so often, with so many seconds between, to forget a job.
+# Retry limit and interval for job cleanup requests to a worker.
 _FORGET_TRIES: Final = 10
 _FORGET_EVERY_S: Final = 2.0
-# An agent that was not seen for so long, and has nothing of ours, is forgotten.
+# Drop agents that have no worker and have made no offer for this long.
 _FORGET_AGENT_S: Final = 60 * RECENT_S
 
 
@@ -42,12 +42,11 @@ def tick(state: State) -> float | None:
     return None
 
 
-# ---- Twins ---------------------------------------------------------------------------------
+# --- Speculation ---------------------------------------------------------------------------------
 
 
 def begin_anew(state: State) -> None:
-    """What attempts have had to say could not be heard: the time of that is not held against
-    them."""
+    """Restart stall timers, so that time disconnected from the master does not count."""
     state.speculated_s = state.now_s
     for job in state.current.values():
         for attempt in job.live():
@@ -58,7 +57,7 @@ def _speculate(state: State, job: Job) -> None:
     for phase in job.phases():
         before = phase.twins
         if phase is job.reduces and not job.maps.settled:
-            # Who waits for maps stands still for a reason, and so would a twin.
+            # Reduces are waiting for maps, so a speculative attempt would be no faster.
             for attempt in phase.live.values():
                 attempt.moved_s = state.now_s
             phase.twins = []
@@ -88,11 +87,11 @@ def _stragglers(state: State, phase: Phase) -> list[int]:
     return speculation.stragglers(alone, times, state.options.twin_after_s)[:most]
 
 
-# ---- Room for maps -------------------------------------------------------------------------
+# --- Reduce preemption ---------------------------------------------------------------------------
 
 
 def _make_room(state: State, job: Job) -> None:
-    """A reduce that waits for maps, which wait for its room, gives way: killed, not blamed."""
+    """Kill reduces that starve the maps they depend on. This does not count as a failure."""
     reduces = [attempt for attempt in job.reduces.live.values() if not attempt.kill_why]
     if not job.maps.waiting.count or job.maps.live or not reduces:
         job.starved_since_s = None
@@ -104,11 +103,11 @@ def _make_room(state: State, job: Job) -> None:
     if state.now_s - job.starved_since_s >= patience_s:
         job.starved_since_s = None
         for attempt in _who_gives_way(state, job, reduces):
-            state.kill(attempt, "ended to make room for maps that it waits for")
+            state.kill(attempt, "preempted to free resources for pending maps")
 
 
 def _who_gives_way(state: State, job: Job, reduces: list[Attempt]) -> list[Attempt]:
-    """The youngest, and as many on its agent as make room for a map."""
+    """Choose the newest reduces on one agent that free enough resources for a map."""
     useful = [one for one in reduces if not is_excluded(state, job, one.agent_id)] or reduces
     needs, freed = job.rules.maps.needs.scalars, job.rules.reduces.needs.scalars
     count = max(-(-needs[name] // freed[name]) for name in needs)
@@ -116,7 +115,7 @@ def _who_gives_way(state: State, job: Job, reduces: list[Attempt]) -> list[Attem
     for attempt in sorted(useful, key=lambda one: (-one.launched_s, one.name)):
         by_agent.setdefault(attempt.agent_id, []).append(attempt)
     enough = [mine for mine in by_agent.values() if len(mine) >= count]
-    # Where no agent has enough of them, what is free there already may make up for it.
+    # If no agent has enough reduces, its free resources may cover the difference.
     chosen = enough[0] if enough else max(by_agent.values(), key=len)
     return chosen[:count]
 
@@ -139,7 +138,7 @@ def _watch_worker(state: State, worker: Worker) -> None:
     now_s, options = state.now_s, state.options
     if worker.running:
         if state.linked and now_s - worker.heard_s > options.silence_s:
-            why = f"nothing was heard of it for {options.silence_s:g} s"
+            why = f"no heartbeat for {options.silence_s:g} s"
             worker_loss.worker_lost(state, worker.agent_id, worker.worker_id, why)
             state.order(ReleaseWorker(worker.agent_id, worker.worker_id))
         return
@@ -147,12 +146,12 @@ def _watch_worker(state: State, worker: Worker) -> None:
     if idle and not worker.forgetting and not _is_needed(state, worker):
         state.write(WorkerGone(worker.agent_id, worker.worker_id, now_s))
         state.order(ReleaseWorker(worker.agent_id, worker.worker_id))
-        # There may be room for another one, elsewhere.
+        # `max_workers` may now allow a worker on another agent.
         state.revive = True
 
 
 def _remind(state: State, worker: Worker) -> None:
-    """Of jobs that it is to forget."""
+    """Send or retry the worker's due job cleanup requests."""
     for job_id, forgetting in list(worker.forgetting.items()):
         if state.now_s < forgetting.next_s:
             continue
@@ -165,8 +164,11 @@ def _remind(state: State, worker: Worker) -> None:
 
 
 def _is_needed(state: State, worker: Worker) -> bool:
-    """Whether it has outputs that it is to remove later.  The agent serves them without it, and
-    can remove them, so it is not kept if it may be gone, or if others may not come for it."""
+    """Return whether to keep an idle worker so that it can delete its map outputs later.
+
+    The agent can serve and delete them too, so unconfirmed workers are not kept, nor is any worker
+    at the `max_workers` limit.
+    """
     most = state.options.max_workers
     if not worker.sure or (most is not None and state.cluster.worker_count() >= most):
         return False

@@ -1,4 +1,4 @@
-"""Which attempts are started on what is offered."""
+"""Placement of task attempts on resource offers."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Work
 from mesos_py.resources import Resources
 
-# So long a task that has failed is tried elsewhere, if there is any elsewhere.
+# How long a retry waits for an agent on which the task has not failed.
 ELSEWHERE_S: Final = 10.0
 
 
 def place(state: State, rooms: Sequence[Room]) -> None:
-    """Answer each offer once: by one Launch, with all that is started on it, or by a Decline."""
+    """Place attempts on the offers, emitting exactly one Launch or Decline for each offer."""
     places = places_of(state, rooms)
     _lift_exclusions(state)
     Round(state, places).run()
@@ -39,19 +39,19 @@ def place(state: State, rooms: Sequence[Room]) -> None:
 
 
 def has_work(job: Job) -> bool:
-    """Whether anything of it could be started now."""
+    """Return whether the job has an attempt to launch now."""
     return _has_ready(job) or _has_early(job) or _has_twins(job)
 
 
 def _has_ready(job: Job) -> bool:
-    """Maps, and reduces that wait for none."""
+    """Return whether the job has pending maps, or pending reduces with all maps done."""
     if not job.active:
         return False
     return bool(job.maps.waiting.count or (job.reduces.waiting.count and job.maps.settled))
 
 
 def _has_early(job: Job) -> bool:
-    """Reduces that would wait for maps, which run already."""
+    """Return whether slow start lets reduces launch while maps are still running."""
     return job.active and job.reduces_may_start() and not job.maps.settled
 
 
@@ -60,11 +60,12 @@ def _has_twins(job: Job) -> bool:
 
 
 class Round:
-    """One round of offers.
+    """One round of placing attempts on offers.
 
-    near: of jobs that settle for nothing but a host with their input, the agents that are.
-    Elsewhere they need not be looked at, which is what makes hundreds of waiting jobs cheap.
-    least: what the least demanding task needs; with less a place is full.
+    Attributes:
+        local_agents: For jobs that insist on data locality, the agents with their input. Skipping
+            these jobs on other agents keeps rounds cheap with hundreds of jobs.
+        min_needs: The smallest task requirement. A pool with less is full.
     """
 
     def __init__(self, state: State, places: list[Place]) -> None:
@@ -85,7 +86,7 @@ class Round:
         agent_hold.choose(state, places, self.ready)
 
     def run(self) -> None:
-        """One attempt per place and turn, so that few attempts spread over many agents."""
+        """Launch one attempt per agent per pass, to spread attempts across agents."""
         open_places = self.places
         while open_places and (self.ready or self.early or self.twins):
             open_places = [place for place in open_places if self._fill(place)]
@@ -108,7 +109,7 @@ class Round:
             self.near[job.number] = waiting.hosts_among(agent_of)
 
     def _count_skips(self) -> None:
-        """Jobs that have let an offer pass begin to wait, and get less choosy in the end."""
+        """Start the delay-scheduling timer of jobs that skipped an offer for locality."""
         if not self.near:
             return
         left = most_left(self.places)
@@ -117,17 +118,16 @@ class Round:
             job = self.state.current[number]
             if job.maps.waiting.count and left.contains(job.maps.rules.needs):
                 soonest_s = min(soonest_s, job.delay.skipped(self.state.now_s))
-                job.why_not = job.why_not or "waits for a host that has the input"
+                job.why_not = job.why_not or "a host that has the input"
         for one in self.places:
             one.later(soonest_s)
 
-    # ---- One attempt on one place ----------------------------------------------------------
+    # --- Placing one attempt ---------------------------------------------------------------------
 
     def _fill(self, place: Place) -> bool:
-        """Start one attempt there.  False if nothing (more) can be.
+        """Launch one attempt on the agent and return whether any fitted.
 
-        Maps, and reduces that have all they need, come first, of whichever job; then reduces
-        that would wait for maps, which run already; then twins.
+        Across all jobs, ready tasks come first, then slow-start reduces, then speculative attempts.
         """
         if not place.room.contains(self.least) or not may_have_worker(self.state, place):
             return False
@@ -173,7 +173,7 @@ class Round:
             self._elsewhere_first(place, job)
         else:
             place.later(job.delay.skipped(now_s, racks))
-            job.why_not = "waits for a host that has the input"
+            job.why_not = "a host that has the input"
         return False
 
     def _reduce(self, place: Place, job: Job) -> bool:
@@ -237,16 +237,18 @@ class Round:
         )
         place.starts.append(Start(name, work, rules.needs))
 
-    # ---- What keeps an attempt from a place ------------------------------------------------
+    # --- Placement constraints -------------------------------------------------------------------
 
     def _excluded(self, job: Job, place: Place) -> bool:
         if not is_excluded(self.state, job, place.agent.agent_id):
             return False
-        job.why_not = f"too much has failed on {place.agent.hostname}"
+        job.why_not = f"too many failures on {place.agent.hostname}"
         return True
 
     def _may_try(self, place: Place, phase: Phase, number: int) -> bool:
-        """Whether a task that has failed may be tried here: elsewhere first, if there is any."""
+        """Return whether to retry a task on this agent, preferring those where it has not
+        failed.
+        """
         task = phase.tasks[number]
         failed_on, now_s = task.attempts.failed_on, self.state.now_s
         if place.agent.agent_id not in failed_on or now_s - task.failed_s >= ELSEWHERE_S:
@@ -255,7 +257,7 @@ class Round:
 
     def _elsewhere_first(self, place: Place, job: Job) -> None:
         place.later(1.0)
-        job.why_not = "what has failed is tried on another agent first"
+        job.why_not = "another agent to retry failed tasks on"
 
 
 def _least(jobs: Iterable[Job]) -> Resources:
@@ -268,7 +270,7 @@ def _least(jobs: Iterable[Job]) -> Resources:
 
 
 def part_url(state: State, spec: JobSpec, kind: Kind, attempt: str, task: int) -> str:
-    """Where an attempt leaves its part of the output; "" for a map whose output reduces read."""
+    """Return the temporary URL of an attempt's part file, or "" for a map that feeds reduces."""
     if kind == "map" and spec.reduces:
         return ""
     name = f"part-{task:05}{state.options.extension(spec.conf)}"
@@ -283,7 +285,7 @@ def is_excluded(state: State, job: Job, agent_id: str) -> bool:
 
 
 def _lift_exclusions(state: State) -> None:
-    """Rather than wait for agents that have failed, a job uses them when there are no others."""
+    """Lift exclusions when they would leave a job with no usable agent."""
     usable = state.cluster.usable(state.now_s)
     for job in state.current.values():
         if not (state.blame or job.blame) or not has_work(job):

@@ -1,4 +1,4 @@
-"""Attempts that start and end, and their results that become output."""
+"""Handling of attempt status updates and task commits."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ from frameworks.mapreduce.core.tasks import Attempt
 from frameworks.mapreduce.model.ids import AttemptName, Kind, parse_attempt
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
-# For so long after its end an attempt may still be heard of: messages that crossed.
+# Grace period for messages still in flight when their attempt ends.
 _CROSSED_S = 10.0
-# A program that so many agents lack, and none has, is looked for no longer.
+# Fail the job once this many agents lack its program and none is known to have it.
 MISSING_ON = 3
 _NAMED = 10
 
@@ -55,14 +55,14 @@ def heard(state: State, attempt: Attempt) -> None:
 
 
 def _doubt(state: State, attempt: Attempt) -> None:
-    """It never started: the worker may be gone, which we have not heard yet, or never will."""
+    """Mark a worker as unconfirmed, since an attempt that never started suggests it has exited."""
     worker = state.cluster.worker_of(attempt.agent_id)
     if worker is not None and worker.worker_id == attempt.worker_id:
         worker.sure = False
 
 
 def refuse(state: State, name: str) -> None:
-    """Something runs that should not: it is not ours any more."""
+    """Kill an unknown or ended attempt that reports activity, allowing for late messages."""
     parsed = parse_attempt(name)
     if parsed is None:
         return
@@ -73,7 +73,7 @@ def refuse(state: State, name: str) -> None:
         state.order(KillAttempt(name))
 
 
-# ---- Ends ----------------------------------------------------------------------------------
+# --- Terminal updates ----------------------------------------------------------------------------
 
 
 def ended(state: State, name: str, end: End) -> None:
@@ -114,7 +114,7 @@ def _finished(
     if not job.active:
         _without_result(state, attempt, "killed", attempt.kill_why or "the job has ended", None)
     elif first is not None or phase.tasks[attempt.task].state == "failed":
-        why = "another attempt was first" if first is not None else "the task has failed"
+        why = "another attempt finished first" if first is not None else "the task has failed"
         _without_result(state, attempt, "killed", attempt.kill_why or why, None)
     elif (wrong := _contradiction(job, attempt, done)) is not None:
         failed(state, attempt, Failure(blame="place", message=wrong))
@@ -137,24 +137,24 @@ def _finished(
 
 
 def _contradiction(job: Job, attempt: Attempt, done: MapDone | ReduceDone) -> str | None:
-    """What a worker that works cannot have said."""
+    """Return an error message if a worker's result is inconsistent with the job, else None."""
     expected = MapDone if attempt.kind == "map" else ReduceDone
     if not isinstance(done, expected):
-        return f"the worker answered a {attempt.kind} with {type(done).__name__}"
+        return f"the worker returned {type(done).__name__} for a {attempt.kind}"
     if isinstance(done, MapDone) and len(done.segments) != job.spec.reduces:
         return f"the worker's output has {len(done.segments)} partitions, not {job.spec.reduces}"
     if attempt.kind == job.last.kind and done.part < 0 and not job.spec.lazy_output:
-        return "the worker has left no part"
+        return "the worker wrote no part file"
     return None
 
 
 def _kill_twins(state: State, phase: Phase, attempt: Attempt) -> None:
     for other in phase.tasks[attempt.task].running():
-        state.kill(other, f"{attempt.name} was first")
+        state.kill(other, f"{attempt.name} finished first")
 
 
 def failed(state: State, attempt: Attempt, failure: Failure) -> None:
-    """By its own fault, or its agent's: decide what that means for the job."""
+    """Record a failed attempt, and fail the task or job if a limit is reached."""
     job = state.jobs[attempt.job_id]
     phase = job.phase(attempt.kind)
     if not job.active:
@@ -173,7 +173,7 @@ def _judge(state: State, job: Job, phase: Phase, attempt: Attempt, failure: Fail
     elif failure.missing and _is_nowhere(state, job, phase, attempt, failure.missing):
         hosts = sorted(job.lacking[failure.missing].values())
         more = f" and {len(hosts) - _NAMED} more" if len(hosts) > _NAMED else ""
-        where = f" (so on {', '.join(hosts[:_NAMED])}{more})"
+        where = f" (on {', '.join(hosts[:_NAMED])}{more})"
         wrong = msgspec.structs.replace(failure, blame="job", message=failure.message + where)
         job_completion.fail_for(state, job, attempt, wrong)
     elif task.state == "failed":
@@ -181,13 +181,16 @@ def _judge(state: State, job: Job, phase: Phase, attempt: Attempt, failure: Fail
             job_completion.fail_for(state, job, attempt, failure)
             return
         for other in task.running():
-            state.kill(other, "the task has failed too often")
+            state.kill(other, "the task reached its attempt limit")
         fetching.answer_waiting(state, job)
 
 
 def _is_nowhere(state: State, job: Job, phase: Phase, attempt: Attempt, program: str) -> bool:
-    """Whether to give up looking for an agent that has the program: none is known on which it was
-    not looked for, or some lack it and none has been found that has it, or still may."""
+    """Return whether to stop looking for an agent that has the program.
+
+    The search ends when all known agents, or `MAX_AGENTS_MISSING` of them, lack it and no attempt
+    has succeeded or is running elsewhere.
+    """
     lacking = job.lacking.get(program, {})
     if phase.commits.chosen_count or any(
         other.agent_id not in lacking for other in phase.live.values()
@@ -195,7 +198,7 @@ def _is_nowhere(state: State, job: Job, phase: Phase, attempt: Attempt, program:
         return False
     if len(lacking) >= MISSING_ON:
         return True
-    # Before offers have come again after a restart nothing is known of others.
+    # After a restart, other agents are unknown until offers arrive.
     knows = attempt.launched_s > state.restored_s
     return knows and lacking.keys() >= set(state.cluster.usable(state.now_s))
 
@@ -240,19 +243,18 @@ def commit_failed(state: State, job_id: str, kind: Kind, task: int, why: str) ->
     if found is None:
         return
     job, attempt = found
-    failure = Failure(blame="place", message=f"its output could not be committed: {why}")
+    failure = Failure(blame="place", message=f"cannot commit task output: {why}")
     state.write(CommitFailed(attempt.name, failure, state.now_s))
     state.revive = True
     _judge(state, job, job.phase(kind), attempt, failure)
     job_completion.advance(state, job)
 
 
-# ---- After a restart -----------------------------------------------------------------------
+# --- Recovery ------------------------------------------------------------------------------------
 
 
 def resume(state: State, job: Job) -> None:
-    """Order once more what a predecessor may have ordered in vain, and decide what it may not
-    have come to."""
+    """Repeat the effects and decisions that the previous tracker may not have completed."""
     if job.active:
         for phase in job.phases():
             _resume(state, job, phase)
@@ -267,7 +269,7 @@ def _resume(state: State, job: Job, phase: Phase) -> None:
         order_commit(state, job, phase.kind, task, str(name))
     for attempt in list(phase.live.values()):
         if phase.tasks[attempt.task].state != "running":
-            state.kill(attempt, "another attempt was first")
+            state.kill(attempt, "another attempt finished first")
     for found in phase.tasks.values():
         for attempt in found.history:
             if attempt.failure is not None and job.active:

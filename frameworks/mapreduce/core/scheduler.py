@@ -1,9 +1,8 @@
-"""The face of the tracker's brain: told what happens, it decides what is to be done.
+"""Facade of the I/O-free scheduler core.
 
-Pure: time is an argument (`now_s`, Unix time; one that runs backwards is taken for the latest
-one given).  Nothing is done here: after each call the shell takes the orders and carries them
-out (`orders.py`).  What must survive the tracker is among them (`Journal`), and
-`Brain.restore` continues from it.  One caller at a time.
+Methods take the Unix time as `now_s`, clamped so that it never decreases. After each call the
+tracker takes and executes the resulting effects, including the journal writes that
+`SchedulerCore.restore` replays. Not thread-safe.
 """
 
 from __future__ import annotations
@@ -37,8 +36,10 @@ from mesos_py.resources.vector import EMPTY
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """`count` tasks of a job that wait for `resources` each: with a worker's own while there is
-    no worker, or else what nearly fits would be taken to fit."""
+    """A job's unmet demand: `count` tasks that each need `resources`.
+
+    While no worker is running, `resources` includes a worker's own needs.
+    """
 
     job_id: str
     kind: Kind
@@ -53,13 +54,16 @@ class Brain:
     # ---- Jobs ------------------------------------------------------------------------------
 
     def submit(self, spec: JobSpec, splits: Sequence[Split], now_s: float) -> None:
-        """Take a job on.  Raises AlreadyExists for an id that is known (ended jobs, too, until
-        they are dropped), and InvalidValue for properties that are wrong."""
+        """Add a job.
+
+        Raises AlreadyExists for a known id, including a finished job that was not dropped, and
+        InvalidValue for invalid properties.
+        """
         state = self._state
         state.at(now_s)
         checked_job_id("job_id", spec.job_id)
         if spec.job_id in state.jobs:
-            raise AlreadyExists(f"job {spec.job_id} is there already", job_id=spec.job_id)
+            raise AlreadyExists(f"job {spec.job_id} already exists", job_id=spec.job_id)
         if spec.reduces < 0:
             raise InvalidValue("reduces", spec.reduces, "must be 0 or more")
         rules_of(spec.conf, len(splits))
@@ -68,62 +72,62 @@ class Brain:
         job_completion.advance(state, state.jobs[spec.job_id])
 
     def kill(self, job_id: str, why: str, now_s: float) -> None:
-        """Stop it; nothing if its outcome is decided already.  Raises NotFound."""
+        """Kill a job unless its outcome is already decided. Raises NotFound."""
         self._state.at(now_s)
         job_completion.stop(self._state, self._state.job(job_id), "killed", why)
 
     def finished(self, job_id: str, now_s: float) -> None:
-        """FinishJob was carried out.  Nothing if that was said before, or of an unknown job."""
+        """Record that FinishJob completed. Repeats and unknown jobs are ignored."""
         self._state.at(now_s)
         job_completion.finished(self._state, job_id)
 
     def drop(self, job_id: str) -> None:
-        """Forget a job that has ended: it is in no view any more.  Raises NotFound, and
-        Conflict for a job that has not ended."""
+        """Remove a finished job from memory. Raises NotFound, or Conflict if it is unfinished."""
         job = self._state.job(job_id)
         if not job.ended:
             raise Conflict(f"job {job_id} has not ended", job_id=job_id, state=job.state)
         del self._state.jobs[job_id]
 
-    # ---- The cluster -----------------------------------------------------------------------
+    # --- Cluster events --------------------------------------------------------------------------
 
     def offers(self, rooms: Sequence[Room], now_s: float) -> None:
-        """Each is answered by the orders of this very call, exactly once, by a Launch or a
-        Decline: none is kept, so rescinded offers are no concern."""
+        """Accept or decline each offer immediately, so that rescinds need no handling."""
         self._state.at(now_s)
         placement.place(self._state, rooms)
 
     def started(self, attempt: str, now_s: float) -> None:
-        """TASK_RUNNING.  For an attempt that is not known (any more), KillAttempt is ordered."""
+        """Handle TASK_RUNNING, killing the attempt if it is unknown."""
         self._state.at(now_s)
         results.started(self._state, attempt)
 
     def ended(self, attempt: str, end: End, now_s: float) -> None:
-        """A terminal status.  Nothing if that attempt has ended already, or is unknown."""
+        """Handle a terminal status update. Ended and unknown attempts are ignored."""
         self._state.at(now_s)
         results.ended(self._state, attempt, end)
 
     def said(self, agent_id: str, message: FromWorker, now_s: float) -> None:
-        """A worker's message.  One from an attempt that is not known is answered by
-        KillAttempt."""
+        """Handle a worker message, killing any unknown attempt that it mentions."""
         self._state.at(now_s)
         worker_messages.said(self._state, agent_id, message)
 
     def agent_lost(self, agent_id: str, now_s: float) -> None:
-        """The agent is gone with all that it had: its worker, what ran there, map outputs."""
+        """Handle the loss of an agent with its worker, attempts and map outputs."""
         self._state.at(now_s)
         worker_loss.agent_lost(self._state, agent_id)
 
     def worker_lost(self, agent_id: str, worker_id: str, why: str, now_s: float) -> None:
-        """The executor has ended.  What ran in it has failed, by blame "place" (one that kills
-        its worker wherever it runs must come to an end); map outputs are still served by the
-        agent.  Nothing for a worker that was released."""
+        """Fail the attempts of an executor that exited. Released workers are ignored.
+
+        The agent still serves the worker's map outputs.
+        """
         self._state.at(now_s)
         worker_loss.worker_lost(self._state, agent_id, worker_id, why)
 
     def link(self, up: bool, now_s: float) -> None:
-        """Whether there is a subscription at the master.  While there is none nothing can be
-        heard of workers, so none is taken to hang, nor what runs there.  It begins as up."""
+        """Record whether the tracker is subscribed to the master (initially true).
+
+        Heartbeat timeouts and speculation are suspended while it is not.
+        """
         self._state.at(now_s)
         self._state.linked = up
         for worker in self._state.cluster.workers():
@@ -133,20 +137,20 @@ class Brain:
     # ---- Output ----------------------------------------------------------------------------
 
     def committed(self, job_id: str, kind: Kind, task: int, now_s: float) -> None:
-        """The part is in its place.  Nothing if that is known, or nothing was to be committed."""
+        """Record that a part file was committed. Ignored if no commit is pending."""
         self._state.at(now_s)
         results.committed(self._state, job_id, kind, task)
 
     def commit_failed(self, job_id: str, kind: Kind, task: int, why: str, now_s: float) -> None:
-        """There is nothing at `part_url`, nor is the part in its place: the attempt has failed,
-        and the task is done once more.  What may succeed when tried again, as a file system
-        that is away for a while, is tried again by the shell."""
+        """Fail an attempt whose part file is missing, and rerun its task.
+
+        The tracker retries transient file system errors instead of reporting them here.
+        """
         self._state.at(now_s)
         results.commit_failed(self._state, job_id, kind, task, why)
 
     def troubled(self, job_id: str, what: str, trouble: Trouble | None) -> None:
-        """How it stands with something that is to be done to the job's output; None: it is done,
-        or is not to be done any more.  Only to be shown; nothing for an unknown job."""
+        """Set the error shown for the output operation `what`, or clear it with None."""
         job = self._state.jobs.get(job_id)
         if job is None:
             return
@@ -156,32 +160,36 @@ class Brain:
             job.troubles[what] = trouble
 
     def output_failed(self, job_id: str, trouble: Trouble, now_s: float) -> None:
-        """A Commit or FinishJob was tried for as long as the job has patience: the job fails, or
-        has ended as it was to, with its output as it is."""
+        """Handle a Commit or FinishJob that exhausted its retries.
+
+        The job fails, unless it was already failed or killed.
+        """
         self._state.at(now_s)
         job_completion.output_failed(self._state, job_id, trouble)
 
     # ---- Time ------------------------------------------------------------------------------
 
     def tick(self, now_s: float) -> float | None:
-        """Do what is due.  Returns when to call again at the latest, None: not before something
-        else happens.  Call it after each of the other calls, or ask again after each."""
+        """Run periodic checks and return the next deadline, or None if idle.
+
+        Call this again after every other event.
+        """
         self._state.at(now_s)
         return periodic.tick(self._state)
 
-    # ---- What the shell asks ---------------------------------------------------------------
+    # --- Queries ---------------------------------------------------------------------------------
 
     def take_orders(self) -> list[AnyOrder]:
-        """What is to be done, in this order; each is handed out once."""
+        """Remove and return the pending effects in execution order."""
         self._settle()
         return self._state.take()
 
     def wants_offers(self) -> bool:
-        """As AskOffers and StopOffers, of those that were taken, have said last."""
+        """Return whether offers are wanted, as of the last `take_effects`."""
         return self._state.asked
 
     def waiting(self) -> list[Waiting]:
-        """What waits for room now (for `state_waiting`)."""
+        """Return the demand of tasks that are waiting for resources, for `state_waiting`."""
         state = self._state
         extra = EMPTY if any(state.cluster.workers()) else state.options.worker_needs
         return [
@@ -193,8 +201,7 @@ class Brain:
         ]
 
     def attempts(self) -> list[tuple[str, str]]:
-        """(attempt, agent) of all that have not ended, as far as is known: those of which to
-        ask the master how they are, after `restore`."""
+        """Return (attempt id, agent id) of all live attempts, for reconciliation."""
         return [
             (attempt.name, attempt.agent_id)
             for job in self._state.jobs.values()
@@ -202,11 +209,11 @@ class Brain:
         ]
 
     def view(self, job_id: str) -> JobView:
-        """Raises NotFound."""
+        """Return a job's status. Raises NotFound."""
         return view_builders.job_views(self._state, [self._state.job(job_id)])[0]
 
     def views(self) -> list[JobView]:
-        """All jobs that are not dropped, in the order of their submission."""
+        """Return the status of all jobs in submission order."""
         return view_builders.job_views(self._state, self._state.jobs.values())
 
     def tasks(
@@ -217,8 +224,7 @@ class Brain:
         since: int = 0,
         limit: int = 1000,
     ) -> list[TaskView]:
-        """At most `limit` of the tasks of a job, in their order (maps first), those before the
-        `since`-th of these left out.  Raises NotFound."""
+        """Return up to `limit` matching tasks from offset `since`, maps first. Raises NotFound."""
         return view_builders.task_views(self._state.job(job_id), kind, state, since, limit)
 
     def agents(self) -> list[AgentView]:
@@ -227,16 +233,14 @@ class Brain:
     # ---- Failover --------------------------------------------------------------------------
 
     def restore(self, records: Iterable[Record], now_s: float) -> None:
-        """Once, before any other call: continue from a journal.
+        """Rebuild the state from journal records. Call this once, before any other method.
 
-        What had been launched counts as running until the shell hears otherwise: let it ask
-        the master about all of `attempts()`.  Commits and FinishJobs that were not confirmed
-        are ordered again.  Records of a job come in the order in which they were ordered; a
-        last one that is torn is left out by the shell.  Raises InvalidValue for one that
-        contradicts those before.
+        Launched attempts count as running until the caller reconciles `attempts()`. Unconfirmed
+        Commit and FinishJob effects are emitted again. Each job's records must be in write order,
+        without a torn last record. Raises InvalidValue if they are inconsistent.
         """
         state = self._state
-        # Jobs may have journals of their own.
+        # Merge the per-job journals by time.
         for record in sorted(records, key=lambda record: record.at_s):
             apply_records.apply(state, record)
             state.at(record.at_s)
@@ -249,8 +253,7 @@ class Brain:
         state.revive = True
 
     def _settle(self) -> None:
-        """Ask for offers when something can be placed, and stop when nothing can: once for all
-        that has happened, since it looks at every job."""
+        """Revive or suppress offers as needed. This scans every job, so it runs once per batch."""
         state = self._state
         wants = any(placement.has_work(job) for job in state.current.values())
         if wants and (not state.asked or (state.revive and state.declined)):

@@ -1,4 +1,4 @@
-"""What all parts of the brain share: jobs, agents, orders that are to go out."""
+"""Shared state of the scheduler core: jobs, agents and pending effects."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from mesos_py.errors import NotFound
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """On this agent nothing is started but what this job has waiting (`holding.py`)."""
+    """An agent held for one job's pending tasks (see `agent_hold`)."""
 
     job: int
     agent_id: str
@@ -26,9 +26,14 @@ class Hold:
 
 
 class State(apply_records.Facts):
-    """revive: there is something to place that the offers declined since may fit.
-    restored_s: when it was made from a journal, 0.0 if it was not.
-    asked: offers are asked for.  linked: there is a link to the master."""
+    """The journaled state plus transient scheduling state.
+
+    Attributes:
+        revive: New work may fit offers that were declined earlier.
+        restored_s: When the journal was replayed, or 0.0.
+        offers_wanted: Offers are not suppressed.
+        connected: The tracker is subscribed to the master.
+    """
 
     def __init__(self, options: Options) -> None:
         super().__init__(
@@ -46,12 +51,12 @@ class State(apply_records.Facts):
         self.hold: Hold | None = None
 
     def at(self, now_s: float) -> float:
-        """Time never runs backwards here."""
+        """Advance the clock to `now_s`, never backwards, and return the current time."""
         self.now_s = max(self.now_s, now_s)
         return self.now_s
 
     def write(self, record: Record) -> None:
-        """Take it for a fact, and have it kept before what is ordered next is done."""
+        """Apply a record and queue it for the journal ahead of any later effect."""
         apply_records.apply(self, record)
         self._records.append(record)
 
@@ -70,20 +75,20 @@ class State(apply_records.Facts):
             self._records = []
 
     def kill(self, attempt: Attempt, why: str) -> None:
-        """However it ends now, it was killed for this reason."""
+        """Request that an attempt be killed, keeping the first reason given."""
         if not attempt.kill_why:
             attempt.kill_why = why
             self.order(KillAttempt(attempt.name))
 
     def job(self, job_id: str) -> Job:
-        """Raises NotFound."""
+        """Return the job with this id. Raises NotFound."""
         found = self.jobs.get(job_id)
         if found is None:
             raise NotFound("job", job_id)
         return found
 
     def attempt(self, name: str) -> Attempt | None:
-        """One that has not ended."""
+        """Return the live attempt with this id, or None."""
         parsed = parse_attempt(name)
         job = None if parsed is None else self.jobs.get(parsed.job_id)
         return None if parsed is None or job is None else job.phase(parsed.kind).live.get(name)

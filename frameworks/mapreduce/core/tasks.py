@@ -1,5 +1,7 @@
-"""Tasks and their attempts.  A task is made when its first attempt is: one that waits for
-that is a number in a queue (`waiting.py`), and no more."""
+"""State of tasks and attempts.
+
+A Task is created with its first attempt. Until then it is only a number in a pending queue.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +13,12 @@ from frameworks.mapreduce.model.work import Counters, Failure
 
 
 class Attempt:
-    """One run of a task.
+    """One execution of a task.
 
-    moved_s: when it last had something new to say: progress, or counters.
-    wants: from which entry on a reduce waits for outputs of maps; None if it does not ask.
-    kill_why: set when its kill was ordered; however it ends then, it was killed.
+    Attributes:
+        progressed_s: When its progress or counters last changed.
+        wants: Index of the next map output that a reduce is waiting for, or None.
+        kill_reason: Set once a kill is requested. A later failure then counts as killed.
     """
 
     __slots__ = (
@@ -75,18 +78,19 @@ class Attempt:
         return max(0.0, now_s - (self.started_s or self.launched_s))
 
     def still_s(self, now_s: float) -> float:
-        """For how long it has had nothing new to say."""
+        """Return the seconds since the attempt last made progress."""
         return min(self.ran_s(now_s), now_s - self.moved_s)
 
 
 class Task:
-    """history: of all its attempts, those that run included, in the order of their numbers.
+    """A map or reduce task that has had at least one attempt.
 
-    counted: its counters are among the job's already (it is being done once more).
-    failed_s: when its last attempt failed; for a while it is then tried elsewhere.
-    last_fetch_agent: of a map, the one agent for which its output was made once more.
-    fetch_failures: of a reduce, failures by blame "fetch"; of a map, outputs that could not be
-        fetched.
+    Attributes:
+        history: All attempts, including running ones, by number.
+        counted: Whether its counters are already included in the job's.
+        failed_s: When its latest attempt failed.
+        last_fetch_agent: For a map, the agent whose report alone caused a rerun.
+        fetch_failures: Failed shuffles for a reduce; unfetchable outputs for a map.
     """
 
     __slots__ = (

@@ -1,4 +1,4 @@
-"""Views: what people are shown."""
+"""Builders of job, task and agent views from the scheduler state."""
 
 from __future__ import annotations
 
@@ -67,8 +67,11 @@ def _waiting_for(state: State, job: Job, offered: Set[Resources]) -> str:
     if not offered:
         return "no offers for a minute" if state.cluster.agents else "no offers yet"
     if state.hold is not None and state.hold.job == job.number:
-        return f"room on {state.cluster.hostname(state.hold.agent_id)}, which is kept for it"
-    # Where some of its kind run, others fit, once these have ended.
+        return (
+            f"resources on {state.cluster.hostname(state.hold.agent_id)}, which is held for "
+            "this job"
+        )
+    # If tasks of this phase are running, more will fit when they finish.
     if not phase.live and not any(seen.contains(needs) for seen in offered):
         for name, unit in (("mem", " MB"), ("cpus", " cpus")):
             largest = max(seen.scalars.get(name, 0) for seen in offered)
@@ -76,10 +79,10 @@ def _waiting_for(state: State, job: Job, offered: Set[Resources]) -> str:
             if largest < wanted:
                 shown = milli_text(largest)
                 return f"needs {milli_text(wanted)}{unit}, largest offer seen {shown}{unit}"
-        return f"needs {needs}, no offer seen has all of that"
+        return f"needs {needs}, which no single offer has covered"
     most = state.options.max_workers
     if not job.why_not and most is not None and state.cluster.worker_count() >= most:
-        return f"room on the {most} agents that may be used at a time"
+        return f"resources on the {most} agents allowed by --max-workers"
     return job.why_not or "room"
 
 
@@ -118,7 +121,7 @@ def _progress(phase: Phase) -> float:
 
 
 def _eta_s(state: State, job: Job, phase: Phase, progress: float) -> float | None:
-    """From what tasks have taken, and how many run at once."""
+    """Estimate a phase's remaining seconds from its median task duration and concurrency."""
     if not job.active or not phase.live or not phase.durations:
         return None
     typical_s = quantile([took_s for _agent, took_s in phase.durations], 0.5)
@@ -199,7 +202,7 @@ def _task_view(job: Job, phase: Phase, number: int, state: TaskState) -> TaskVie
 
 
 def split_text(split: Split) -> str:
-    """Its first piece as URL:start+length, and how many others there are."""
+    """Format a split as its first piece (URL:start+length) and the number of further pieces."""
     if not split.pieces:
         return "nothing"
     piece = split.pieces[0]

@@ -1,4 +1,4 @@
-"""What people are shown of jobs, tasks and agents.  Plain records, JSON-ready."""
+"""Read-only, JSON-serializable status of jobs, tasks and agents."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ import msgspec
 from frameworks.mapreduce.model.ids import Kind
 from frameworks.mapreduce.model.work import Counters, Failure
 
-# waiting: nothing of it has started.  stopping: its outcome is decided, attempts still run.
-# finishing: the shell is completing its output.
+# waiting: no attempt has launched.
+# stopping: the outcome is decided, but attempts are still running.
+# finishing: the output is being committed or removed.
 JobState = Literal["waiting", "running", "stopping", "finishing", "succeeded", "failed", "killed"]
 TaskState = Literal["waiting", "running", "committing", "done", "failed"]
 AttemptState = Literal[
@@ -19,13 +20,18 @@ AttemptState = Literal[
 
 
 class PhaseView(msgspec.Struct, frozen=True, kw_only=True):
-    """The maps, or the reduces, of a job.
+    """The status of a job's maps or reduces.
 
-    progress: 0 to 1, of all its tasks.  The attempts that have ended without a result, by how;
-    `on_host`, `on_rack` and `elsewhere`: how near to their input attempts were launched
-    (those of inputs that lie nowhere in particular are in none).
-    lost_outputs: outputs that had to be made again.
-    eta_s: estimated seconds to the end of the phase; None if that cannot be told yet.
+    The three locality counts omit inputs without a known location.
+
+    Attributes:
+        progress: Overall progress, from 0 to 1.
+        twins: Number of speculative attempts launched.
+        on_host: Number of data-local attempts.
+        on_rack: Number of rack-local attempts.
+        elsewhere: Number of off-rack attempts.
+        lost_outputs: Number of map outputs that were lost.
+        eta_s: Estimated seconds remaining, or None if unknown.
     """
 
     total: int
@@ -47,10 +53,15 @@ class PhaseView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Trouble(msgspec.Struct, frozen=True, kw_only=True):
-    """Something to be done to a job's output that fails, and is tried again.
+    """A failing operation on a job's output that is being retried.
 
-    what: is to be done.  why: it has failed, the last time.  since_s, next_s, until_s: Unix
-    times, when it failed first, when it is tried next, and after which it is given up.
+    Attributes:
+        what: The operation.
+        why: The latest error message.
+        tries: Number of tries so far.
+        since_s: Unix time of the first failure.
+        next_s: Unix time of the next try.
+        until_s: Unix time after which retries stop.
     """
 
     what: str
@@ -62,14 +73,17 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JobView(msgspec.Struct, frozen=True, kw_only=True):
-    """A job.  Times are Unix times, 0.0 for what has not happened.
+    """The status of a job. Times are Unix timestamps, or 0.0 for future events.
 
-    failure, failed_attempt, failed_host: of a failed job, its first cause.
-    why: why it was killed, or has failed, in one line.
-    waiting_for: why nothing more of it is started now, in words; "" if that is no question.
-    trouble: with its output, that which has lasted longest; None if there is none.
-    excluded: host names of agents that are not used for it now.
-    counters: of what is done, and of what runs.
+    Attributes:
+        why: One-line reason why the job failed or was killed.
+        failure: The failure that ended the job.
+        failed_attempt: Id of the attempt with that failure.
+        failed_host: Host on which that attempt ran.
+        waiting_for: Why pending tasks are not launching, or "". "room" means busy resources.
+        trouble: The oldest output error being retried, if any.
+        excluded: Hostnames of the agents currently excluded for this job.
+        counters: Counter totals over finished and running tasks.
     """
 
     job_id: str
@@ -94,9 +108,12 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AttemptView(msgspec.Struct, frozen=True, kw_only=True):
-    """locality: "host", "rack", "any", or "" where the input lies nowhere in particular.
+    """The status of a task attempt.
 
-    why: how it ended, if not well; for one that was stopped because of another one: which.
+    Attributes:
+        locality: "host", "rack", "any", or "" if the input has no known location.
+        twin: Whether the attempt is speculative.
+        why: Why the attempt failed or was killed.
     """
 
     attempt: str
@@ -117,7 +134,12 @@ class AttemptView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TaskView(msgspec.Struct, frozen=True, kw_only=True):
-    """where: what it reads, in words.  failures: those that count against the limit."""
+    """The status of a task.
+
+    Attributes:
+        where: A description of its input split.
+        failures: Number of failures that count towards the attempt limit.
+    """
 
     task_id: str
     kind: Kind
@@ -129,7 +151,7 @@ class TaskView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AgentView(msgspec.Struct, frozen=True, kw_only=True):
-    """An agent on which there is a worker, or on which there were failures."""
+    """The status of an agent that has a worker or recent failures."""
 
     agent_id: str
     hostname: str

@@ -1,4 +1,4 @@
-"""Agents and workers that are gone, and what is gone with them."""
+"""Handling of lost agents and workers."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from frameworks.mapreduce.model.work import Failure
 
 
 def agent_lost(state: State, agent_id: str) -> None:
-    """With its outputs: exactly those are made again, if any reduce needs them."""
-    why = f"agent {state.cluster.hostname(agent_id)} is gone"
+    """Mark an agent's attempts and map outputs as lost, and drop the agent."""
+    why = f"agent {state.cluster.hostname(agent_id)} was lost"
     for job in list(state.jobs.values()):
         mine = [attempt for attempt in job.live() if attempt.agent_id == agent_id]
         for attempt in mine:
@@ -32,8 +32,7 @@ def agent_lost(state: State, agent_id: str) -> None:
 
 
 def worker_lost(state: State, agent_id: str, worker_id: str, why: str) -> None:
-    """What ran in it has failed there: one that kills its worker, wherever it runs, must come
-    to an end."""
+    """Fail a lost worker's attempts, so that a task that crashes workers is not retried forever."""
     worker = state.cluster.worker_of(agent_id)
     if worker is None or worker.worker_id != worker_id:
         return
@@ -47,7 +46,7 @@ def worker_lost(state: State, agent_id: str, worker_id: str, why: str) -> None:
             ended = AttemptEnded(attempt.name, "killed", attempt.kill_why, None, state.now_s)
             state.write(ended)
         else:
-            failure = Failure(blame="place", message=f"its worker has ended: {why}")
+            failure = Failure(blame="place", message=f"the worker exited: {why}")
             results.failed(state, attempt, failure)
         job_completion.advance(state, job)
 

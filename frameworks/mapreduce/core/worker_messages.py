@@ -1,4 +1,4 @@
-"""What workers say while attempts run."""
+"""Handling of progress, shuffle and cleanup messages from workers."""
 
 from __future__ import annotations
 
@@ -61,6 +61,6 @@ def _asks(state: State, message: WantMaps | FetchFailed) -> None:
     job = state.jobs[attempt.job_id]
     at_fault = fetching.lost(state, job, attempt, message.lost, message.why)
     if at_fault and state.attempt(attempt.name) is attempt and job.active:
-        why = f"it alone cannot fetch outputs of maps: {message.why}"
+        why = f"only this reduce cannot fetch map outputs: {message.why}"
         results.failed(state, attempt, Failure(blame="fetch", message=why, lost=()))
         state.order(KillAttempt(attempt.name))

@@ -1,1 +1,1 @@
-"""What records go through: splits, formats, partitions, sorting, shuffle, output."""
+"""The data path: input splits, record formats, partitioning, sorting, shuffle and output."""

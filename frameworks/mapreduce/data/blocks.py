@@ -1,7 +1,7 @@
-"""Blocks: bytes that are whole lines, each with its newline; and where things lie in them.
+"""Vectorized operations on blocks, which are byte strings of newline-terminated lines.
 
-Work on lines is done a block at a time with numpy, since a step of Python per line costs more
-than all else.  Positions are offsets into the block.
+Blocks are processed with numpy because per-line Python code would dominate the run time. Positions
+are byte offsets into a block.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ WORD: Final = 8
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Lines:
-    """The lines of a block: `ends` are the positions of their newlines.
+    """A block with the offsets at which its lines start and end (at the newline).
 
-    padded: the block and 8 more bytes, so that a word can be read at each position.
+    `padded` has 8 extra bytes, so that a 64-bit word can be read at any offset.
     """
 
     padded: bytes | bytearray
@@ -35,7 +35,7 @@ class Lines:
 
     @classmethod
     def of(cls, *blocks: bytes) -> Lines:
-        """Of blocks in a row.  Raises InvalidValue when the last line of one has no newline."""
+        """Concatenate and index blocks. Raises InvalidValue if one lacks its final newline."""
         for block in blocks:
             whole(block)
         padded = b"".join([*blocks, bytes(WORD)])
@@ -50,29 +50,29 @@ class Lines:
 
     @property
     def data(self) -> memoryview:
-        """The block, not copied."""
+        """A zero-copy view of the block without padding."""
         return memoryview(self.padded)[:-WORD]
 
 
 def cost(size: int, lines: int) -> int:
-    """Bytes of memory that sorting or merging a block takes, with the block itself."""
+    """Estimate the bytes of memory needed to sort or merge a block, including the block."""
     return 2 * size + 72 * lines
 
 
 def whole(block: bytes) -> bytes:
-    """The block.  Raises InvalidValue when its last line has no newline."""
+    """Return the block, or raise InvalidValue if it lacks its final newline."""
     if block and block[-1] != NEWLINE:
         raise InvalidValue("block", block[-80:], "its last line has no newline")
     return block
 
 
 def lines_in(block: bytes) -> int:
-    """How many newlines.  Faster than bytes.count, which stops at each."""
+    """Count newlines, faster than `bytes.count`."""
     return int(np.count_nonzero(np.frombuffer(block, np.uint8) == NEWLINE))
 
 
 def positions(data: bytes | memoryview, found: bytes) -> Positions:
-    """Where `found` begins in the data, from left to right without overlap."""
+    """Return the offsets of non-overlapping occurrences of `found` in `data`."""
     if len(found) == 1:
         flags = np.frombuffer(data, np.uint8) == found[0]
         return np.flatnonzero(flags).astype(np.int64, copy=False)
@@ -81,8 +81,10 @@ def positions(data: bytes | memoryview, found: bytes) -> Positions:
 
 
 def nth(found: Positions, width: int, starts: Positions, limits: Positions, n: int) -> Positions:
-    """For each range from starts to limits, where the n-th (from 1) of `found` in it begins;
-    its limit if it has fewer.  `found` are `width` bytes each."""
+    """Return the offset of the n-th separator (from 1) in each range, or the range's limit.
+
+    `found` holds the offsets of all separators, each `width` bytes long.
+    """
     one_each = n == 1 and len(found) == len(starts)
     if one_each and bool(((found >= starts) & (found + width <= limits)).all()):
         return found
@@ -92,6 +94,6 @@ def nth(found: Positions, width: int, starts: Positions, limits: Positions, n: i
 
 
 def words_at(padded: bytes | bytearray, at: Positions) -> Words:
-    """The 8 bytes from each position on, as little-endian numbers."""
+    """Read a little-endian 64-bit word at each offset."""
     view: Words = np.ndarray((len(padded) - WORD + 1,), np.dtype("<u8"), padded, 0, (1,))
     return view[at]

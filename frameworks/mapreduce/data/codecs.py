@@ -15,12 +15,12 @@ from frameworks.common.hadoop_files import CODEC_EXTENSIONS
 from frameworks.mapreduce.data.files import Unreadable
 from mesos_py.errors import InvalidValue
 
-# How much is unpacked at once, about.
+# Approximate size of each decompressed block.
 BLOCK: Final = 1 << 20
 
 
 class Compressor(Protocol):
-    """Takes bytes, gives packed bytes; after `flush` it is at its end."""
+    """An incremental compressor. `flush` ends the stream."""
 
     def compress(self, data: bytes, /) -> bytes: ...
 
@@ -28,11 +28,11 @@ class Compressor(Protocol):
 
 
 class Member(ABC):
-    """Unpacks one member (gzip), stream (bzip2) or frame (zstd)."""
+    """An incremental decompressor for one gzip member, bzip2 stream or zstd frame."""
 
     @abstractmethod
     def take(self, data: bytes) -> bytes:
-        """Unpack some; b"" may mean that more is needed, or that `left` has to be given."""
+        """Decompress part of `data`. An empty result means that more input is needed."""
 
     @property
     @abstractmethod
@@ -41,11 +41,11 @@ class Member(ABC):
     @property
     @abstractmethod
     def left(self) -> bytes:
-        """What of the data given was not used: to be given again; what follows, at the end."""
+        """The unconsumed input: data to pass in again or, at the end, the trailing bytes."""
 
     @property
     def has_more(self) -> bool:
-        """Whether `take(b"")` gives more, since it has kept data itself."""
+        """Whether more output is available without further input."""
         return False
 
 
@@ -86,13 +86,13 @@ class _Bzip2(Member):
 
 
 class _Zstd(Member):
-    # It unpacks all that it is given, and 4 bytes can stand for 128 KiB: so it is given little,
-    # and more while that does not become much.
+    # zstd has no output limit, and 4 bytes can expand to 128 KiB. Feed small steps, and grow them
+    # only while the output stays small.
     LEAST: Final = 64
     MOST: Final = 4096
 
     def __init__(self) -> None:
-        # No limit on the window: what people make with --long is to be read.
+        # Allow the largest window, to read files written with --long.
         self._inner: Any = zstandard.ZstdDecompressor(max_window_size=2**31).decompressobj()
         self._step = self.LEAST
         self._left = b""
@@ -120,28 +120,28 @@ class _Zstd(Member):
 
 
 class Codec(ABC):
-    """One kind of compression.  name: as people call it; extension: of files, with the dot."""
+    """A compression format, with its name and file extension (including the dot)."""
 
     name: str
     extension: str
 
     @abstractmethod
     def compressor(self) -> Compressor:
-        """Same bytes in, same bytes out: no times, no names."""
+        """Return a deterministic compressor, which stores no timestamps or file names."""
 
     @abstractmethod
     def member(self) -> Member: ...
 
     def pack(self, data: bytes) -> bytes:
-        """All at once."""
+        """Compress `data` in one call."""
         packer = self.compressor()
         return packer.compress(data) + packer.flush()
 
     def unpack(self, chunks: Iterable[bytes], url: str) -> Iterator[bytes]:
-        """Unpacked blocks, none empty, of about a megabyte at most.  Members that follow one
-        another are as one; zeros after the last are padding.
+        """Yield non-empty decompressed blocks of up to about 1 MB.
 
-        Raises Unreadable naming `url` and the byte: data of another kind, damaged, or cut off.
+        Concatenated members and trailing zero padding are accepted. Raises Unreadable for corrupt
+        or truncated data.
         """
         member: Member | None = None
         at = 0
@@ -156,7 +156,7 @@ class Codec(ABC):
                 try:
                     found = member.take(data)
                 except (zlib.error, OSError, EOFError, zstandard.ZstdError) as error:
-                    raise Unreadable(url, f"is no {self.name} data: {error}", at) from None
+                    raise Unreadable(url, f"is not valid {self.name} data: {error}", at) from None
                 at += len(data) - len(member.left)
                 data = member.left
                 if member.ended:
@@ -164,7 +164,7 @@ class Codec(ABC):
                 if found:
                     yield found
         if member is not None:
-            raise Unreadable(url, f"is cut off: its {self.name} data has no end", at)
+            raise Unreadable(url, f"is truncated: unexpected end of {self.name} data", at)
 
 
 class Gzip(Codec):
@@ -215,7 +215,7 @@ class Deflate(Codec):
 
 ALL: Final[tuple[Codec, ...]] = (Gzip(), Bzip2(), Zstd(), Deflate())
 
-# What is packed, but not in a way that is known here: as lines it would be rubbish.
+# Unsupported compression formats, which must not be read as text.
 UNKNOWN: Final = (".lz4", ".lzo", ".lzo_deflate", ".lzma", ".snappy", ".xz")
 
 _NAMES: Final = {
@@ -234,7 +234,7 @@ _NAMES: Final = {
 
 
 def named(field: str, text: str) -> Codec:
-    """By name or Hadoop's class.  Raises InvalidValue naming `field`."""
+    """Look up a codec by name or Hadoop class. Raises InvalidValue naming `field`."""
     found = _NAMES.get(text.strip().lower())
     if found is None:
         known = [codec.name for codec in ALL]
@@ -245,8 +245,10 @@ def named(field: str, text: str) -> Codec:
 
 
 def by_extension(url: str) -> Codec | None:
-    """None: it is read as it is.  Raises InvalidValue for packed files of other kinds."""
+    """Return a file's codec, or None if uncompressed. Raises InvalidValue if unsupported."""
     if url.endswith(UNKNOWN):
         known = ", ".join(codec.extension for codec in ALL)
-        raise InvalidValue("input", url, f"is packed in a way that is not known here ({known} are)")
+        raise InvalidValue(
+            "input", url, f"uses an unsupported compression format (supported: {known})"
+        )
     return next((codec for codec in ALL if url.endswith(codec.extension)), None)

@@ -1,9 +1,8 @@
-"""Files wherever they are (fsspec): what a name means, what is there, and moving a file.
+"""URL resolution, listing and moving of files on any fsspec file system.
 
-Names are URLs or paths.  A path without a scheme is a file of this machine, or of a file
-system that all machines have at the same place.  `hdfs:///path`, without a host, is beneath
-the default file system, if one is set: programs written for Hadoop then find their files on
-whatever file system the cluster has.
+A path without a scheme is local, or on a file system mounted at the same path everywhere.
+`hdfs:///path` maps to the default file system if one is set, so that Hadoop programs work without
+HDFS.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from mesos_py.errors import AlreadyExists, InvalidValue, MesosPyError, NotFound
 
 DEFAULT_FS: Final = "MESOS_PY_MAPREDUCE_FS"
 
-# The extra of ours that a scheme needs.
+# URL scheme -> the mesos-py extra that it needs.
 _EXTRAS: Final = {
     "s3": "s3",
     "s3a": "s3",
@@ -38,7 +37,7 @@ _EXTRAS: Final = {
     "sftp": "sftp",
     "ssh": "sftp",
 }
-# A file of these is there when it is complete, and cannot be renamed: moving it is copying it.
+# Object stores publish a file only when it is complete, and rename by copying.
 OBJECT_STORES: Final = frozenset({"s3", "s3a", "gs", "gcs", "abfs", "az", "adl", "oss"})
 
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):/")
@@ -49,8 +48,7 @@ Kind = Literal["file", "directory", "other"]
 
 
 class Unreadable(MesosPyError):
-    """A file that was found cannot be read: `position` is the byte, if there is one, from
-    which on (in the file as it lies there, packed or not)."""
+    """Error reading an input file. `position` is the offset in the stored file, if known."""
 
     code = "unreadable"
 
@@ -66,7 +64,7 @@ class Unreadable(MesosPyError):
 
 
 class Entry(NamedTuple):
-    """What is at a path.  size: in bytes, -1 if it is not known before it is read."""
+    """A directory entry. `size` is in bytes, or -1 if unknown."""
 
     path: str
     kind: Kind
@@ -77,12 +75,11 @@ class Entry(NamedTuple):
         return self.path.rstrip("/").rpartition("/")[2]
 
 
-# ---- Names ---------------------------------------------------------------------------------
+# --- URLs ----------------------------------------------------------------------------------------
 
 
 def default_fs(conf: Mapping[str, str]) -> str:
-    """What `hdfs:///` stands for: a URL or path, of a property or else the environment; "" if
-    nothing is set: Hadoop's own client then knows it."""
+    """Return the URL or path that `hdfs:///` maps to, or "" to leave it to the HDFS client."""
     found = properties.DEFAULT_FS.of(conf) or os.environ.get(DEFAULT_FS, "")
     scheme, _, rest = found.partition(":")
     own = scheme.lower() == "hdfs" and not rest.strip("/")
@@ -90,12 +87,12 @@ def default_fs(conf: Mapping[str, str]) -> str:
 
 
 def absolute(url: str, conf: Mapping[str, str], field: str = "url") -> str:
-    """As a URL that means the same on all machines, whatever their directory and environment.
+    """Return a URL that is independent of the working directory and environment.
 
-    Globs stay as they are.  Raises InvalidValue naming `field`.
+    Globs are not expanded. Raises InvalidValue naming `field`.
     """
     if not url or "\0" in url:
-        raise InvalidValue(field, url, "is not the name of a file")
+        raise InvalidValue(field, url, "is not a valid file name")
     scheme = scheme_of(url)
     if scheme == "file":
         return "file://" + _local(url, field)
@@ -108,13 +105,13 @@ def absolute(url: str, conf: Mapping[str, str], field: str = "url") -> str:
 
 
 def scheme_of(url: str) -> str:
-    """`file` for a path."""
+    """Return the URL's lower-case scheme, or "file" for a plain path."""
     found = _SCHEME.match(url)
     return found[1].lower() if found else "file"
 
 
 def local_path(url: str) -> str | None:
-    """The path of an absolute URL on this machine; None if it is elsewhere."""
+    """Return the path of a `file:///` URL, or None for any other URL."""
     return url.removeprefix("file://") if url.startswith("file:///") else None
 
 
@@ -125,15 +122,15 @@ def _local(url: str, field: str) -> str:
         if path.startswith("//"):
             host, slash, path = path[2:].partition("/")
             if host not in ("", "localhost"):
-                raise InvalidValue(field, url, "is a file of another host")
+                raise InvalidValue(field, url, "refers to another host")
             path = slash + path
     return posixpath.normpath("/" + str(Path(path).absolute()).lstrip("/"))
 
 
 def _beneath_default(url: str, path: str, conf: Mapping[str, str], field: str) -> str:
-    # What is mapped must not lead out of the root, whoever wrote the name.
+    # A mapped path must not escape the root.
     if ".." in path.split("/"):
-        raise InvalidValue(field, url, "must not have .. in it")
+        raise InvalidValue(field, url, "must not contain ..")
     root = default_fs(conf)
     path = posixpath.normpath("/" + path.lstrip("/"))
     if not root:
@@ -145,9 +142,9 @@ def _beneath_default(url: str, path: str, conf: Mapping[str, str], field: str) -
 
 
 def resolve(url: str, conf: Mapping[str, str], field: str = "url") -> tuple[FileSystem, str]:
-    """The file system and the path in it.
+    """Return the file system and path for a URL.
 
-    Raises InvalidValue: a scheme that nobody knows, or that needs what is not installed.
+    Raises InvalidValue if the scheme is unknown or its package is not installed.
     """
     import fsspec
     from fsspec.implementations.local import LocalFileSystem
@@ -164,7 +161,7 @@ def resolve(url: str, conf: Mapping[str, str], field: str = "url") -> tuple[File
         hint = f"; install mesos-py[{extra}]" if extra else ""
         raise InvalidValue(field, url, f"{scheme}: cannot be used: {error}{hint}") from None
     except Exception as error:
-        # The package behind a scheme raises what it likes.
+        # Each fsspec backend has its own exception types.
         raise InvalidValue(field, url, f"{scheme}: cannot be used: {why(error)}") from error
     return fs, path
 
@@ -172,11 +169,11 @@ def resolve(url: str, conf: Mapping[str, str], field: str = "url") -> tuple[File
 def _options(scheme: str) -> dict[str, object]:
     options: dict[str, object] = {}
     if scheme in OBJECT_STORES:
-        # Others write there, too: a listing of before is worth nothing.
+        # Other processes write to the store, so cached listings go stale.
         options["use_listings_cache"] = False
     if scheme in ("http", "https"):
         options["encoded"] = True
-        # What is read is what the server has: not unpacked on the way.
+        # Read the stored bytes, without transparent decompression.
         options["client_kwargs"] = {
             "auto_decompress": False,
             "trust_env": True,
@@ -186,12 +183,12 @@ def _options(scheme: str) -> dict[str, object]:
 
 
 def url_of(url: str, path: str, fs: FileSystem) -> str:
-    """The URL of another path on the file system of the absolute `url`."""
+    """Return the URL of `path` on the same file system as the absolute `url`."""
     if url.startswith("file:///"):
         return f"file://{path}"
     bare = url.rstrip("/")
     own = fs._strip_protocol(bare)
-    # Some file systems have the host in their paths, others have not.
+    # Only some backends include the host in their paths.
     if bare.endswith(own):
         return bare.removesuffix(own) + path
     return str(fs.unstrip_protocol(path))
@@ -202,19 +199,19 @@ def is_local(fs: FileSystem) -> bool:
 
 
 def is_http(fs: FileSystem) -> bool:
-    """Whether names are URLs of a web server: no globs, and directories end with a slash."""
+    """Return whether `fs` is HTTP, which has no globs and marks directories with a slash."""
     return "http" in fs.protocol
 
 
 def why(error: BaseException) -> str:
-    """An error of any file system in words, on one line."""
+    """Format an error from any file system on one line."""
     if isinstance(error, MesosPyError):
         return error.message
     status = getattr(error, "status", None)
     if isinstance(status, int):
-        return f"the server answered {status} {getattr(error, 'message', '')}".rstrip()
+        return f"the server returned HTTP {status} {getattr(error, 'message', '')}".rstrip()
     if isinstance(error, FileNotFoundError):
-        return "is not there"
+        return "does not exist"
     if isinstance(error, PermissionError):
         return "permission denied"
     if isinstance(error, OSError) and error.errno and error.strerror:
@@ -225,7 +222,7 @@ def why(error: BaseException) -> str:
 
 @contextmanager
 def reading(url: str) -> Iterator[None]:
-    """Whatever a file system raises inside becomes Unreadable; what is ours stays."""
+    """Convert exceptions other than MesosPyError to Unreadable."""
     try:
         yield
     except MesosPyError:
@@ -234,11 +231,11 @@ def reading(url: str) -> Iterator[None]:
         raise Unreadable(url, why(error)) from error
 
 
-# ---- What is there -------------------------------------------------------------------------
+# --- Listing -------------------------------------------------------------------------------------
 
 
 def entry(fs: FileSystem, path: str) -> Entry | None:
-    """None if nothing is there.  Links are followed."""
+    """Return the entry at `path`, following symlinks, or None if it does not exist."""
     try:
         if is_local(fs):
             return _of_stat(path, Path(path).stat())
@@ -248,15 +245,14 @@ def entry(fs: FileSystem, path: str) -> Entry | None:
 
 
 def listing(fs: FileSystem, path: str) -> list[Entry]:
-    """What is in a directory, by name (as bytes).  Links are followed; one that leads
-    nowhere is an entry of kind "other"."""
+    """List a directory in byte order, following symlinks. Broken ones have kind "other"."""
     if is_local(fs):
         found = list(_scan(path))
     elif is_http(fs):
         found = list(_served(fs, path))
     else:
         own = path.rstrip("/")
-        # A store may list the marker object of a directory with what is in it.
+        # An object store may list the directory's own marker object.
         found = [
             one for one in map(_of_info, fs.ls(path, detail=True)) if one.path.rstrip("/") != own
         ]
@@ -274,11 +270,11 @@ def _scan(path: str) -> Iterator[Entry]:
 
 
 def _served(fs: FileSystem, url: str) -> Iterator[Entry]:
-    # What an agent says of a directory of a sandbox (docs/tasks/sandboxes.md).
+    # Parse an agent's sandbox listing (docs/tasks/sandboxes.md).
     try:
         found = msgspec.json.decode(fs.cat_file(url), type=_Directory)
     except msgspec.MsgspecError:
-        raise InvalidValue("url", url, "is no directory of an agent's file server") from None
+        raise InvalidValue("url", url, "is not a directory on an agent's file server") from None
     if found.more:
         raise InvalidValue("url", url, f"has more than {len(found.entries)} entries")
     for one in found.entries:
@@ -317,14 +313,11 @@ def _kind(text: str) -> Kind:
 
 
 def move(fs: FileSystem, src: str, dst: str) -> None:
-    """`src` becomes `dst`, which is replaced; its directory is made.  Durable when it returns,
-    on local file systems.
+    """Move `src` to `dst`, replacing it and creating its parent directory.
 
-    It may be said again, done or not: if `src` is gone and `dst` is there, nothing happens.
-    Whoever dies in it, or fails, leaves `src` whole until `dst` is: a `dst` of before may be gone
-    by then (not on local file systems), and where files are copied, which are not renamed, one
-    may be half there (not in object stores).  To say it again puts that right.
-    Raises NotFound if neither is there, and what the file system raises.
+    Local moves are atomic and durable. Elsewhere an interrupted move may leave `dst` missing or,
+    except on object stores, partial, but `src` survives until `dst` is complete. Repeating the call
+    is always safe. Raises NotFound if neither file exists.
     """
     if is_local(fs):
         _move_local(src, dst)
@@ -332,19 +325,19 @@ def move(fs: FileSystem, src: str, dst: str) -> None:
     if not fs.exists(src):
         if fs.exists(dst):
             return
-        raise NotFound("file", src, "is not there")
+        raise NotFound("file", src, "does not exist")
     directory = dst.rstrip("/").rpartition("/")[0]
     if directory:
         fs.makedirs(directory, exist_ok=True)
     if fs.isdir(dst):
         raise AlreadyExists(f"{dst} is a directory", path=dst)
     if not _is_store(fs) and fs.exists(dst):
-        # Not every file system replaces a file by renaming another.
+        # Not every file system overwrites on rename.
         fs.rm_file(dst)
     fs.mv(src, dst)
     if not fs.exists(dst):
-        # Some only answer that they have not, which nobody has read.
-        raise OSError(errno.EIO, "was moved by the file system, and is not there", dst)
+        # Some backends ignore the result of a failed rename.
+        raise OSError(errno.EIO, "destination is missing after the move", dst)
 
 
 def _move_local(src: str, dst: str) -> None:
@@ -355,12 +348,12 @@ def _move_local(src: str, dst: str) -> None:
     except FileNotFoundError:
         if target.exists():
             return
-        raise NotFound("file", src, "is not there") from None
+        raise NotFound("file", src, "does not exist") from None
     sync_directory(target.parent)
 
 
 def sync_directory(path: Path) -> None:
-    """What has been named in it stays so when the machine stops now."""
+    """Fsync a directory so that its entries survive a crash."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(fd)
@@ -374,5 +367,5 @@ def _is_store(fs: FileSystem) -> bool:
 
 
 def writes_whole(fs: FileSystem) -> bool:
-    """Whether a file that is being written is there only when it is complete."""
+    """Return whether files on `fs` become visible only once complete."""
     return _is_store(fs)

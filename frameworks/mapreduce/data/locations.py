@@ -1,12 +1,11 @@
-"""Where files lie, so that maps run there: locators, by the property `mesos.locations`.
+"""Locators, which find the hosts that store input files so that maps can run there.
 
-========================  =====================================================================
-``""`` or ``auto``        what a URL tells by itself: files that an agent serves are on its host
-``webhdfs://host:port``   the namenode is asked for the blocks of `hdfs:` and `webhdfs:` files
-``swebhdfs://host:port``  the same by HTTPS
-``NAME:...``              a plug-in of the entry point group `mesos_py.mapreduce_locators`
-anything else             the URL or path of a location manifest (`manifests.py`)
-========================  =====================================================================
+The `mesos.locations` property selects one:
+
+- `auto` (default): a file served by an agent is on that agent's host.
+- `webhdfs://host:port`: ask an HDFS NameNode. `swebhdfs` uses HTTPS.
+- `NAME:...`: a plug-in from the `mesos_py.mapreduce_locators` entry point group.
+- Any other value: the URL or path of a location manifest.
 """
 
 from __future__ import annotations
@@ -32,9 +31,13 @@ _BUILTINS: Final = {
 
 
 class Block(NamedTuple):
-    """Bytes `start` to `start + length` of a file are at hand on these hosts, best first.
+    """A byte range of a file and the hosts that store it.
 
-    hosts: names as agents have them (`--hostname`)."""
+    Attributes:
+        start: Offset of the first byte.
+        length: Number of bytes.
+        hosts: Agent hostnames (`--hostname`), best first.
+    """
 
     start: int
     length: int
@@ -42,26 +45,32 @@ class Block(NamedTuple):
 
 
 class Locator(ABC):
-    """Made with the whole property and the job's conf; asked once per job, in a thread in
-    which it may block.
+    """Base class for input location plug-ins.
 
-    What it says is only about where a map would better run, never about what is read:
-    blocks may overlap, lack, or be none at all.
+    A locator is called once per job, on a thread that may block. Its results are placement hints
+    and never change which data is read, so blocks may overlap or be missing.
     """
 
     def __init__(self, text: str, conf: Mapping[str, str]) -> None:
-        """Raises InvalidValue for a text that is no good."""
+        """Create the locator. Subclasses should raise InvalidValue if `text` is invalid.
+
+        Args:
+            text: The full value of `mesos.locations`.
+            conf: The job's properties.
+        """
         self.text = text
         self.conf = conf
 
     @abstractmethod
     def hosts(self, files: Sequence[InputFile]) -> list[list[Block]]:
-        """Of each file, in the order of `files`.  What cannot be found out is [], with a
-        warning in the log: a job runs without it."""
+        """Return a list of blocks for each file, in the order of `files`.
+
+        If a lookup fails, log a warning and return an empty list for that file.
+        """
 
 
 class Published(Locator):
-    """Files in sandboxes that agents serve by HTTP (docs/tasks/sandboxes.md) are on the agent's host."""
+    """The default locator, which places sandbox files on the host of the agent serving them."""
 
     def hosts(self, files: Sequence[InputFile]) -> list[list[Block]]:
         return [self._of(file) for file in files]
@@ -77,7 +86,7 @@ class Published(Locator):
 
 
 def locator(conf: Mapping[str, str]) -> Locator:
-    """Raises InvalidValue naming the property."""
+    """Create the locator selected by `mesos.locations`. Raises InvalidValue."""
     field = properties.LOCATIONS.name
     text = properties.LOCATIONS.of(conf).strip() or "auto"
     name = text.partition(":")[0]
@@ -85,5 +94,5 @@ def locator(conf: Mapping[str, str]) -> Locator:
         name, text = "manifest", f"manifest:{text}"
     made = plugins.resolve(GROUP, _BUILTINS, name, field)(text, conf)
     if not isinstance(made, Locator):
-        raise InvalidValue(field, text, f"{name} makes a {type(made).__name__}, not a Locator")
+        raise InvalidValue(field, text, f"{name} returned a {type(made).__name__}, not a Locator")
     return made

@@ -1,4 +1,4 @@
-"""Writing a part file: it is there when it is complete, or not at all."""
+"""Atomic writing of part files."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _BUFFER: Final = 1 << 20
 
 
 def output_codec(conf: Mapping[str, str]) -> Codec | None:
-    """What the output is packed with; None: nothing.  Raises InvalidValue."""
+    """Return the codec for job output, or None if uncompressed. Raises InvalidValue."""
     if not properties.COMPRESS_OUTPUT.of(conf):
         return None
     name = properties.OUTPUT_CODEC
@@ -27,17 +27,16 @@ def output_codec(conf: Mapping[str, str]) -> Codec | None:
 
 
 def part_name(number: int, codec: Codec | None) -> str:
-    """As Hadoop has it: part-00000.gz."""
+    """Return a part file name in Hadoop's format, such as part-00000.gz."""
     return f"part-{number:05}{codec.extension if codec else ''}"
 
 
 class PartWriter:
-    """Writes one file; nothing is under its name before `commit`.
+    """A writer whose file appears under its final name only on `commit`.
 
-    Directories are made.  A file that has the name already is replaced by `commit`: each
-    attempt writes under a name of its own, so that it can only be its own, of before.
-    Raises OSError (no space, no permission) or what the file system raises; after that, and
-    if `commit` was not reached, `abort` is to be called (leaving `with` does).
+    Parent directories are created. An existing file is replaced, which is safe because each attempt
+    has its own path. File system errors propagate. Use it as a context manager, or call `abort` if
+    `commit` is not reached.
     """
 
     def __init__(self, url: str, codec: Codec | None, *, conf: Mapping[str, str]) -> None:
@@ -48,14 +47,13 @@ class PartWriter:
         self._done = False
 
     def write(self, block: bytes) -> None:
-        """Any bytes, as they are."""
+        """Append data, compressing it if a codec is set."""
         self._put(self._packer.compress(block) if self._packer else block)
 
     def commit(self) -> int:
-        """It is under its name and complete, also after the machine has stopped.  Returns its
-        size in bytes, as it lies there."""
+        """Durably publish the file and return its stored size in bytes."""
         if self._done:
-            raise InternalError("a part was ended twice")
+            raise InternalError("part file was already committed or aborted")
         if self._packer is not None:
             self._put(self._packer.flush())
         self._out.finish()
@@ -63,11 +61,11 @@ class PartWriter:
         return self._size
 
     def abort(self) -> None:
-        """Nothing of it stays; raises nothing.  Does nothing after `commit` or once more."""
+        """Discard an uncommitted file. Idempotent, and never raises."""
         if self._done:
             return
         self._done = True
-        # There is an error already that matters more.
+        # Do not mask the error that caused the abort.
         with contextlib.suppress(Exception):
             self._out.drop()
 
@@ -95,7 +93,7 @@ class _Out(ABC):
 
 
 def _interim(path: str) -> str:
-    """A name beside `path` that no listing of input takes for a file of its own."""
+    """Return a temporary sibling path that input listings treat as hidden."""
     directory, _, name = path.rpartition("/")
     return f"{directory}/_{name}.{uuid.uuid4().hex[:12]}"
 
@@ -118,14 +116,13 @@ class _Local(_Out):
         files.sync_directory(self._path.parent)
 
     def drop(self) -> None:
-        # Before it is closed: closing writes what is buffered, for which there may be no space.
+        # Unlink first: close flushes the buffer, which fails on a full disk.
         self._interim.unlink(missing_ok=True)
         self._file.close()
 
 
 class _Remote(_Out):
-    """An object store has a file when its upload ends, and is told when that is; elsewhere
-    it gets another name first."""
+    """Output to a remote file system: a deferred upload on object stores, a rename elsewhere."""
 
     def __init__(self, fs: Any, path: str) -> None:
         self._fs = fs
@@ -150,7 +147,7 @@ class _Remote(_Out):
     def drop(self) -> None:
         if self._whole:
             self._file.discard()
-            # Otherwise its last act, when it is collected, would be to complete the upload.
+            # Otherwise the file's finalizer would complete the upload.
             with contextlib.suppress(AttributeError):
                 self._file.closed = True
             return

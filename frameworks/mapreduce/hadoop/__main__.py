@@ -1,4 +1,4 @@
-"""`python -m frameworks.mapreduce.hadoop`."""
+"""Entry point used by generated `bin/hadoop` scripts."""
 
 from frameworks.mapreduce.hadoop.main import main
 

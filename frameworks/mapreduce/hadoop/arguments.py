@@ -1,4 +1,4 @@
-"""Words of a sub-command of `fs`: its flags and paths, and how it says what is wrong."""
+"""Argument parsing and error reporting for `hadoop fs` subcommands."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ NO_SUCH_FILE: Final = "No such file or directory"
 
 
 class WrongUsage(Exception):
-    """The words of a command make no sense."""
+    """Error raised for invalid subcommand arguments."""
 
 
 class PathError(Exception):
-    """Something is wrong with one path.  Others of the same command go on."""
+    """Error for a single path. The command continues with its other paths."""
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(f"`{path}': {reason}")
@@ -27,24 +27,24 @@ class PathError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Streams:
-    """Of the process; tests have others."""
+    """The standard streams, which tests can replace."""
 
     stdin: BinaryIO
     stdout: BinaryIO
     stderr: TextIO
 
     def say(self, line: str) -> None:
-        """A line on stdout."""
+        """Write a line to stdout."""
         self.stdout.write(line.encode(errors="surrogateescape") + b"\n")
 
     def complain(self, line: str) -> None:
-        """A line on stderr."""
+        """Write a line to stderr and flush it."""
         self.stderr.write(f"{line}\n")
         self.stderr.flush()
 
 
 class Call:
-    """One call of a command: what it was given, and what has failed so far."""
+    """One invocation of a subcommand, with its arguments and exit code."""
 
     def __init__(
         self,
@@ -65,12 +65,12 @@ class Call:
         self.streams.say(line)
 
     def failed(self, error: object) -> None:
-        """Said with the command's name; the command goes on, and ends with 1."""
+        """Print an error and set the exit code to 1, without stopping the command."""
         self.streams.complain(f"{self.name}: {error}")
         self.code = FAILED
 
     def each(self, action: Callable[[Place], None], args: Sequence[str] | None = None) -> None:
-        """`action` on all that the paths name; a path that names nothing is a fault."""
+        """Apply `action` to every path that the arguments match, reporting those with no match."""
         for where in self.places(args):
             self.guarded(lambda where=where: action(where), where.shown)  # type: ignore[misc]
 
@@ -85,7 +85,7 @@ class Call:
             yield from found
 
     def guarded(self, action: Callable[[], None], shown: str) -> None:
-        """What is wrong with one path does not keep the others from their turn."""
+        """Run `action`, reporting file errors so that the remaining paths are still processed."""
         try:
             action()
         except PathError as error:
@@ -102,7 +102,7 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """takes: flags, those with a value end with "=".  least, most: how many paths."""
+    """A subcommand's definition. `takes` lists its flags; those with a value end in "="."""
 
     usage: str
     run: Callable[[Call], None]
@@ -112,7 +112,7 @@ class Command:
 
 
 def parted(command: Command, words: Sequence[str]) -> tuple[dict[str, str], list[str]]:
-    """Flags and paths.  Raises WrongUsage."""
+    """Split arguments into flags and paths. Raises UsageError."""
     flags: dict[str, str] = {}
     rest = list(words)
     while rest and rest[0].startswith("-") and len(rest[0]) > 1:

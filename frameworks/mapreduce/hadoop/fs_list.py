@@ -1,4 +1,4 @@
-"""Commands of `fs` that tell of files: ls, du, count, stat, test."""
+"""The `hadoop fs` subcommands that inspect files: ls, du, count, stat and test."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Row:
 
 
 def row_of(where: Place, info: Info | None = None) -> Row:
-    """Raises FileNotFoundError."""
+    """Build the `ls` row for a path. Raises FileNotFoundError."""
     found = info if info is not None else where.fs.info(where.path)
     directory = found.get("type") == "directory"
     default = 0o755 if directory else 0o644
@@ -51,7 +51,7 @@ def row_of(where: Place, info: Info | None = None) -> Row:
 
 
 def seconds(info: Info) -> float:
-    """When it was changed; file systems say that in several ways."""
+    """Return the modification time, which each fsspec backend stores under a different key."""
     for key in ("mtime", "LastModified", "last_modified", "updated", "created"):
         value = info.get(key)
         if isinstance(value, datetime.datetime):
@@ -87,7 +87,7 @@ def _size(size: int, call: Call) -> str:
 
 
 def ls(call: Call) -> None:
-    """Long rows; of a directory what is in it."""
+    """List files and directory contents in long format."""
     args = call.args or ["."]
     together: list[Row] = []
 
@@ -110,7 +110,7 @@ def ls(call: Call) -> None:
 
 
 def lsr(call: Call) -> None:
-    """The old name of ls -R."""
+    """Run `ls -R` under its deprecated name."""
     call.streams.complain("lsr: DEPRECATED: Please use 'ls -R' instead.")
     call.flags = {**call.flags, "-R": ""}
     ls(call)
@@ -165,7 +165,7 @@ class Sum:
 
 
 def sum_of(where: Place) -> Sum:
-    """Of a file, or of all below a directory and itself."""
+    """Count the directories, files and bytes at and below a path."""
     found = Sum()
     info = where.fs.info(where.path)
     if info["type"] != "directory":
@@ -180,7 +180,7 @@ def sum_of(where: Place) -> Sum:
 
 
 def du(call: Call) -> None:
-    """Sizes of what is in a directory, or with -s of each path as a whole."""
+    """Print the size of each directory entry, or with -s the total for each path."""
     lines: list[tuple[str, str]] = []
 
     def one(where: Place) -> None:
@@ -197,14 +197,14 @@ def du(call: Call) -> None:
 
 
 def dus(call: Call) -> None:
-    """The old name of du -s."""
+    """Run `du -s` under its deprecated name."""
     call.streams.complain("dus: DEPRECATED: Please use 'du -s' instead.")
     call.flags = {**call.flags, "-s": ""}
     du(call)
 
 
 def count(call: Call) -> None:
-    """How many directories, files and bytes there are at and below each path."""
+    """Print the number of directories, files and bytes under each path."""
     if "-v" in call.flags:
         call.say(f"{'DIR_COUNT':>12} {'FILE_COUNT':>12} {'CONTENT_SIZE':>18} PATHNAME")
 
@@ -220,7 +220,7 @@ def count(call: Call) -> None:
 
 
 def stat(call: Call) -> None:
-    """Facts of each path by a form like "%n %b %y"."""
+    """Print file metadata in a format such as "%n %b %y"."""
     form, args = "%y", list(call.args)
     if len(args) > 1 and "%" in args[0]:
         form = args.pop(0)
@@ -260,7 +260,7 @@ def _filled(form: str, row: Row) -> str:
 
 
 def test(call: Call) -> None:
-    """Ends with 0 if the path is what the flag asks, else with 1."""
+    """Exit with 0 if the path passes the test selected by the flag, and 1 otherwise."""
     asked = [flag for flag in call.flags if flag != "-w"]
     if len(call.flags) != 1:
         raise WrongUsage("give one of -d -e -f -s -z -r -w")

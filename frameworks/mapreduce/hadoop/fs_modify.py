@@ -1,4 +1,4 @@
-"""Commands of `fs` that change what there is: mkdir, rm, rmdir, mv, cp, touchz."""
+"""The `hadoop fs` subcommands that modify files: mkdir, rm, rmdir, mv, cp and touchz."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from frameworks.mapreduce.hadoop.paths import Place, expanded, place
 
 
 def mkdir(call: Call) -> None:
-    """Directories; with -p also those above, and it does not matter if they are there."""
+    """Create directories. With -p, create parents and accept existing directories."""
     for text in call.args:
         where = place(text, call.conf)
         call.guarded(lambda where=where: _mkdir(call, where), where.shown)  # type: ignore[misc]
@@ -30,12 +30,12 @@ def _mkdir(call: Call, where: Place) -> None:
 
 
 def rm(call: Call) -> None:
-    """Files, and with -r directories.  With -f what is not there is no fault."""
+    """Delete files, and with -r directories. With -f, ignore missing paths."""
     recursive = bool({"-r", "-R"} & set(call.flags))
 
     def one(where: Place) -> None:
         if where.path.rstrip("/") == "" or where.path == place("/", call.conf).path:
-            raise PathError(where.shown, "is the root directory, which is not removed")
+            raise PathError(where.shown, "is the root directory and cannot be removed")
         if where.fs.info(where.path)["type"] == "directory" and not recursive:
             raise PathError(where.shown, "Is a directory")
         where.fs.rm(where.path, recursive=recursive)
@@ -47,14 +47,14 @@ def rm(call: Call) -> None:
 
 
 def rmr(call: Call) -> None:
-    """The old name of rm -r."""
+    """Run `rm -r` under its deprecated name."""
     call.streams.complain("rmr: DEPRECATED: Please use '-rm -r' instead.")
     call.flags = {**call.flags, "-r": ""}
     rm(call)
 
 
 def rmdir(call: Call) -> None:
-    """Directories that are empty."""
+    """Delete empty directories."""
 
     def one(where: Place) -> None:
         if where.fs.info(where.path)["type"] != "directory":
@@ -69,7 +69,7 @@ def rmdir(call: Call) -> None:
 
 
 def touchz(call: Call) -> None:
-    """Empty files; one that is there must be empty."""
+    """Create empty files, failing for an existing file that is not empty."""
     for text in call.args:
         where = place(text, call.conf)
         call.guarded(lambda where=where: _touchz(where), where.shown)  # type: ignore[misc]
@@ -88,7 +88,7 @@ def _touchz(where: Place) -> None:
 
 
 def mv(call: Call) -> None:
-    """To another name, or into a directory."""
+    """Rename a path, or move paths into a directory."""
     for source, target in _pairs(call):
         call.guarded(lambda a=source, b=target: _mv(a, b), source.shown)  # type: ignore[misc]
 
@@ -104,7 +104,7 @@ def _mv(source: Place, target: Place) -> None:
 
 
 def cp(call: Call) -> None:
-    """Files and directories to another name, or into a directory."""
+    """Copy files and directories to a new name or into a directory."""
     for source, target in _pairs(call):
         call.guarded(lambda a=source, b=target: _cp(call, a, b), source.shown)  # type: ignore[misc]
 
@@ -121,7 +121,7 @@ def _cp(call: Call, source: Place, target: Place) -> None:
 
 
 def _pairs(call: Call) -> Iterator[tuple[Place, Place]]:
-    """What each source is to become.  Raises PathError."""
+    """Yield (source, destination) pairs for mv and cp. Raises PathError."""
     *texts, last = call.args
     target = place(last, call.conf)
     info = target.info()

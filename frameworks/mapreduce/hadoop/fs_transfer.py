@@ -1,4 +1,4 @@
-"""Commands of `fs` that move bytes: cat, text, head, tail, put, get, getmerge."""
+"""The `hadoop fs` subcommands that transfer data: cat, text, head, tail, put, get, getmerge."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from frameworks.mapreduce.hadoop.paths import Place, expanded, place
 _CHUNK: Final = 1 << 20
 _END_BYTES: Final = 1024
 _STARTS: Final = {b"\x1f\x8b": "gzip", b"BZh": "bzip2", b"\x28\xb5\x2f\xfd": "zstd"}
-# What a file is called until it is whole.
+# Suffix of a file that is still being written.
 COPYING: Final = "._COPYING_"
 
 
 def chunks(where: Place) -> Iterator[bytes]:
-    """Raises PathError for a directory."""
+    """Yield a file's contents in chunks. Raises PathError for a directory."""
     if where.fs.info(where.path)["type"] == "directory":
         raise PathError(where.shown, "Is a directory")
     with where.fs.open(where.path, "rb") as file:
@@ -32,7 +32,7 @@ def chunks(where: Place) -> Iterator[bytes]:
 
 
 def cat(call: Call) -> None:
-    """The bytes as they are."""
+    """Copy files to stdout."""
 
     def one(where: Place) -> None:
         for chunk in chunks(where):
@@ -42,7 +42,7 @@ def cat(call: Call) -> None:
 
 
 def text(call: Call) -> None:
-    """As cat, unpacked."""
+    """Copy files to stdout, decompressing them."""
 
     def one(where: Place) -> None:
         for chunk in unpacked(where):
@@ -52,7 +52,7 @@ def text(call: Call) -> None:
 
 
 def unpacked(where: Place) -> Iterator[bytes]:
-    """gzip, bzip2 and zstd are told by how the file begins.  Raises PathError."""
+    """Yield decompressed data, detecting gzip, bzip2 and zstd by magic number. Raises PathError."""
     pieces = chunks(where)
     first = next(pieces, b"")
     rest = itertools.chain([first], pieces)
@@ -67,7 +67,7 @@ def unpacked(where: Place) -> Iterator[bytes]:
 
 
 def head(call: Call) -> None:
-    """The first kilobyte."""
+    """Print the first kilobyte of each file."""
 
     def one(where: Place) -> None:
         call.streams.stdout.write(next(chunks(where), b"")[:_END_BYTES])
@@ -76,7 +76,7 @@ def head(call: Call) -> None:
 
 
 def tail(call: Call) -> None:
-    """The last kilobyte."""
+    """Print the last kilobyte of each file."""
 
     def one(where: Place) -> None:
         if where.fs.info(where.path)["type"] == "directory":
@@ -86,11 +86,11 @@ def tail(call: Call) -> None:
     call.each(one)
 
 
-# ---- From here to there --------------------------------------------------------------------
+# --- Upload --------------------------------------------------------------------------------------
 
 
 def put(call: Call) -> None:
-    """Files of this machine (`-`: stdin) to where the last path says."""
+    """Copy local files (`-` for stdin) to the path in the last argument."""
     *sources, text = call.args or ()
     target = place(text, call.conf)
     into = _is_directory(target)
@@ -103,7 +103,7 @@ def put(call: Call) -> None:
 
 
 def move_from_local(call: Call) -> None:
-    """put, and the files are gone from here."""
+    """Upload local files and delete them if all uploads succeed."""
     put(call)
     if call.code == 0:
         for source in call.args[:-1]:
@@ -134,7 +134,7 @@ def _put_tree(call: Call, path: Path, where: Place) -> None:
 
 
 def write(where: Place, data: Iterator[bytes], *, force: bool) -> None:
-    """The file is there when it is whole, not before.  Raises PathError."""
+    """Write a file under a temporary name and rename it into place. Raises PathError."""
     info = where.info()
     if info is not None and (info["type"] == "directory" or not force):
         raise PathError(where.shown, "File exists")
@@ -161,11 +161,11 @@ def _parent(path: str, where: Place) -> str:
     return parent
 
 
-# ---- From there to here --------------------------------------------------------------------
+# --- Download ------------------------------------------------------------------------------------
 
 
 def get(call: Call) -> None:
-    """Files to this machine; the last path says where (`-`: stdout)."""
+    """Copy files to the local path in the last argument (`-` for stdout)."""
     args = list(call.args)
     target = args.pop() if len(args) > 1 else "."
     if target == "-":
@@ -209,7 +209,7 @@ def _get(call: Call, where: Place, to: Path) -> None:
 
 
 def getmerge(call: Call) -> None:
-    """All files of the directories, one after the other, in one of this machine."""
+    """Concatenate the files in the source directories into one local file."""
     *sources, target = call.args
     found = [where for text in sources for where in _found(call, text)]
     with Path(_local(target)).open("wb") as file:

@@ -1,4 +1,4 @@
-"""A job as `hadoop jar` tells of it on stderr, in the words that programs look for."""
+"""Job progress in the log4j format of `hadoop jar`, which tools such as mrjob parse."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ _GROUPS: Final = {
     "org.apache.hadoop.mapreduce.JobCounter": "Job Counters ",
     "org.apache.hadoop.mapreduce.FileSystemCounter": "File System Counters",
 }
-# What begins a record, wherever in a line it is: to those who read them, not to us.
+# Matches text anywhere in a line that log parsers would read as the start of a record.
 _RECORD: Final = re.compile(r"(?<=\s)(?=[A-Z]+(?:\s+\[.*?\])?\s+\S+(?:\s+\(.*?\))?(?: - |: ))")
 _APART: Final = "\u200b"
 _CONSTANT: Final = re.compile(r"[A-Z][A-Z0-9_]*")
 
 
 def application_id(job_id: str) -> str:
-    """What YARN calls the job."""
+    """Return the YARN application id for a job id."""
     return f"application_{job_id.removeprefix('job_')}"
 
 
 class Log(Display):
-    """Lines like `26/11/28 14:15:00 INFO mapreduce.Job: Running job: job_...`.
+    """A display that logs lines like `26/11/28 14:15:00 INFO mapreduce.Job: Running job: ...`.
 
-    output: as the user gave it.  logs: where failed attempts leave theirs; None: nowhere.
+    `output` is the output path to print. `logs`, if given, stores the logs of failed attempts.
     """
 
     def __init__(self, write: Callable[[str], None], output: str, logs: TaskLogs | None) -> None:
@@ -44,7 +44,7 @@ class Log(Display):
         self._failed: set[str] = set()
 
     def line(self, level: str, logger: str, message: str) -> None:
-        """A record; what follows the first line of `message` belongs to it."""
+        """Write one log record, whose message may span several lines."""
         now = time.strftime("%y/%m/%d %H:%M:%S")
         first, *more = message.split("\n")
         text = "\n".join([f"{now} {level} {logger}: {first}", *map(continued, more)])
@@ -81,7 +81,7 @@ class Log(Display):
             self.failed("Job not successful!")
 
     def failed(self, why: str) -> None:
-        """What Hadoop Streaming ends with."""
+        """Log an error followed by Hadoop Streaming's final failure line."""
         self.line("ERROR", "streaming.StreamJob", why)
         self._write("Streaming Command Failed!\n")
 
@@ -120,13 +120,12 @@ class Log(Display):
 
 
 def continued(line: str) -> str:
-    """A line that nobody takes for the beginning of a record, be it a user's that looks so:
-    with a space of no width in it."""
+    """Insert zero-width spaces so that a continuation line is not parsed as a new record."""
     return _RECORD.sub(_APART, line)
 
 
 def displayed(counters: Counters) -> Counters:
-    """By the names that Hadoop shows, as "Map input records" for MAP_INPUT_RECORDS."""
+    """Convert counter names to Hadoop's display names, such as "Map input records"."""
     found: dict[str, dict[str, int]] = {}
     for group, counts in counters.items():
         ours = group in _GROUPS

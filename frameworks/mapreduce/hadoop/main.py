@@ -15,29 +15,29 @@ from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.version import VERSION
 
-# The Hadoop whose words these are; programs choose their options by it.
+# The emulated version. Tools choose their options based on it.
 HADOOP_VERSION: Final = "3.3.6"
 _USAGE: Final = """\
 Usage: hadoop COMMAND [options]
-  fs, dfs     files: hadoop fs -help
+  fs, dfs     run a file system command: hadoop fs -help
   jar         run a streaming job: hadoop jar hadoop-streaming.jar -help
   version     print the version
-Part of mesos-py; where jobs run: MESOS_PY_MAPREDUCE_TRACKER, MESOS_PY_MAPREDUCE_LOCAL=N
-(without a cluster) or MESOS_PY_MASTER; where hdfs:/// is: MESOS_PY_MAPREDUCE_FS."""
+Provided by mesos-py. Choose where jobs run with MESOS_PY_MAPREDUCE_TRACKER, MESOS_PY_MASTER or
+MESOS_PY_MAPREDUCE_LOCAL=N (no cluster). MESOS_PY_MAPREDUCE_FS sets the root of hdfs:///."""
 
 
 def main() -> NoReturn:
-    """The entry point of the program: never returns."""
+    """Run the command given in `sys.argv` and exit."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     logs.setup("error")
-    # Names of files that are no UTF-8 go through as they are.
+    # Pass non-UTF-8 file names through unchanged.
     stderr = io.TextIOWrapper(sys.stderr.buffer, "utf-8", "surrogateescape")
     streams = Streams(sys.stdin.buffer, sys.stdout.buffer, stderr)
     sys.exit(run(sys.argv[1:], streams))
 
 
 def run(words: Sequence[str], streams: Streams) -> int:
-    """One command; the exit code."""
+    """Run one `hadoop` command and return its exit code."""
     if not words or words[0] in ("-h", "--help", "-help", "help"):
         streams.say(_USAGE)
         streams.stdout.flush()
@@ -57,7 +57,7 @@ def run(words: Sequence[str], streams: Streams) -> int:
 
 
 def _run(command: str, rest: list[str], streams: Streams) -> int:
-    # Each loads what it needs: programs start many of these, one after the other.
+    # Import lazily: tools run many short commands, so start-up time matters.
     if command in ("fs", "dfs"):
         from frameworks.mapreduce.hadoop import shell
 
@@ -68,7 +68,7 @@ def _run(command: str, rest: list[str], streams: Streams) -> int:
         return streamjob.run(rest, streams)
     if command == "version":
         streams.say(f"Hadoop {HADOOP_VERSION}")
-        streams.say(f"Its jobs and files are those of mesos-py {VERSION}.")
+        streams.say(f"Emulated by mesos-py {VERSION}.")
         streams.stdout.flush()
         return 0
     near = difflib.get_close_matches(command, ("fs", "dfs", "jar", "version"), n=1)
@@ -79,7 +79,7 @@ def _run(command: str, rest: list[str], streams: Streams) -> int:
 
 
 def _no_reader() -> None:
-    """What is still to be written has no reader: do not fail over it at exit."""
+    """Redirect stdout to /dev/null after a broken pipe, so that the flush at exit succeeds."""
     null = os.open(os.devnull, os.O_WRONLY)
     os.dup2(null, sys.stdout.fileno())
     os.close(null)

@@ -1,8 +1,7 @@
-"""Paths as the `fs` command takes them, and shows them again.
+"""Path resolution and globbing for `hadoop fs`.
 
-`hdfs:///a` is path /a of the default file system (`data.files` says where that is), `/a`
-the same, and `a` is /user/NAME/a.  Other URLs are what they say.  Whatever a path was
-given as, what is found below it is shown in the same way.
+`hdfs:///a` and `/a` are on the default file system (see `data.files`), and `a` means /user/NAME/a.
+Other URLs are used as given. Results are displayed in the form that the user typed.
 """
 
 from __future__ import annotations
@@ -25,17 +24,14 @@ HDFS: Final = "hdfs://"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """fs, path: for fsspec.  shown: as people see it.
-
-    below: how much of `path` `shown` stands for, so that names below can be shown.
-    """
+    """An fsspec file system and path, with the form of the path to display (`shown`)."""
 
     fs: Any
     path: str
     shown: str
 
     def child(self, path: str) -> Place:
-        """Of the same file system, below this one."""
+        """Return the descendant at `path`, deriving its display form from this one."""
         rest = path[len(self.path.rstrip("/")) :].lstrip("/")
         shown = f"{self.shown.rstrip('/')}/{rest}" if self.shown else rest
         return replace(self, path=path, shown=shown)
@@ -45,7 +41,7 @@ class Place:
         return posixpath.basename(self.path.rstrip("/"))
 
     def info(self) -> Mapping[str, Any] | None:
-        """None if there is nothing."""
+        """Return the fsspec metadata, or None if the path does not exist."""
         try:
             found: Mapping[str, Any] = self.fs.info(self.path)
         except FileNotFoundError:
@@ -53,23 +49,23 @@ class Place:
         return found
 
     def children(self) -> list[Place]:
-        """What is in the directory, by name."""
+        """Return the directory's entries, sorted by name."""
         return [self.child(str(each["name"]).rstrip("/")) for each in self.listing()]
 
     def listing(self) -> list[Mapping[str, Any]]:
-        """What is in the directory, by name, as fsspec tells it."""
+        """Return the fsspec metadata of the directory's entries, sorted by name."""
         found = self.fs.ls(self.path, detail=True)
         return sorted(found, key=lambda each: str(each["name"]))
 
 
 def place(text: str, conf: Mapping[str, str]) -> Place:
-    """Raises InvalidValue for a file system that there is not."""
+    """Resolve a path argument. Raises InvalidValue for an unknown file system."""
     fs, path = files.resolve(qualified(text), conf)
     return Place(fs, path.rstrip("/") or "/", text.rstrip("/") or "/")
 
 
 def qualified(text: str) -> str:
-    """With the file system in it: as a path of the default one if it says none."""
+    """Return the path as a URL, on the default file system if it has no scheme."""
     found = _SCHEME.fullmatch(text)
     if found is not None:
         return text
@@ -78,7 +74,7 @@ def qualified(text: str) -> str:
 
 
 def expanded(text: str, conf: Mapping[str, str]) -> list[Place]:
-    """What the path names: itself if it exists, or what its pattern matches; [] if nothing."""
+    """Return the existing paths that a path or glob matches."""
     if not _MAGIC.search(text):
         found = place(text, conf)
         return [found] if found.info() is not None else []
@@ -86,7 +82,7 @@ def expanded(text: str, conf: Mapping[str, str]) -> list[Place]:
 
 
 def alternatives(text: str) -> Iterator[str]:
-    """`a{b,c}` -> `ab`, `ac`."""
+    """Expand braces, so that `a{b,c}` yields `ab` and `ac`."""
     found = _BRACES.search(text)
     if found is None:
         yield text
@@ -101,7 +97,7 @@ def _matches(text: str, conf: Mapping[str, str]) -> Iterator[Place]:
         if found.info() is not None:
             yield found
         return
-    # Shown below the part that has no pattern in it.
+    # Display matches under the pattern's literal prefix.
     head, _, _ = text[: _MAGIC.search(text).start()].rpartition("/")  # type: ignore[union-attr]
     start = text.find("://")
     if start >= 0 and len(head) < start + 3:

@@ -1,4 +1,4 @@
-"""`hadoop fs`: files by Hadoop's words, with its output and exit codes."""
+"""Dispatch of `hadoop fs` subcommands, with Hadoop's output and exit codes."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ COMMANDS: Final[Mapping[str, Command]] = {
 
 
 def run(words: Sequence[str], conf: Mapping[str, str], streams: Streams) -> int:
-    """One command, as `-ls -R DIR`; the exit code."""
+    """Run one subcommand, such as `-ls -R DIR`, and return its exit code."""
     rest = list(words)
     given = take_generic_options(rest)
     for unused in sorted(given.keys() - {DEFAULT_FS.name}):

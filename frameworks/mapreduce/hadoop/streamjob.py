@@ -1,4 +1,4 @@
-"""`hadoop jar hadoop-streaming.jar ...`: a streaming job, told of in Hadoop's way."""
+"""The `hadoop jar hadoop-streaming.jar` command, which runs a job with Hadoop-style logging."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MAIN_CLASS: Final = re.compile(r"(?:\w+\.)*HadoopStreaming|(?:\w+\.)*StreamJob"
 
 
 def run(words: Sequence[str], streams: Streams) -> int:
-    """The jar and its arguments; the exit code."""
+    """Run `hadoop jar` with a jar path and its arguments, and return the exit code."""
     if not words:
         streams.complain("Usage: hadoop jar <streaming jar> [options]")
         return WRONG_USAGE
@@ -33,7 +33,7 @@ def run(words: Sequence[str], streams: Streams) -> int:
         if not Path(jar).is_file():
             streams.complain(f"Not a valid JAR: {jar}")
         else:
-            streams.complain(f"{jar}: only streaming jars can be run: there is no Java here")
+            streams.complain(f"{jar}: only streaming jars can be run: Java is not supported")
         return WRONG_USAGE
     if rest and _MAIN_CLASS.fullmatch(rest[0]):
         del rest[0]
@@ -57,7 +57,7 @@ def run(words: Sequence[str], streams: Streams) -> int:
 def _run(options: Options, streams: Streams) -> int:
     target = from_environment(Target())
     if options.background and target.tracker is None:
-        raise InvalidValue("-background", "", "needs a tracker that runs elsewhere")
+        raise InvalidValue("-background", "", "needs a standalone tracker")
     given = options.output
     on_cluster(options)
     log = Log(_writer(streams), qualified(given), task_logs())
@@ -75,14 +75,13 @@ def _run(options: Options, streams: Streams) -> int:
 
 
 def on_cluster(options: Options) -> None:
-    """Input and output without a file system are on the default one, as in Hadoop; what is
-    shipped is on this machine."""
+    """Resolve input and output paths against the default file system, as Hadoop does."""
     options.inputs = [qualified(each) for each in options.inputs]
     options.output = qualified(options.output)
 
 
 def task_logs() -> TaskLogs | None:
-    """Where Hadoop's would be; None if nothing says where that is."""
+    """Return a writer for Hadoop's log directory, or None if none is configured."""
     directory = os.environ.get("HADOOP_LOG_DIR", "")
     if directory:
         return TaskLogs(Path(directory))
@@ -92,7 +91,7 @@ def task_logs() -> TaskLogs | None:
 
 def _writer(streams: Streams) -> Callable[[str], None]:
     def write(text: str) -> None:
-        # In one piece: a record must not be parted by what others write.
+        # Use a single write, so that other output cannot split a record.
         streams.stderr.write(text)
         streams.stderr.flush()
 

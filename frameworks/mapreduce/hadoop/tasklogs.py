@@ -1,7 +1,7 @@
-"""Logs of failed attempts in the directories in which programs look for YARN's.
+"""Logs of failed attempts in YARN's directory layout.
 
-mrjob, for one, tells its user the cause from `userlogs/<application>/<attempt>/stderr`, if
-there is a `syslog` beside it that tells of a failure as Java would.
+mrjob reads the cause of a failure from `userlogs/<application>/<attempt>/stderr`, but only if the
+`syslog` next to it contains a Java-style error.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ _log = logs.get("mapreduce.hadoop")
 
 
 class TaskLogs:
-    """Below `directory`, which is made when there is something to write."""
+    """A writer of task logs under `directory`, which is created on first use."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
     def write(self, application: str, task: TaskView, attempt: AttemptView) -> None:
-        """Of an attempt that has failed; what cannot be written is only warned of."""
+        """Write `stderr` and `syslog` for a failed attempt, logging any I/O error."""
         failure = attempt.failure
         if failure is None:
             return
@@ -40,11 +40,11 @@ class TaskLogs:
                 errors="surrogateescape",
             )
         except OSError as error:
-            _log.warning("log of a task not kept", path=str(where), error=str(error))
+            _log.warning("failed to write task log", path=str(where), error=str(error))
 
 
 def commands_first(text: str) -> str:
-    """Lines of `sh -x` before the others: mrjob shows what comes after the last of these."""
+    """Move `sh -x` trace lines to the top, because mrjob shows only the text after them."""
     lines = text.split("\n")
     traced = [line for line in lines if line.startswith("+ ")]
     return "\n".join([*traced, *(line for line in lines if not line.startswith("+ "))])
@@ -57,6 +57,6 @@ def _syslog(message: str, where: str, attempt: AttemptView) -> str:
         url, start, end = found[1], int(found[2]), int(found[3])
         lines.append(f"{at} INFO mapred.MapTask: Processing split: {url}:{start}+{end - start}")
     lines.append(f"{at} ERROR mapred.YarnChild: {' '.join(message.split())}")
-    # Only a message with a line of this form counts as a failure.
+    # mrjob recognizes an error only if it has a Java stack frame.
     lines.append(f"\tat {attempt.attempt} on {attempt.hostname or 'this machine'}(Native Method)")
     return "\n".join(lines) + "\n"

@@ -1,0 +1,1 @@
+"""Records shared by clients, the tracker and workers, and their JSON encoding."""

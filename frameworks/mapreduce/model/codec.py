@@ -1,4 +1,4 @@
-"""Records of this package as JSON, and back."""
+"""JSON encoding and decoding of MapReduce records."""
 
 from __future__ import annotations
 
@@ -41,20 +41,20 @@ def check_version(data: bytes, source: str) -> None:
 
 
 def decode(kind: type[T], data: bytes, what: str) -> T:
-    """Raises InvalidValue that names `what` and where in it the fault is."""
+    """Decode a record of type `kind`. Raises InvalidValue naming `what` and the bad field."""
     found: T = _decode(kind, data, what)
     return found
 
 
 def from_worker(data: bytes) -> FromWorker:
-    """Raises InvalidValue."""
-    found: FromWorker = _decode(FromWorker, data, "message of a worker")
+    """Decode a message sent by a worker. Raises InvalidValue."""
+    found: FromWorker = _decode(FromWorker, data, "worker message")
     return found
 
 
 def to_worker(data: bytes) -> ToWorker:
-    """Raises InvalidValue."""
-    found: ToWorker = _decode(ToWorker, data, "message of a tracker")
+    """Decode a message sent by the tracker. Raises InvalidValue."""
+    found: ToWorker = _decode(ToWorker, data, "tracker message")
     return found
 
 

@@ -1,12 +1,10 @@
-"""Names of jobs, tasks and attempts, in Hadoop's forms.
-
-::
+"""Job, task and attempt ids in Hadoop's format.
 
     job_20261128141500_0001
     task_20261128141500_0001_m_000007
     attempt_20261128141500_0001_m_000007_0
 
-An attempt's name is the id of its task in the cluster, too.
+An attempt id is also the id of the attempt's Mesos task.
 """
 
 from __future__ import annotations
@@ -23,7 +21,7 @@ _ATTEMPT: Final = re.compile(r"attempt_(\d{1,20})_(\d{4,10})_([mr])_(\d{6,10})_(
 
 
 class AttemptName(NamedTuple):
-    """The parts of an attempt's name."""
+    """A parsed attempt id."""
 
     job_id: str
     kind: Kind
@@ -39,7 +37,7 @@ class AttemptName(NamedTuple):
 
 
 def job_id(started: str, number: int) -> str:
-    """`started`: digits that no other tracker has, as the time of its start."""
+    """Build a job id from a unique digit string, such as a timestamp, and a sequence number."""
     return checked_job_id("job", f"job_{started}_{number:04}")
 
 
@@ -48,14 +46,14 @@ def task_id(job: str, kind: Kind, task: int) -> str:
 
 
 def checked_job_id(field: str, text: str) -> str:
-    """Raises InvalidValue."""
+    """Return `text` if it is a valid job id, or raise InvalidValue."""
     if not _JOB.fullmatch(text):
-        raise InvalidValue(field, text, "is not the id of a job, as job_20261128141500_0001")
+        raise InvalidValue(field, text, "is not a valid job id, such as job_20261128141500_0001")
     return text
 
 
 def parse_attempt(text: str) -> AttemptName | None:
-    """None if it is not the name of an attempt."""
+    """Parse an attempt id, returning None if it is invalid."""
     found = _ATTEMPT.fullmatch(text)
     if found is None:
         return None

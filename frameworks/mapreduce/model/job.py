@@ -1,4 +1,4 @@
-"""A job: what is to be done, as its user said it.  Plain records, kept as JSON."""
+"""Job specifications and input splits, stored as JSON."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ import msgspec
 
 
 class Program(msgspec.Struct, frozen=True, kw_only=True):
-    """What runs over records: a command (streaming) or a function; one of them is set.
+    """A mapper, combiner or reducer. Exactly one field is set.
 
-    command: parted into words as a shell would, but started without one, in the task's
-        directory, which comes first in PATH.
-    function: cloudpickle of a Python function; its form is said in `api.py`.
+    Attributes:
+        command: A command line, split with shell quoting but run without a shell. It runs in the
+            task's working directory, which is first in PATH.
+        function: A Python function serialized with cloudpickle.
     """
 
     command: str = ""
@@ -20,10 +21,13 @@ class Program(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Shipped(msgspec.Struct, frozen=True):
-    """A file that each attempt finds in its directory under `name`.
+    """A file made available in each attempt's working directory.
 
-    url: where workers read it (fsspec).  archive: `name` is a directory with what is in it
-        (zip, tar and its compressed kinds).  executable: it may be run.
+    Attributes:
+        url: The fsspec URL from which workers read it.
+        name: Its name in the working directory.
+        archive: Whether to extract it (zip or tar) into a directory called `name`.
+        executable: Whether to make it executable.
     """
 
     url: str
@@ -33,21 +37,19 @@ class Shipped(msgspec.Struct, frozen=True):
 
 
 class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """What was submitted; does not change.
+    """The immutable description of a submitted job.
 
-    inputs: URLs or paths (fsspec), of files, directories or globs.
-    output: URL or path of the directory to be made.
-    reducer: None with reduces 0 (what maps write is the output); else what each of the
-        `reduces` parts of the keys goes through.
-    partitioner: "hash", or "key-field" (mapreduce.partition.keypartitioner.options).
-    input_format: "text", or "nline": each map has so many lines
-        (mapreduce.input.lineinputformat.linespermap), which its mapper reads with the byte at
-        which each begins in its file and a tab in front (but see stream.map.input.ignoreKey);
-        or "key-value": each line is split into key and value (KeyValueTextInputFormat).
-    lazy_output: a part of nothing is not there at all.
-    conf: properties by Hadoop's present names (`conf.py` has their types and defaults).
-    staging: URL of a directory for this job's own, that workers read and write.  What it
-        has: `files/` (what is shipped) and `job.json` (this record).
+    Attributes:
+        inputs: URLs or paths of files, directories or globs.
+        output: URL or path of the output directory to create.
+        reducer: The reducer, or None for a map-only job (`reduces` is 0).
+        partitioner: "hash" or "key-field" (KeyFieldBasedPartitioner).
+        input_format: "text", "key-value" (KeyValueTextInputFormat) or "nline" (NLineInputFormat).
+            With "nline", each line is prefixed by its byte offset and a tab, unless
+            stream.map.input.ignoreKey is set.
+        lazy_output: Whether to omit empty part files.
+        conf: Job properties, under Hadoop's current names.
+        staging: URL of the directory with `files/` (shipped files) and `job.json` (this record).
     """
 
     job_id: str
@@ -71,10 +73,9 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Piece(msgspec.Struct, frozen=True):
-    """Bytes `start` to `start + length` of a file: the lines that begin there.
+    """A byte range of a file, which owns the lines that start within it.
 
-    A line belongs to the piece in which it begins.  length -1: all of a file that cannot
-    be parted (compressed), whatever its size.
+    A `length` of -1 means all of an unsplittable file, such as a compressed one.
     """
 
     url: str
@@ -83,10 +84,11 @@ class Piece(msgspec.Struct, frozen=True):
 
 
 class Split(msgspec.Struct, frozen=True):
-    """What one map task reads: mostly one piece; several small files where they are combined.
+    """The input of one map: usually one piece, or several when small files are combined.
 
-    hosts: names of hosts or agents that have it at hand, best first; () if nobody does.
-    size: bytes to be read, as far as known, for progress and order.
+    Attributes:
+        size: Bytes to read, as far as known.
+        hosts: Hosts or agents that store the data, best first.
     """
 
     pieces: tuple[Piece, ...]

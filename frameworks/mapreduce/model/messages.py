@@ -1,7 +1,7 @@
-"""What trackers and workers say to each other while attempts run.
+"""Messages between the tracker and its workers.
 
-These travel as framework messages (JSON, tagged by type), which may be lost: whatever must
-arrive is said again until it is answered.
+They are sent as framework messages in tagged JSON. Delivery is unreliable, so requests are repeated
+until they get a reply.
 """
 
 from __future__ import annotations
@@ -14,9 +14,10 @@ from frameworks.mapreduce.model.work import Counters, Segment
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True, tag="Progress"):
-    """Of attempts that run, from the worker, every second or two: 0 to 1, what phase they
-    are in ("map", "sort", "copy", "merge", "reduce"), counters so far, and the status text
-    that the program has set."""
+    """A worker's heartbeat, sent every second or two.
+
+    It carries each running attempt's progress (0 to 1), phase, status text and counters.
+    """
 
     attempts: Mapping[str, Running]
 
@@ -29,15 +30,14 @@ class Running(msgspec.Struct, frozen=True):
 
 
 class WantMaps(msgspec.Struct, frozen=True, tag="WantMaps"):
-    """A reduce asks for the map outputs that it does not know yet: all from `since` on.
-    Said again every second or so until it has all."""
+    """A reduce's periodic request for map output locations, from entry `since` on."""
 
     attempt: str
     since: int
 
 
 class MapOutput(msgspec.Struct, frozen=True):
-    """Where a reduce finds its part of a map's output."""
+    """The location of one reduce's segment of a map output."""
 
     map: int
     attempt: str
@@ -48,8 +48,10 @@ class MapOutput(msgspec.Struct, frozen=True):
 
 
 class Maps(msgspec.Struct, frozen=True, tag="Maps"):
-    """The answer to WantMaps: entries `since` to `since + len(outputs)` of the job's list of
-    outputs.  A later entry for the same map replaces an earlier one, whose output is lost."""
+    """The reply to a request for map outputs, starting at entry `since`.
+
+    A later entry for a map replaces an earlier one whose output was lost.
+    """
 
     attempt: str
     since: int
@@ -57,8 +59,7 @@ class Maps(msgspec.Struct, frozen=True, tag="Maps"):
 
 
 class FetchFailed(msgspec.Struct, frozen=True, tag="FetchFailed"):
-    """A reduce could not have the output of these map attempts, after retries; it goes on
-    asking, and fetches what replaces them."""
+    """A report of map attempts whose output a reduce cannot fetch. The reduce keeps running."""
 
     attempt: str
     lost: tuple[str, ...]
@@ -66,7 +67,7 @@ class FetchFailed(msgspec.Struct, frozen=True, tag="FetchFailed"):
 
 
 class Forget(msgspec.Struct, frozen=True, tag="Forget"):
-    """To a worker: the job has ended; remove its files.  Answered by Forgotten."""
+    """A request for a worker to delete a finished job's files. The reply is JobPurged."""
 
     job_id: str
 

@@ -1,7 +1,7 @@
-"""What a worker is told to do, and what it says when it is done.
+"""Task payloads and results, encoded as JSON.
 
-`Work` travels in TaskInfo.data; `MapDone`, `ReduceDone` and `Failure` in the data of the
-terminal status (TASK_FINISHED for the first two, TASK_FAILED for the last), as JSON.
+`Work` is sent in TaskInfo.data. `MapDone` and `ReduceDone` return in the data of TASK_FINISHED, and
+`Failure` in that of TASK_FAILED.
 """
 
 from __future__ import annotations
@@ -18,13 +18,15 @@ Counters = Mapping[str, Mapping[str, int]]
 
 
 class Work(msgspec.Struct, frozen=True, kw_only=True):
-    """One attempt.
+    """The description of one attempt, sent to its worker.
 
-    job_url: of the job's `job.json`; read once per worker and job.
-    split: of a map.  maps: of a reduce, how many maps there are in all.
-    out: where an attempt with output for good (a reduce, a map without reduces) writes
-        its one part file: a URL that is this attempt's own.  "" for other maps.
-    mem_mb, cpus: what the task was given.
+    Attributes:
+        job_url: URL of `job.json`, which each worker reads once.
+        split: A map's input.
+        maps: For a reduce, the number of maps in the job.
+        out: Attempt-specific URL for the part file, or "" for a map that feeds reduces.
+        mem_mb: The task's memory allocation.
+        cpus: The task's CPU allocation.
     """
 
     attempt: str
@@ -37,8 +39,10 @@ class Work(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Segment(msgspec.Struct, frozen=True, array_like=True):
-    """A partition's part of a map's output file.  `raw` is its length unpacked, `crc` the
-    CRC-32 of the bytes as they lie in the file."""
+    """The index entry for one partition of a map output file.
+
+    `raw` is the uncompressed length, and `crc` the CRC-32 of the stored bytes.
+    """
 
     offset: int
     length: int
@@ -47,9 +51,14 @@ class Segment(msgspec.Struct, frozen=True, array_like=True):
 
 
 class MapDone(msgspec.Struct, frozen=True, kw_only=True):
-    """url: where the agent serves the output file; path: where it lies on the agent;
-    segments: one per partition.  A map without reduces: `part` is the size of its part file
-    (-1: it has none, also one of nothing where output is lazy), and there are no segments."""
+    """The result of a successful map attempt.
+
+    Attributes:
+        url: URL at which the agent serves the output file.
+        path: Path of that file on the agent.
+        segments: One entry per partition; empty in a map-only job.
+        part: Size of a map-only job's part file, or -1 if none was written.
+    """
 
     url: str = ""
     path: str = ""
@@ -59,23 +68,25 @@ class MapDone(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ReduceDone(msgspec.Struct, frozen=True, kw_only=True):
-    """part: the size of the part file; -1: it has none, where output is lazy."""
+    """The result of a successful reduce. `part` is the part file's size, or -1 if omitted."""
 
     part: int = 0
     counters: Counters = {}
 
 
 class Failure(msgspec.Struct, frozen=True, kw_only=True):
-    """Why an attempt has failed.
+    """The cause of a failed attempt.
 
-    blame: "program" (the user's: it raised, ended with an exit code, broke the contract),
-        "data" (the input cannot be read or unpacked), "fetch" (map output could not be had;
-        `lost` names the attempts that made it), "place" (the worker's machine: no space,
-        no memory, a missing program), "job" (no attempt anywhere can do better: a script that
-        does not parse, a file that cannot be shipped).
-    message: one line.  details: the program's own traceback or last lines of stderr.
-    missing: the program that is not on that machine, with blame "place".
-    where: the split in words.  log: path or URL of the attempt's log.
+    Attributes:
+        blame: The category: "program" (user code failed), "data" (unreadable input), "fetch"
+            (unavailable map output), "place" (a host problem, such as a full disk or missing
+            program) or "job" (no retry can succeed, as with a syntax error).
+        message: A one-line summary.
+        details: The program's traceback or last lines of stderr.
+        missing: The program that the host lacks, if any.
+        where: A description of the input split.
+        log: Path or URL of the attempt's log.
+        lost: The map attempts whose output could not be fetched.
     """
 
     blame: Literal["program", "data", "fetch", "place", "job"]

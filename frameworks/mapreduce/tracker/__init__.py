@@ -1,6 +1,5 @@
-"""The framework's scheduler: the shell around `core`, which decides.
+"""The job tracker: the framework scheduler, which performs I/O on behalf of `core`.
 
-One thread (`Rounds`) owns the brain; what happens (callbacks of the driver, calls of
-clients, parts that were moved) is put into its queue.  Each round takes in all that has
-come, writes down what must survive (`journal`), and then does what the brain has ordered.
+One engine thread owns the core. Driver callbacks, client calls and I/O completions are queued to
+it. Each round drains the queue, writes the journal and then executes the core's effects.
 """

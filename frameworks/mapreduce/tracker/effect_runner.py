@@ -1,4 +1,4 @@
-"""From the brain's orders to calls of the driver."""
+"""Execution of the core's effects through the scheduler driver."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ CLEANER: Final = Resources.of(cpus=0.01, mem=16)
 
 
 class Carrier:
-    """Carries out what is for the cluster; for the engine's thread.
+    """A runner of core effects, for use on the engine thread.
 
-    commit, finish: what is for file systems.  refused: told of a Launch that cannot be sent in
-    that form, and why.  released: told of a worker that was told to end.
+    File system effects go to `commit` and `finish`. `refused` receives each invalid Launch with its
+    error, and `released` each worker that was asked to shut down.
     """
 
     def __init__(
@@ -60,13 +60,13 @@ class Carrier:
         self._finish = finish
         self._refused = refused
         self._released = released
-        # What the brain wants, and what the master was told last.
+        # Whether the core wants offers, and the setting last sent to the master.
         self._wanted = False
         self._asked: bool | None = None
         self._rooms_for: frozenset[str] = frozenset()
 
     def carry(self, orders: Iterable[AnyOrder]) -> None:
-        """Of a round, in order; but offers are declined together."""
+        """Execute one round's effects in order, batching declines."""
         declined: dict[float, list[str]] = defaultdict(list)
         for order in orders:
             if isinstance(order, Decline):
@@ -74,7 +74,7 @@ class Carrier:
             elif isinstance(order, Launch):
                 self._launch(order)
             elif isinstance(order, (AskOffers, StopOffers)):
-                # To revive is to forget refusals: those that are said later would stay.
+                # Decline first, so that a revive also clears these filters.
                 self._decline_all(declined)
                 self._ask(order)
             else:
@@ -91,8 +91,7 @@ class Carrier:
         declined.clear()
 
     def clean(self, offer: Offer) -> bool:
-        """Use an offer for commands that remove files; False if there is nothing to remove
-        there, or no room."""
+        """Launch any cleanup tasks that fit the offer, and return whether it was used."""
         agent_id = offer.agent_id.value
         if agent_id not in self._rooms_for:
             return False
@@ -111,7 +110,7 @@ class Carrier:
             self._driver.launch_tasks(offer, tasks, 0.0)
         return bool(tasks)
 
-    # ---- Inside ----------------------------------------------------------------------------
+    # --- Internals -------------------------------------------------------------------------------
 
     def _other(self, order: AnyOrder) -> None:
         if isinstance(order, KillAttempt):
@@ -144,10 +143,10 @@ class Carrier:
         try:
             self.decline(list(launch.offer_ids), launch.refuse_s)
         except MesosPyError as error:
-            log.warning("offers not given back", error=error.message)
+            log.warning("failed to decline offers", error=error.message)
 
     def _ask(self, order: AskOffers | StopOffers | None) -> None:
-        """Revive and suppress, as the brain and those who clean want it."""
+        """Revive or suppress offers, based on the needs of the core and of cleanup."""
         if order is not None:
             self._wanted = isinstance(order, AskOffers)
         rooms_for = frozenset(self._cleaning.wants_room())
@@ -160,7 +159,7 @@ class Carrier:
 
 
 def _fitting(offer: Offer) -> int:
-    """How many commands fit."""
+    """Return the number of cleanup tasks that fit the offer, up to 100."""
     try:
         left, count = resources_of(offer), 0
     except InvalidResources:

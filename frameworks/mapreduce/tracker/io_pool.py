@@ -1,4 +1,4 @@
-"""Work on file systems, on threads of its own, that is tried until it is done."""
+"""A thread pool that runs and retries file system operations."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ from mesos_py.telemetry import logs
 log = logs.get("mapreduce.labour")
 
 THREADS: Final = 8
-# In seconds, between tries; the last one is repeated.
+# Retry delays in seconds. The last one repeats.
 PAUSES: Final = (0.1, 0.5, 2.0, 5.0, 10.0)
 
 
-# Told why, and how it stood if patience has ended.
+# Receives the error message and, if retries timed out, the retry status.
 Failed = Callable[[str, Trouble | None], object]
 
 
 @dataclass(slots=True)
 class _Piece:
-    """failed: None if it is tried for ever."""
+    """An operation with its callbacks and retry state. Without `failed` it retries forever."""
 
     what: str
     work: Callable[[], object]
@@ -53,16 +53,15 @@ class _Piece:
 
 
 class Labour:
-    """Calls of `done` are made on the threads; none is made after `close`.
+    """A pool for retried I/O. Callbacks run on pool threads, and never after `close`.
 
-    What is to be tried again holds no thread until then: a file system that is away, of one
-    job, keeps no other job waiting.
+    An operation holds no thread between retries, so one job's outage does not block other jobs.
     """
 
     def __init__(self) -> None:
         self._pool = ThreadPoolExecutor(THREADS, thread_name_prefix="mapreduce files")
         self._closed = threading.Event()
-        # What is to be tried again, and when; the number keeps equal times apart.
+        # Retry heap of (due time, sequence number, operation).
         self._later: list[tuple[float, int, _Piece]] = []
         self._numbers = itertools.count()
         self._changed = threading.Condition()
@@ -71,7 +70,7 @@ class Labour:
     def begin(
         self, what: str, work: Callable[[], object], done: Callable[[], object] | None = None
     ) -> None:
-        """Have `work` done, again and again while it raises; then `done`."""
+        """Run `work`, retrying until it succeeds, and then call `done`."""
         self._submit(_Piece(what, work, done))
 
     def attempt(
@@ -84,14 +83,15 @@ class Labour:
         patience_s: float,
         trouble: Callable[[Trouble], object] | None = None,
     ) -> None:
-        """As `begin`; but what is ours (`MesosPyError`) is final, and so is what is raised
-        `patience_s` after the first failure.  `failed` is told why, and in the second case how it
-        stood; `trouble`, how it stands, after each failure that another try follows."""
+        """Run `work`, retrying for up to `timeout_s` after its first failure.
+
+        A MesosPyError is not retried. `trouble` is called before each retry, and `done` or `failed`
+        at the end.
+        """
         self._submit(_Piece(what, work, done, failed, patience_s, trouble))
 
     def close(self) -> None:
-        """Nothing more is begun, and no try follows the one that is under way.  Returns when
-        none is."""
+        """Cancel queued work and retries, and wait for running operations."""
         self._closed.set()
         with self._changed:
             self._changed.notify()
@@ -99,10 +99,10 @@ class Labour:
             self._clock.join()
         self._pool.shutdown(cancel_futures=True)
 
-    # ---- On the threads --------------------------------------------------------------------
+    # --- Pool threads ----------------------------------------------------------------------------
 
     def _submit(self, piece: _Piece) -> None:
-        # `close` may be quicker than what is under way.
+        # `close` may shut the pool down concurrently.
         with suppress(RuntimeError):
             if not self._closed.is_set():
                 self._pool.submit(self._try, piece)
@@ -114,7 +114,7 @@ class Labour:
         try:
             piece.work()
         except Exception as error:
-            # A file system raises what it likes.
+            # Each fsspec backend has its own exception types.
             self._failed(piece, error)
         else:
             if piece.done is not None:
@@ -130,7 +130,9 @@ class Labour:
             if ours or now_s - piece.since_s >= piece.patience_s:
                 self._tell(functools.partial(piece.failed, found.why, None if ours else found))
                 return
-        log.warning("files not in order yet", what=piece.what, tries=piece.count, error=repr(error))
+        log.warning(
+            "file operation failed, retrying", what=piece.what, tries=piece.count, error=repr(error)
+        )
         if piece.trouble is not None:
             self._tell(functools.partial(piece.trouble, found))
         self._put_off(piece, pause_s)
@@ -139,7 +141,7 @@ class Labour:
         if not self._closed.is_set():
             call()
 
-    # ---- What is tried again ---------------------------------------------------------------
+    # --- Retries ---------------------------------------------------------------------------------
 
     def _put_off(self, piece: _Piece, pause_s: float) -> None:
         with self._changed:
@@ -148,7 +150,7 @@ class Labour:
             due_s = time.monotonic() + pause_s
             heapq.heappush(self._later, (due_s, next(self._numbers), piece))
             if self._clock is None:
-                name = "mapreduce files again"
+                name = "mapreduce files retry"
                 self._clock = threading.Thread(target=self._wake, name=name, daemon=True)
                 self._clock.start()
             self._changed.notify()

@@ -1,4 +1,4 @@
-"""Numbers about a tracker, for Prometheus."""
+"""Prometheus metrics of the tracker."""
 
 from __future__ import annotations
 
@@ -16,30 +16,32 @@ _STATES: Final = ("waiting", "running", "stopping", "finishing")
 
 
 class Numbers:
-    """Survives the tenures of its process.  `wrote` and `cleaned` are for the engine's thread."""
+    """Metrics that persist across leader terms. Update them only on the engine thread."""
 
     def __init__(self) -> None:
         self._metrics = Metrics(prefix="mesos_py_mapreduce_")
         metrics = self._metrics
-        self._submitted = metrics.counter("jobs_submitted_total", "Jobs taken on")
-        self._ended = metrics.counter("jobs_ended_total", "Jobs that have ended", ("outcome",))
+        self._submitted = metrics.counter("jobs_submitted_total", "Jobs accepted")
+        self._ended = metrics.counter("jobs_ended_total", "Jobs finished", ("outcome",))
         self._launched = metrics.counter(
             "attempts_launched_total", "Attempts launched", ("kind", "level", "twin")
         )
         self._attempts = metrics.counter(
-            "attempts_ended_total", "Attempts that ended without a result that counts", ("how",)
+            "attempts_ended_total",
+            "Attempts that failed or were lost, preempted or killed",
+            ("how",),
         )
-        self._lost = metrics.counter("outputs_lost_total", "Outputs of maps to be made again")
-        self._committed = metrics.counter("parts_committed_total", "Parts moved into place")
+        self._lost = metrics.counter("outputs_lost_total", "Map outputs lost")
+        self._committed = metrics.counter("parts_committed_total", "Part files committed")
         self._cleaned = metrics.counter(
-            "workers_cleaned_total", "Workers rid of an ended job's files", ("done",)
+            "workers_cleaned_total", "Job cleanups on workers", ("done",)
         )
-        self._jobs = metrics.gauge("jobs", "Jobs that have not ended", ("state",))
-        self._tasks = metrics.gauge("tasks", "Tasks of these jobs", ("kind", "state"))
+        self._jobs = metrics.gauge("jobs", "Unfinished jobs", ("state",))
+        self._tasks = metrics.gauge("tasks", "Tasks of current jobs", ("kind", "state"))
         self._active = metrics.gauge("active", "Whether this tracker is the active one")
 
     def wrote(self, lines: Iterable[records.Record], outcome_of: Callable[[str], str]) -> None:
-        """What was written down, and so has happened.  outcome_of: of a job by its id."""
+        """Update counters from journaled records. `outcome_of` maps a job id to its outcome."""
         for line in lines:
             if isinstance(line, records.Submitted):
                 self._submitted.inc()
@@ -54,7 +56,7 @@ class Numbers:
             elif isinstance(line, records.Committed):
                 self._committed.inc()
             elif isinstance(line, records.JobEnded):
-                # Not when it was decided: the output may fail after that.
+                # Count at JobEnded, because the output commit can still fail after Stopping.
                 self._ended.labels(outcome_of(line.job_id)).inc()
 
     def cleaned(self, done: Done) -> None:
@@ -62,7 +64,7 @@ class Numbers:
         self._cleaned.labels("false").inc(len(done.left))
 
     def rendered(self, views: Iterable[JobView] | None) -> bytes:
-        """In the text format; views: of all jobs, None for a tracker that is not active."""
+        """Render the Prometheus text format. `views` is None on an inactive tracker."""
         self._active.set(views is not None)
         found = list(views or ())
         states = Tally(view.state for view in found)

@@ -1,4 +1,4 @@
-"""Offers as the brain has them, and what is asked back."""
+"""Conversion of Mesos offers for the scheduler core."""
 
 from __future__ import annotations
 
@@ -8,10 +8,7 @@ from mesos_py.errors import InvalidResources
 
 
 def room_of(offer: Offer, rack_attribute: str, now_s: float) -> Room | None:
-    """None for one that holds what we do not understand.
-
-    A machine that is to be absent takes only what is over by then.
-    """
+    """Convert an offer, or return None if its resources are invalid."""
     try:
         resources = resources_of(offer)
     except InvalidResources:
@@ -31,7 +28,7 @@ def room_of(offer: Offer, rack_attribute: str, now_s: float) -> Room | None:
 
 
 def _most_s(offer: Offer, now_s: float) -> float | None:
-    """How long a task may take there."""
+    """Return the task duration allowed by the offer and any scheduled maintenance, or None."""
     limits: list[float] = []
     if offer.HasField("max_task_duration"):
         limits.append(offer.max_task_duration.nanoseconds / 1e9)

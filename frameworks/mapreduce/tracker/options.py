@@ -1,4 +1,4 @@
-"""What whoever starts a tracker may choose."""
+"""Configuration of a tracker."""
 
 from __future__ import annotations
 
@@ -13,32 +13,34 @@ import frameworks
 from mesos_py import Resources
 from mesos_py.errors import InvalidValue
 
-# No cores: a worker waits most of the time, and with a tenth of one the tasks of a job would
-# leave most of a core of each agent unused.
+# No CPUs: a worker is mostly idle, and even 0.1 would strand most of a core on each agent.
 DEFAULT_NEEDS: Final = Resources.of(mem=128)
 
 
 def _environment() -> dict[str, str]:
-    """Where workers find this package, if their machines have it where this one has."""
+    """Return a worker environment that finds this package at the same path as the tracker."""
     return {"PYTHONPATH": str(Path(frameworks.__file__).parent.parent)}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrackerOptions:
-    """
-    master: `host:port`, `h1:p1,h2:p2` or `zk://h1,h2/path`.
-    state: URL or path of a directory that this tracker, and those that take over from it,
-        have for themselves.  Workers read job files in it.
-    name, role, user: of the framework; user: who tasks run as ("": who runs this).
-    order: of jobs among each other.
-    standby: one of several trackers with the same state, of which one is active.
-    worker_python: the interpreter on agents, which has this package.
-    worker_env: of workers, and of the programs in them (except our own PYTHONPATH entry).
-    worker_needs, max_workers, idle_s: as in `core.options`.
-    rack_attribute: the attribute of agents that names their rack.
-    failover_s: so long the cluster keeps the framework when no tracker is there.
-    cleanup_s: so long agents are tried to be rid of an ended job's files.
-    connect_s: give up when no master is found in this time; None: never.
+    """The settings of a tracker.
+
+    Attributes:
+        master: `host:port`, `h1:p1,h2:p2` or `zk://h1,h2/path`.
+        state: URL or path of a directory dedicated to this tracker and its successors. Workers read
+            job files from it.
+        user: User to run tasks as; "" means the tracker's user.
+        order: Job scheduling policy.
+        standby: Whether several trackers share the state, with one active at a time.
+        worker_python: Interpreter on agents, with this package installed.
+        worker_env: Environment of workers and, minus this package's PYTHONPATH entry, of programs.
+        rack_attribute: Agent attribute that holds the rack name.
+        failover_s: The framework's failover timeout.
+        cleanup_s: How long to try deleting a finished job's files from agents.
+        connect_s: Timeout for finding a master, or None to wait forever.
+
+    See `core.options` for `worker_needs`, `max_workers` and `idle_s`.
     """
 
     master: str
@@ -59,7 +61,6 @@ class TrackerOptions:
     connect_s: float | None = None
 
     def __post_init__(self) -> None:
-        """Raises InvalidValue."""
         for name in ("master", "state", "name", "worker_python"):
             if not getattr(self, name):
                 raise InvalidValue(name, "", "must not be empty")
@@ -67,7 +68,7 @@ class TrackerOptions:
             if not 0 <= getattr(self, name) < 2**33:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")
         if os.sep in self.worker_python and not self.worker_python.startswith(os.sep):
-            reason = "must be a path from the root, or a name to be found in PATH"
+            reason = "must be an absolute path or a command name in PATH"
             raise InvalidValue("worker_python", self.worker_python, reason)
 
 

@@ -1,23 +1,23 @@
-"""Attempts of which the master has said nothing since the link is there.  Pure."""
+"""I/O-free schedule for reconciling attempts with the master after connecting."""
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
 from typing import Final
 
-# They are asked for again after these pauses.
+# Delays between reconciliation requests.
 PAUSES_S: Final = (2.0, 5.0, 10.0, 20.0, 40.0, 60.0)
 
 
 class Unheard:
     def __init__(self) -> None:
-        # By attempt, on which agent it was.
+        # Attempt id -> agent id, for attempts with no status update yet.
         self._agents: dict[str, str] = {}
         self._times = 0
         self._next_s = 0.0
 
     def linked(self, attempts: Iterable[tuple[str, str]], now_s: float) -> None:
-        """A link begins: nothing was heard of these (attempt, agent), and they are due."""
+        """Start reconciling the given (attempt id, agent id) pairs."""
         self._agents = dict(attempts)
         self._times = 0
         self._next_s = now_s
@@ -26,7 +26,7 @@ class Unheard:
         self._agents.pop(attempt, None)
 
     def due(self, living: Container[str], now_s: float) -> list[tuple[str, str]]:
-        """Those to be asked for now; of those that are not `living` nothing is wanted any more."""
+        """Return the attempts to reconcile now, dropping any that are not in `living`."""
         if not self._agents or now_s < self._next_s:
             return []
         self._agents = {key: agent for key, agent in self._agents.items() if key in living}

@@ -1,4 +1,4 @@
-"""A tracker as a process of its own, that clients reach over HTTP."""
+"""Main loop of a standalone tracker that serves clients over HTTP."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ _LOOK_EVERY_S: Final = 0.5
 def serve(
     options: TrackerOptions, *, ip: str = "127.0.0.1", port: int = 0, port_file: Path | None = None
 ) -> None:
-    """Run one until SIGTERM or SIGINT; from the main thread.
+    """Run a tracker until SIGTERM or SIGINT. Call this from the main thread.
 
-    Its tasks go on when it leaves, for a tracker that takes over; with no jobs and nobody to
-    stand by, the framework ends.  port_file: gets the port once it is served, whether this
-    tracker is active or stands by.  Raises PortInUse, and what a tracker ends with.
+    On exit, tasks keep running for a successor; an idle tracker without `standby` tears down the
+    framework. `port_file` is written once the port is bound, even on a standby. Raises PortInUse or
+    the tracker's fatal error.
     """
     stopped = threading.Event()
     before = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}

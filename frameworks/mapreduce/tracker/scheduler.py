@@ -1,4 +1,4 @@
-"""From the driver's callbacks to the engine's queue."""
+"""Forwarding of scheduler driver callbacks to the engine thread."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from mesos_py import InverseOffer, MasterInfo, Offer, Scheduler, SchedulerDriver
 
 
 class Leadership(Protocol):
-    """Which of several trackers is the active one; from any thread."""
+    """Thread-safe interface to a tracker's active or standby status."""
 
     def activated(self, driver: SchedulerDriver) -> None:
-        """There is a subscription (again), and this tracker is the active one."""
+        """Handle a subscription or resubscription as the active tracker."""
 
     def stood_down(self, ahead: int) -> None:
-        """Another one is."""
+        """Handle becoming a standby, with `ahead` trackers in front of this one."""
 
     def while_active(self, work: Callable[[Tenure], object]) -> None:
-        """Have it done in the next round, if this tracker is the active one then."""
+        """Run `work` in the next round if this tracker is active then."""
 
 
 class TrackerScheduler(Scheduler):
-    """Each callback returns at once: what it says is taken in with the next round.
+    """A scheduler whose callbacks queue their event for the next round and return.
 
-    Updates are acknowledged by the tenure, once what they caused is written down.  Messages of
-    the driver are kept by it only while they are shown, so what is kept of them here is copied.
+    Status updates are acknowledged only after their effects are journaled. Offer lists are copied
+    because the driver's are valid only during the callback.
     """
 
     def __init__(self, leadership: Leadership) -> None:
@@ -75,9 +75,9 @@ class TrackerScheduler(Scheduler):
 
 
 def ended_how(status: int) -> str:
-    """A wait status in words; -1: it is not known."""
+    """Describe a wait status, where -1 means unknown."""
     if status < 0:
-        return "how is not known"
+        return "unknown exit status"
     code = os.waitstatus_to_exitcode(status)
     if code >= 0:
         return f"exit code {code}"

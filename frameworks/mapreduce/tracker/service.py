@@ -1,4 +1,4 @@
-"""A tracker over HTTP: see `wire` for what is asked and answered."""
+"""The tracker's HTTP server. `wire` defines the API."""
 
 from __future__ import annotations
 
@@ -37,27 +37,27 @@ T = TypeVar("T")
 Answer = Awaitable[web.StreamResponse]
 Handler = Callable[[web.Request], Answer]
 
-# Functions of users travel in a job.
+# Large, because a job includes its pickled functions.
 MOST_BYTES: Final = 256 * 1024 * 1024
 MOST_WAIT_S: Final = 60.0
 LOOK_EVERY_S: Final = 0.25
 MOST_TASKS: Final = 10_000
-# So many jobs are taken on at a time.
+# Maximum number of concurrent submissions.
 SUBMITTING: Final = 16
 _KINDS: Final = ("map", "reduce")
 _STATES: Final = ("waiting", "running", "committing", "done", "failed")
 
 
 class Service:
-    """The handlers.  What blocks runs on threads of the loop."""
+    """The HTTP request handlers. Blocking tracker calls run in thread pools."""
 
     def __init__(self, tracker: Tracker) -> None:
         self._tracker = tracker
-        # To look at a job's input may take long: nobody else is to wait for that.
+        # Listing input can be slow, so a separate pool keeps it from delaying other requests.
         self._submitting = ThreadPoolExecutor(SUBMITTING, thread_name_prefix="mapreduce submit")
 
     def close(self) -> None:
-        """What was begun is finished by itself."""
+        """Cancel queued submissions without waiting for running ones."""
         self._submitting.shutdown(wait=False, cancel_futures=True)
 
     def app(self) -> web.Application:
@@ -118,7 +118,7 @@ class Service:
 
 
 class Server:
-    """A service on a thread and loop of its own."""
+    """An HTTP server with its own thread and event loop."""
 
     def __init__(self, tracker: Tracker) -> None:
         self._service = Service(tracker)
@@ -129,12 +129,12 @@ class Server:
         self._runner: web.AppRunner | None = None
 
     def start(self, ip: str, port: int) -> int:
-        """Bind and serve; the port (0 picks one).  Raises PortInUse."""
+        """Start serving and return the bound port (0 picks a free one). Raises PortInUse."""
         self._thread.start()
         return asyncio.run_coroutine_threadsafe(self._begin(ip, port), self._loop).result()
 
     def close(self) -> None:
-        """Answers under way get half a second.  May be called again."""
+        """Stop the server, giving in-flight requests half a second. Idempotent."""
         if self._thread.is_alive():
             asyncio.run_coroutine_threadsafe(self._end(), self._loop).result()
             self._loop.call_soon_threadsafe(self._loop.stop)
@@ -155,7 +155,7 @@ class Server:
             raise PortInUse(text, ip=ip, port=port) from None
         self._runner = runner
         bound: int = runner.addresses[0][1]
-        log.info("tracker served", ip=ip, port=bound)
+        log.info("tracker listening", ip=ip, port=bound)
         return bound
 
     async def _end(self) -> None:
@@ -201,7 +201,7 @@ def _whole(request: web.Request, name: str, default: int, most: int) -> int:
     if text is None:
         return default
     if not (text.isascii() and text.isdigit()) or int(text[:20]) > most:
-        raise InvalidValue(name, text, f"must be a whole number from 0 to {most}")
+        raise InvalidValue(name, text, f"must be an integer from 0 to {most}")
     return int(text)
 
 
@@ -212,7 +212,7 @@ def _seconds(request: web.Request, name: str) -> float:
     except ValueError:
         value = -1.0
     if not 0 <= value <= MOST_WAIT_S:
-        raise InvalidValue(name, text, f"must be seconds from 0 to {MOST_WAIT_S:g}")
+        raise InvalidValue(name, text, f"must be from 0 to {MOST_WAIT_S:g} seconds")
     return value
 
 

@@ -1,4 +1,4 @@
-"""What a status of a task says of an attempt."""
+"""Conversion of Mesos task statuses to attempt outcomes."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from mesos_py import (
 
 
 def end_of(name: AttemptName, status: TaskStatus, asked_back: bool) -> End | None:
-    """How the attempt has ended; None if it has not, as far as the status says.
+    """Return the attempt's outcome, or None if the status is not terminal.
 
-    asked_back: we have ended it ourselves since its room was asked back.  One on an agent that
-    is cut off counts as lost, though it may be seen again: it is killed then.
+    `asked_back` means that the tracker killed it for an inverse offer. An unreachable attempt
+    counts as lost, and is killed if it reappears.
     """
     state = status.state
     if state == TASK_FINISHED:
@@ -33,8 +33,8 @@ def end_of(name: AttemptName, status: TaskStatus, asked_back: bool) -> End | Non
     if state == TASK_KILLED:
         return Preempted(_why(status)) if asked_back else Killed(_why(status))
     if state == TASK_ERROR:
-        # Mostly its worker has just ended, so that there was too little room for another one.
-        return Failed(Failure(blame="place", message=f"it could not be launched: {_why(status)}"))
+        # Usually the worker just exited, and the offer was too small to start another.
+        return Failed(Failure(blame="place", message=f"launch failed: {_why(status)}"))
     if state == TASK_FAILED:
         return _failed(status)
     if has_ended(status):
@@ -43,8 +43,10 @@ def end_of(name: AttemptName, status: TaskStatus, asked_back: bool) -> End | Non
 
 
 def is_hearsay(status: TaskStatus) -> bool:
-    """Whether it is the master's answer that an attempt has ended, without what its worker had
-    to say; that comes from the agent, again and again until it is acknowledged."""
+    """Return whether this is a terminal reconciliation reply, which lacks the result data.
+
+    The agent resends the full update until it is acknowledged.
+    """
     asked = status.reason == TaskStatus.REASON_RECONCILIATION and not status.uuid
     return asked and status.state in (TASK_FINISHED, TASK_FAILED)
 
@@ -69,7 +71,7 @@ def _failed(status: TaskStatus) -> End:
 
 
 def _why(status: TaskStatus) -> str:
-    """In one line."""
+    """Format a status's message and reason on one line."""
     message = " ".join(status.message.split())
     reason = ""
     if status.HasField("reason") and status.reason in TaskStatus.Reason.values():

@@ -1,4 +1,4 @@
-"""A tracker while it is the active one: from taking over until another one does."""
+"""A leader term: the tracker's work from becoming active until it is replaced."""
 
 from __future__ import annotations
 
@@ -61,10 +61,10 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
 
-# After a worker's end its attempts' own last words are waited for, so that what is known of
-# why they ended is not lost.
+# How long to wait for the final status updates of an exited worker's attempts, which explain why
+# they ended.
 LAST_WORDS_S: Final = 5.0
-# An offer that we do not understand is not wanted again for so long.
+# Filter duration for offers with invalid resources.
 STRANGE_S: Final = 60.0
 REPEATED_S: Final = 20.0
 MOST_PATIENCE_S: Final = 700.0
@@ -75,9 +75,10 @@ _HOST: Final = socket.gethostname()
 
 
 class Tenure:
-    """All methods are for the engine's thread.  After each round `settle` is called.
+    """The state and event handlers of an active tracker.
 
-    later: has a call made in a round to come.
+    Use only on the engine thread, and call `settle` after each round. `later` schedules a call in a
+    future round.
     """
 
     def __init__(
@@ -88,8 +89,7 @@ class Tenure:
         later: Callable[[Callable[[], object]], None],
         numbers: Numbers,
     ) -> None:
-        """Takes over from whoever writes to the store.  Blocks while it reads; raises what the
-        journal raises."""
+        """Take over the journal and replay it. Blocks, and propagates journal errors."""
         self._options = options
         self._store = store
         self._driver = driver
@@ -107,7 +107,7 @@ class Tenure:
         records = [one for one in lines if not isinstance(one, (Cleaned, WorkerKept))]
         self._brain.restore(records, self._now())
         self._journal.begin(entries_of(lines))
-        # Workers of which the journal says so, whatever becomes of the jobs they came with.
+        # Workers with a WorkerKept record, which outlasts their jobs' records.
         self._kept = {(one.agent_id, one.worker_id) for one in lines if isinstance(one, WorkerKept)}
         start = start_of(options)
         store.add_tracker(TrackerRecord(self.epoch, writer, _HOST, self._now(), start))
@@ -131,12 +131,12 @@ class Tenure:
         self._past: list[str] = []
         self._acknowledged: list[TaskStatus] = []
         self._asked_back: set[str] = set()
-        # Workers that have ended, and until when their attempts' last words are waited for.
+        # Exited worker -> (deadline for its final status updates, exit reason).
         self._dying: dict[Spot, tuple[float, str]] = {}
-        # Offers of their agents, which are kept until then.
+        # Offers from those workers' agents, deferred until then.
         self._held: list[Offer] = []
-        # Attempts of which the master knows that they ended, and their agent has not said (again)
-        # with what; and until when that is waited for.
+        # Attempt reported as ended by reconciliation -> deadline for the agent to resend its
+        # result.
         self._resultless: dict[str, float] = {}
         self._unheard = Unheard()
         self._say_waiting_s = 0.0
@@ -156,14 +156,14 @@ class Tenure:
         )
 
     def _begin(self) -> None:
-        """What a predecessor has left to be done."""
+        """Resume the cleanup and worker shutdowns left by the previous tracker."""
         jobs = self._brain.views()
         log.info("tracker is active", epoch=self.epoch, jobs=len(jobs), state=self._store.place.url)
         for view in jobs:
             if view.state in ("succeeded", "failed", "killed"):
                 self._endings.begin(view.job_id, self._now())
         known = {(one.agent_id, one.worker_id) for one in self._brain.agents() if one.worker_id}
-        # Of a predecessor it is not known whether its orders to end have arrived.
+        # The previous tracker's shutdown requests may not have arrived.
         for spot in (self._roster.workers - known) | self._parted:
             self._departures.asked(spot, self._now(), told=False)
         self._roster.workers &= known
@@ -175,22 +175,22 @@ class Tenure:
 
     @property
     def resting(self) -> bool:
-        """Whether no job is known that is not over in every respect."""
+        """Whether all jobs have finished and been finalized."""
         return not self._roster.specs
 
     def is_over(self) -> bool:
-        """Whether another tracker has taken over."""
+        """Return whether another tracker has taken over."""
         return self._journal.is_over()
 
     def close(self) -> None:
-        """Another one is active, or this one ends: nothing is done any more."""
+        """End the term, stopping background I/O and deferred calls."""
         self._closed = True
         self._labour.close()
 
-    # ---- The cluster -----------------------------------------------------------------------
+    # --- Cluster events --------------------------------------------------------------------------
 
     def linked(self) -> None:
-        """There is a subscription (again)."""
+        """Handle a subscription or resubscription by reconciling all attempts."""
         self._brain.link(True, self._now())
         self._held.clear()
         self._departures.linked(self._now())
@@ -219,7 +219,7 @@ class Tenure:
             self._brain.offers(rooms, now_s)
 
     def asked_back(self, offers: Sequence[InverseOffer]) -> None:
-        """End the youngest attempts where something is asked back: they lose least."""
+        """Satisfy inverse offers by killing the newest attempts, which lose the least work."""
         for offer in offers:
             asked = asked_back(offer)
             chosen = self._roster.youngest(asked.agent_id, asked.resources) if asked else []
@@ -227,7 +227,9 @@ class Tenure:
                 self._asked_back.add(attempt)
                 self._driver.kill_task(attempt, asked.agent_id if asked else None)
             if chosen:
-                log.info("attempts given up", offer=offer.id.value, attempts=chosen)
+                log.info(
+                    "killing attempts for inverse offer", offer=offer.id.value, attempts=chosen
+                )
                 self._driver.accept_inverse_offers(offer)
             else:
                 self._driver.decline_inverse_offers(offer)
@@ -255,16 +257,18 @@ class Tenure:
     def _status_of_other(self, status: TaskStatus) -> None:
         task_id = status.task_id.value
         if not task_id.startswith(TASK_PREFIX):
-            log.warning("status of a task that is not ours", task=task_id)
+            log.warning("status update for unknown task", task=task_id)
         elif is_terminal(status.state):
-            failed = "" if status.state == TASK_FINISHED else status.message or "it failed"
+            failed = (
+                "" if status.state == TASK_FINISHED else status.message or "the cleanup task failed"
+            )
             self._cleaning.task_ended(task_id, failed)
 
     def message(self, agent_id: str, worker_id: str, data: bytes) -> None:
         try:
             message = from_worker(data)
         except InvalidValue as error:
-            log.warning("message of a worker not understood", agent=agent_id, error=error.message)
+            log.warning("invalid worker message", agent=agent_id, error=error.message)
             return
         if (agent_id, worker_id) not in self._roster.workers:
             self._departures.heard((agent_id, worker_id), self._now())
@@ -289,26 +293,28 @@ class Tenure:
 
     @property
     def brain(self) -> Brain:
-        """To look at."""
+        """The scheduler core, for read-only queries."""
         return self._brain
 
     def submit(self, spec: JobSpec, splits: Sequence[Split]) -> None:
-        """As `Brain.submit`."""
+        """Submit a job to the core. See `SchedulerCore.submit`."""
         self._brain.submit(spec, splits, self._now())
 
     def spec(self, job_id: str) -> JobSpec | None:
-        """None for a job that is not known, or over in every respect."""
+        """Return a job's specification, or None if it is unknown or finalized."""
         return self._roster.specs.get(job_id)
 
     def kill(self, job_id: str, why: str) -> JobView:
         self._brain.kill(job_id, why, self._now())
         return self._brain.view(job_id)
 
-    # ---- The end of a round ----------------------------------------------------------------
+    # --- End of a round --------------------------------------------------------------------------
 
     def settle(self) -> float | None:
-        """Write down, acknowledge, carry out.  Returns in how many seconds to be called again
-        at the latest.  Raises what the journal raises."""
+        """Write the journal, acknowledge status updates and execute effects, in that order.
+
+        Return the seconds until the next required round. Journal errors propagate.
+        """
         now_s = self._now()
         self._settle_dying(now_s)
         next_s = self._brain.tick(now_s)
@@ -373,9 +379,11 @@ class Tenure:
                 self._driver.send_framework_message(order.worker_id, order.agent_id, message)
 
     def _give_up_s(self, attempt: str) -> float:
-        """An agent repeats its word after pauses that double, from ten seconds to ten minutes: so
-        before as much time is over as since the launch, and some more.  Which is about what
-        it takes to run the attempt again."""
+        """Return the deadline for an agent to resend an attempt's final status update.
+
+        Its retry delay doubles from 10 seconds to 10 minutes, so the resend comes within about the
+        attempt's age. Rerunning the attempt would take as long.
+        """
         live = self._roster.live.get(attempt)
         now_s = self._now()
         age_s = 0.0 if live is None else now_s - live.launched_s
@@ -384,7 +392,9 @@ class Tenure:
     def _give_up_resultless(self, now_s: float) -> None:
         for attempt in [each for each, at_s in self._resultless.items() if now_s >= at_s]:
             del self._resultless[attempt]
-            self._later(functools.partial(self._ended, attempt, Lost("its result was not told")))
+            self._later(
+                functools.partial(self._ended, attempt, Lost("its result was not received"))
+            )
 
     def _say_waiting(self, now_s: float) -> None:
         if now_s >= self._say_waiting_s:
@@ -403,7 +413,7 @@ class Tenure:
         self._brain.ended(attempt, end, self._now())
 
     def _over(self, job_id: str) -> None:
-        """Nothing of the job is left to be done: it is forgotten with the end of the round."""
+        """Queue a finalized job to be dropped at the end of the round."""
         self._past.append(job_id)
 
     def _drop(self) -> None:
@@ -417,7 +427,7 @@ class Tenure:
             self._roster.drop(job_id)
         self._past.clear()
 
-    # ---- Inside ----------------------------------------------------------------------------
+    # --- Internals -------------------------------------------------------------------------------
 
     def _later(self, call: Callable[[], object]) -> None:
         self._post(lambda: None if self._closed else call())
@@ -434,7 +444,7 @@ class Tenure:
 
 
 class _Clock:
-    """Unix time as it was at the beginning, and from then on without steps."""
+    """A monotonic clock anchored to the Unix time at its creation."""
 
     def __init__(self) -> None:
         self._ahead_s = time.time() - time.monotonic()

@@ -1,4 +1,4 @@
-"""A tracker in this process: what runs jobs on a cluster."""
+"""The `Tracker` class, which runs jobs on a cluster."""
 
 from __future__ import annotations
 
@@ -47,28 +47,27 @@ log = logs.get("mapreduce.tracker")
 
 T = TypeVar("T")
 
-# Why a master refuses an id for good.
 _LOOK_EVERY_S: Final = 0.05
 _LOCKS: Final = 64
 
 
 class Tracker:
-    """From `start` to `stop`; all calls from any thread but the engine's own.
+    """A job tracker. Call its methods from any thread except its engine thread.
 
-    ::
+    ```python
+    tracker = Tracker(TrackerOptions(master="127.0.0.1:5050", state="/shared/mapreduce"))
+    tracker.start()
+    tracker.submit(spec)
+    ...
+    tracker.stop(end=True)
+    ```
 
-        tracker = Tracker(TrackerOptions(master="127.0.0.1:5050", state="/shared/mapreduce"))
-        tracker.start()
-        tracker.submit(spec)
-        ...
-        tracker.stop(end=True)
-
-    With a state in which another tracker has left jobs, it goes on with them.  Calls about
-    jobs raise Unavailable while it is not the active one.
+    It resumes any unfinished jobs in its state directory. Job methods raise Unavailable while it is
+    not active.
     """
 
     def __init__(self, options: TrackerOptions) -> None:
-        """Raises InvalidValue."""
+        """Create a stopped tracker. Raises InvalidValue for an invalid state URL."""
         self.options = options
         self.store = Store(options.state)
         self._numbers = Numbers()
@@ -77,7 +76,7 @@ class Tracker:
         self._tenure: Tenure | None = None
         self._driver: SchedulerDriver | None = None
         self._framework_id = ""
-        # Whether the present driver has had a subscription.
+        # Whether the current driver has ever subscribed.
         self._known = False
         self._failure: BaseException | None = None
         self._stopping = False
@@ -85,22 +84,24 @@ class Tracker:
         self._active = threading.Event()
         self._thread = threading.Thread(target=self._drive, name="mapreduce driver", daemon=True)
         self._lock = threading.Lock()
-        # Jobs that somebody is about to be told are begun.
+        # Ids of jobs whose submission is in progress.
         self._taking_on: set[str] = set()
         self._accepting = tuple(threading.Lock() for _ in range(_LOCKS))
 
-    # ---- Life ------------------------------------------------------------------------------
+    # --- Lifecycle -------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Begin, and return at once.  Raises what the state's file system raises."""
+        """Start the tracker's threads without waiting. State directory errors propagate."""
         self._framework_id = self.store.framework_id()
         self._driver = self._new_driver()
         self._engine.start()
         self._thread.start()
 
     def wait_active(self, timeout_s: float | None = None) -> bool:
-        """Until it is the active tracker, and has read what there was; False if it is not in
-        time.  Raises what it has ended with."""
+        """Wait until the tracker is active and has replayed the journal.
+
+        Return False on timeout or stop. Re-raises the tracker's fatal error.
+        """
         end_s = None if timeout_s is None else time.monotonic() + timeout_s
         while not self._active.wait(_LOOK_EVERY_S):
             self._raise_failure()
@@ -109,12 +110,12 @@ class Tracker:
         return True
 
     def stop(self, *, end: bool, rest_s: float = 0.0) -> None:
-        """Leave; returns when all is settled here.
+        """Stop the tracker and wait for its threads.
 
-        end: the framework ends for the cluster, with all its tasks and workers; its jobs do not
-        end in the state, and the next tracker begins their unfinished tasks anew.  Else tasks
-        go on, and another tracker with this state may take over.
-        rest_s: wait so long for jobs that are over to be cleaned up.
+        Args:
+            end: Tear down the framework, killing its tasks and workers. Otherwise they keep
+                running. Either way, a later tracker can resume unfinished jobs.
+            rest_s: How long to wait first for jobs to be finalized.
         """
         deadline_s = time.monotonic() + rest_s
         while not self._is_resting() and time.monotonic() < deadline_s:
@@ -132,8 +133,7 @@ class Tracker:
         self._ended.set()
 
     def join(self, timeout_s: float | None = None) -> bool:
-        """Wait until it has ended; False if it has not in time.  Raises what it has ended
-        with, if it was not `stop`."""
+        """Wait for the tracker to stop, returning False on timeout. Re-raises its fatal error."""
         if not self._ended.wait(timeout_s):
             return False
         self._raise_failure()
@@ -141,8 +141,7 @@ class Tracker:
 
     @property
     def is_idle(self) -> bool:
-        """Whether it is the active one, and there is no job.  Not so once it has ended, which
-        says nothing about jobs."""
+        """Whether the tracker is active and has no jobs. Always false once it has stopped."""
         if self._tenure is None:
             return False
         try:
@@ -165,20 +164,22 @@ class Tracker:
     # ---- Jobs ------------------------------------------------------------------------------
 
     def staging(self, job_id: str) -> str:
-        """The URL of the directory in which a job that is to be submitted puts its files."""
+        """Return the URL of the directory for a job's shipped files."""
         return self.store.staging(job_id)
 
     def submit(self, spec: JobSpec) -> None:
-        """Take a job on: it is begun when this returns, and survives this tracker.  Nothing if
-        it was taken on before.  Looks at the input, so it may take a while.
+        """Compute a job's splits and durably accept it. Idempotent, and may be slow.
 
-        Raises InvalidValue, NotFound (an input), AlreadyExists (the output, or another job with
-        this id).  After Unavailable it is not known whether it was taken on: say it again.
+        Raises:
+            InvalidValue: The job is invalid.
+            NotFound: An input does not exist.
+            AlreadyExists: The output exists, or a different job has this id.
+            Unavailable: The outcome is unknown; submit again.
         """
         checked_job_id("job_id", spec.job_id)
         if not spec.staging:
             spec = msgspec.structs.replace(spec, staging=self.store.staging(spec.job_id))
-        # One and the same job may be said twice at once.
+        # Serialize concurrent submissions of the same job.
         with self._accepting[hash(spec.job_id) % len(self._accepting)]:
             self._taking_on.add(spec.job_id)
             try:
@@ -188,21 +189,21 @@ class Tracker:
                 self._taking_on.discard(spec.job_id)
 
     def view(self, job_id: str) -> JobView:
-        """Of any job, also one that has ended.  Raises NotFound."""
+        """Return the status of a current or finished job. Raises NotFound."""
         try:
             return self._ask(lambda tenure: tenure.brain.view(job_id))
         except NotFound:
             return self.store.summary(job_id).view
 
     def views(self, ended: int = 100) -> list[JobView]:
-        """Jobs that have not ended, and the newest others, by their ids."""
+        """Return all current jobs and the newest `ended` finished ones, sorted by id."""
         found = {each.view.job_id: each.view for each in self.store.summaries(ended)}
         for view in self._ask(lambda tenure: tenure.brain.views()):
             found[view.job_id] = view
         return [found[job_id] for job_id in sorted(found)]
 
     def summaries(self, limit: int = 100) -> list[Summary]:
-        """Of the newest jobs that have ended."""
+        """Return summaries of the most recent finished jobs."""
         return self.store.summaries(limit)
 
     def tasks(
@@ -213,8 +214,7 @@ class Tracker:
         since: int = 0,
         limit: int = 1000,
     ) -> list[TaskView]:
-        """At most `limit` of the tasks of a job, those before the `since`-th left out.  Raises
-        NotFound."""
+        """Return up to `limit` matching tasks from offset `since`. Raises NotFound."""
         try:
             return self._ask(lambda tenure: tenure.brain.tasks(job_id, kind, state, since, limit))
         except NotFound:
@@ -226,20 +226,20 @@ class Tracker:
             return found[since : since + limit]
 
     def kill(self, job_id: str, why: str) -> None:
-        """End a job; nothing if it has ended.  Raises NotFound."""
+        """Kill a job unless it has finished. Raises NotFound."""
         try:
             self._ask(lambda tenure: tenure.kill(job_id, why))
         except NotFound:
             self.store.summary(job_id)
 
     def metrics(self) -> bytes:
-        """In the text format of Prometheus."""
+        """Return the metrics in Prometheus text format."""
         tenure = self._tenure
         if tenure is None:
             return self._numbers.rendered(None)
         return self._ask(lambda tenure: self._numbers.rendered(tenure.brain.views()))
 
-    # ---- Taking a job on -------------------------------------------------------------------
+    # --- Submission ------------------------------------------------------------------------------
 
     def _is_known(self, spec: JobSpec) -> bool:
         known = self._ask(lambda tenure: tenure.spec(spec.job_id))
@@ -267,7 +267,7 @@ class Tracker:
         except OSError as error:
             self._withdraw(spec, output)
             raise InvalidValue("output", spec.output, files.why(error)) from error
-        log.info("job taken on", job=spec.job_id, name=spec.name, maps=len(splits))
+        log.info("job accepted", job=spec.job_id, name=spec.name, maps=len(splits))
 
     def _is_abandoned(self, owner: Owner) -> bool:
         def is_ours(job_id: str) -> bool:
@@ -282,7 +282,7 @@ class Tracker:
             output.undo()
             self.store.withdraw_job(spec.job_id)
 
-    # ---- Whether it is the active one (scheduler.Leadership) -------------------------------
+    # --- Leadership ------------------------------------------------------------------------------
 
     def activated(self, driver: SchedulerDriver) -> None:
         self._known = True
@@ -320,19 +320,19 @@ class Tracker:
             self._tenure = None
             self._active.clear()
 
-    # ---- Inside ----------------------------------------------------------------------------
+    # --- Internals -------------------------------------------------------------------------------
 
     def _ask(self, work: Callable[[Tenure], T]) -> T:
         return self._engine.call(lambda: work(self._active_tenure()))
 
     def _active_tenure(self) -> Tenure:
         if self._tenure is None:
-            raise Unavailable("this tracker is not the active one (yet): ask another, or again")
+            raise Unavailable("this tracker is not active: retry, or use another tracker")
         return self._tenure
 
     def _is_resting(self) -> bool:
         if self._tenure is None:
-            # Nor may there be anybody yet who would answer.
+            # The engine thread may not be running yet.
             return True
         try:
             return self._ask(lambda tenure: tenure.resting)
@@ -349,8 +349,7 @@ class Tracker:
             return None
 
     def _superseded(self, error: Superseded) -> None:
-        """With several instances another one may have been active while the link was lost: this
-        one waits for its turn."""
+        """Handle being fenced by another tracker: stand by if configured to, otherwise fail."""
         if not self.options.standby:
             raise error
         log.warning("another tracker is active", error=error.message)
@@ -380,7 +379,7 @@ class Tracker:
         )
 
     def _drive(self) -> None:
-        """On the driver's thread: until it ends, however it does."""
+        """Run the driver until it stops, switching to a new framework id if the old was removed."""
         while True:
             assert self._driver is not None
             try:
@@ -390,7 +389,7 @@ class Tracker:
                 if self._known or self._stopping or not is_framework_removed(error):
                     self._failed(error)
                     return
-                log.warning("framework of before was removed", framework=self._framework_id)
+                log.warning("previous framework was removed", framework=self._framework_id)
                 self.store.forget_framework()
                 self._framework_id = self.store.framework_id()
                 self._driver = self._new_driver()
@@ -399,12 +398,12 @@ class Tracker:
                 return
 
     def _failed(self, error: BaseException) -> None:
-        """The engine or the driver has ended; the other one is to, with the first cause."""
+        """Stop both the engine and the driver when either fails, keeping the first error."""
         with self._lock:
             first, self._failure = self._failure is None, self._failure or error
         if not first or self._stopping:
             return
-        log.error("tracker has ended", error=_text(error))
+        log.error("tracker failed", error=_text(error))
         self._engine.stop()
         self._engine.join()
         self._end_tenure()
@@ -422,8 +421,7 @@ def _text(error: BaseException) -> str:
 
 
 def history(state: str, limit: int = 100) -> Sequence[Summary]:
-    """Of the newest jobs that have ended, from a state, whether a tracker runs or not.  Raises
-    InvalidValue."""
+    """Read recent job summaries directly from a state directory. Raises InvalidValue."""
     return Store(state).summaries(limit)
 
 

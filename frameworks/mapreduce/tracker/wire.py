@@ -1,20 +1,17 @@
-"""What a served tracker and its clients say to each other over HTTP, as JSON.
-
-::
+"""The JSON-over-HTTP API of a standalone tracker.
 
     GET  /v1/tracker                     TrackerInfo
-    POST /v1/jobs                        a JobSpec; 201 and Accepted.  May be said again.
-    GET  /v1/jobs[?ended=N]              Jobs: all that have not ended, and the N newest others
+    POST /v1/jobs                        takes a JobSpec; 201 and Accepted; idempotent
+    GET  /v1/jobs[?ended=N]              Jobs: all unfinished and the N newest finished
     GET  /v1/jobs/JOB[?version=V&wait_s=S]
-                                         Watched; with a version: once it is another one, or
-                                         when S seconds are over (at most 60)
+                                         VersionedJob; long-polls for up to S (<= 60) seconds
     GET  /v1/jobs/JOB/tasks[?kind=map|reduce&state=S&since=N&limit=N]
                                          Tasks
-    POST /v1/jobs/JOB/kill               Kill; 202
-    GET  /metrics                        for Prometheus
+    POST /v1/jobs/JOB/kill               takes a Kill; 202
+    GET  /metrics                        Prometheus metrics
 
-A client puts what its job ships into `TrackerInfo.state`/jobs/JOB/files/ before it submits.
-What is refused is an Error, with the status of `STATUS`.
+Before submitting, a client uploads shipped files to `jobs/JOB/files/` under `TrackerInfo.state`.
+Failures return an Error with the HTTP status from `STATUS`.
 """
 
 from __future__ import annotations
@@ -29,8 +26,7 @@ from mesos_py import errors
 
 
 class TrackerInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """active: it runs the jobs; else it stands by for one that does, and answers nothing but
-    this.  state: the URL beneath which `jobs/` is."""
+    """A tracker's identity and state URL. A tracker that is not `active` rejects job requests."""
 
     framework_id: str
     state: str
@@ -49,14 +45,14 @@ class Jobs(msgspec.Struct, frozen=True):
 
 
 class Watched(msgspec.Struct, frozen=True):
-    """version: a word that is another one once `view` is another one."""
+    """A job's status with an opaque `version` that changes whenever the status does."""
 
     version: str
     view: JobView
 
 
 class Tasks(msgspec.Struct, frozen=True):
-    """more: there are others after these."""
+    """One page of tasks. `more` is true if further pages exist."""
 
     tasks: tuple[TaskView, ...]
     more: bool = False
@@ -67,7 +63,7 @@ class Kill(msgspec.Struct, frozen=True):
 
 
 class Error(msgspec.Struct, frozen=True):
-    """code: of the error in `mesos_py.errors`; fields: its parts, as text."""
+    """An error response, with a code from `mesos_py.errors` and its fields as strings."""
 
     code: str
     message: str
@@ -90,7 +86,7 @@ def error_of(error: errors.MesosPyError) -> Error:
 
 
 def raised(error: Error) -> errors.MesosPyError:
-    """The error that the tracker has raised, for whoever asked."""
+    """Rebuild the tracker's exception from an error response."""
     fields = error.fields
     if error.code == errors.InvalidValue.code and {"field", "value", "reason"} <= fields.keys():
         return errors.InvalidValue(fields["field"], fields["value"], fields["reason"])

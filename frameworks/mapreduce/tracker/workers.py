@@ -1,4 +1,4 @@
-"""How workers are started, and attempts handed to them."""
+"""Construction of the ExecutorInfo for workers and the TaskInfo for attempts."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from frameworks.mapreduce.tracker.state.store import WorkerStart
 from mesos_py import ExecutorInfo, Resources, TaskInfo, custom_executor, executor_task
 
 MODULE: Final = "frameworks.mapreduce.worker"
-# From being told to end to being killed: attempts are ended, and their ends are said.
+# Grace period for a worker to kill its attempts and report them.
 SHUTDOWN_S: Final = 5.0
 
 _ID = re.compile(r"worker-(\d+)-\d+")
 
 
 def prefix(epoch: int) -> str:
-    """What the ids of workers begin with that the tracker of this epoch starts."""
+    """Return the prefix of the ids of workers started in an epoch."""
     return f"worker-{epoch}"
 
 
@@ -40,8 +40,10 @@ def start_of(options: TrackerOptions) -> WorkerStart:
 
 
 class Workers:
-    """earlier: how the tracker of another epoch has started its workers; None if that is not
-    known any more."""
+    """A builder of tasks that caches each worker's ExecutorInfo.
+
+    `earlier` returns the worker settings of a previous epoch, or None if they are unknown.
+    """
 
     def __init__(
         self, start: WorkerStart, epoch: int, earlier: Callable[[int], WorkerStart | None]
@@ -52,7 +54,7 @@ class Workers:
         self._known: dict[str, ExecutorInfo] = {}
 
     def tasks(self, launch: Launch) -> list[TaskInfo]:
-        """Raises InvalidValue and TooLarge for what cannot be launched in any form."""
+        """Build a TaskInfo for each attempt in a launch. Raises InvalidValue or TooLarge."""
         executor = self.executor(launch.worker_id)
         return [
             executor_task(

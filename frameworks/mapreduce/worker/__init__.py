@@ -1,13 +1,11 @@
-"""The executor: runs attempts of tasks on one machine, and lets none of them hurt another.
+"""The executor, which runs each task attempt in its own process tree.
 
-::
+    worker (`executor`)      talks to the agent and tracker; never loads user code
+      └── zygote             preloads libraries and forks attempts in milliseconds
+            └── attempt      runs one task in its own directory
+                  ├── feeder     pipes the input to the program
+                  └── program    the user's command or forked function
 
-    worker (`executor`)      talks with the agent and the tracker; loads nothing of users
-      └── zygote             has the libraries loaded, forks an attempt in milliseconds
-            └── attempt      one task: owns its directory, its files, its programs
-                  ├── feeder     reads the input into the program
-                  └── program    the user's: a command, or a function in a fork
-
-`host` is the worker's side of zygote and attempts, and is used without a cluster too (`local`).
-`place` says where everything lies.
+`supervisor` manages the zygote and attempts, also for `local` jobs. `work_dir` defines the
+directory layout.
 """

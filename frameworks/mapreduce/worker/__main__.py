@@ -1,3 +1,5 @@
+"""Entry point of the worker executor."""
+
 from frameworks.mapreduce.worker.executor import main
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""One attempt of a task, in its own process: what maps and reduces have in common."""
+"""The context shared by map and reduce attempts inside an attempt process."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ from frameworks.mapreduce.worker.work_dir import AttemptPlace
 from frameworks.runtime.processes import reap_orphans
 
 _EVERY_S: Final = 1.0
-# stderr of the attempt's own process is the log of the attempt.
+# The attempt process's stderr is redirected to its log.
 LOG: Final = 2
 
 Log = Callable[[bytes], object]
 
 
 class Progress:
-    """Says how far the attempt is, and ends it when nothing moves (mapreduce.task.timeout).
+    """A reporter of attempt progress that also enforces mapreduce.task.timeout.
 
-    ahead: gives progress (0 to 1) and phase; may be set anew for each phase.
+    Each phase sets `measure` to a function that returns (progress from 0 to 1, phase name).
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class Progress:
         self._moved = True
 
     def tick(self) -> None:
-        """Raises AttemptFailed for a time-out."""
+        """Report progress if due. Raises AttemptFailed if the task has timed out."""
         now = time.monotonic()
         if self._moved:
             self._moved = False
@@ -67,14 +67,14 @@ class Progress:
         elif self._timeout_s and now - self._last_s > self._timeout_s:
             raise AttemptFailed(
                 "program",
-                f"has read, written and reported nothing for {self._timeout_s:g} s "
+                f"no input, output or status report for {self._timeout_s:g} s "
                 "(mapreduce.task.timeout)",
                 self._reports.tail,
             )
         self.say_at_times()
 
     def say_at_times(self) -> None:
-        """About once a second, however often this is called; from one thread at a time."""
+        """Report progress at most once per second. Not thread-safe."""
         now = time.monotonic()
         if now - self._said_s >= _EVERY_S:
             self._said_s = now
@@ -90,7 +90,7 @@ class Progress:
 
 @dataclass
 class Attempt:
-    """What an attempt has at hand.  form, spec: as functions need them (`_for_functions`)."""
+    """The directories, job specification, counters and channel of a running attempt."""
 
     place: AttemptPlace
     work: Work
@@ -110,7 +110,7 @@ class Attempt:
         tally: Tally,
         reports: Reports,
     ) -> Attempt:
-        """Raises AttemptFailed."""
+        """Localize the job's files and build the program environment. Raises AttemptFailed."""
         name = place.name
         spec = jobfiles.had(place.place, name.job_id, work.job_url, LOG)
         jobfiles.linked(place.place, spec, place.cwd)
@@ -140,7 +140,7 @@ class Attempt:
 
     @property
     def sort_bytes(self) -> int:
-        """Memory for sorting: no more than half of the task's."""
+        """The sort buffer size, capped at half of the task's memory."""
         wanted = conf.SORT_MB.of(self.spec.conf)
         most = max(self.work.mem_mb // 2, 8) if self.work.mem_mb else wanted
         return min(wanted, most) << 20
@@ -151,8 +151,7 @@ class Attempt:
         blocks: Iterator[bytes] | None = None,
         also: dict[int, Callable[[], bool]] | None = None,
     ) -> Iterator[bytes]:
-        """What the program writes, in blocks of whole lines; afterwards it has ended well.
-        Raises AttemptFailed if it has not."""
+        """Feed `blocks` to a program and yield its output. Raises AttemptFailed if it fails."""
         pump = Pump(running, self.reports, self.progress, also)
         # A CR in a function's output is part of a key or value.
         raw = running.word >= 0 or formats.is_raw(self.spec.conf)
@@ -165,8 +164,10 @@ class Attempt:
         return self.launcher.start(program, role, self.form, stdin)
 
     def into_part(self, blocks: Iterator[bytes]) -> int:
-        """Write the attempt's part file; its size, or -1 if there is none, since output is lazy
-        and there was nothing.  Raises AttemptFailed."""
+        """Write the part file and return its size, or -1 for empty lazy output.
+
+        Raises AttemptFailed.
+        """
         url, conf_ = self.work.out, self.spec.conf
         with failures.doing("place", f"writing {url}"):
             first = next(filter(None, blocks), b"") if self.spec.lazy_output else b""
@@ -181,7 +182,7 @@ class Attempt:
         return size
 
     def add_usage(self) -> None:
-        """Time of processors, of this process and of its programs."""
+        """Add the CPU time of this process and its children to the counters."""
         total = 0.0
         for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN):
             used = resource.getrusage(who)
@@ -190,7 +191,7 @@ class Attempt:
 
 
 def _for_functions(spec: JobSpec) -> JobSpec:
-    """Between functions, the key is the first field by tab, whatever is set for programs."""
+    """Drop key and separator properties from a function-only job, whose encoding is fixed."""
     if not Form.of(spec).coded:
         return spec
     drop = {
@@ -201,8 +202,7 @@ def _for_functions(spec: JobSpec) -> JobSpec:
 
 
 def main(place: AttemptPlace, channel: Channel[ToAttempt]) -> None:
-    """Do what `work.json` says; the last thing said is how it went.  Raises OSError when the
-    worker is gone."""
+    """Run the attempt in `work.json` and send its outcome. Raises OSError if the worker is gone."""
     from frameworks.mapreduce.worker import maps, reduces
 
     tally = Tally()

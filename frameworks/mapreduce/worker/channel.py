@@ -1,4 +1,4 @@
-"""Between the worker and an attempt: records as JSON, one a line, over a socket."""
+"""Newline-delimited JSON messages over the socket between a worker and an attempt."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
 
 class Said(msgspec.Struct, frozen=True, tag="Said"):
-    """How far the attempt is; about once a second."""
+    """An attempt's progress report, sent about once per second."""
 
     running: Running
 
 
 class Ended(msgspec.Struct, frozen=True, tag="Ended"):
-    """The last that an attempt says; one of them is set."""
+    """An attempt's final message. Exactly one field is set."""
 
     map: MapDone | None = None
     reduce: ReduceDone | None = None
@@ -28,7 +28,9 @@ class Ended(msgspec.Struct, frozen=True, tag="Ended"):
     @property
     def outcome(self) -> MapDone | ReduceDone | Failure:
         found = self.map or self.reduce or self.failure
-        return found if found is not None else Failure(blame="place", message="has said nothing")
+        return (
+            found if found is not None else Failure(blame="place", message="no result was reported")
+        )
 
 
 FromAttempt = Said | WantMaps | FetchFailed | Ended
@@ -39,7 +41,7 @@ _CHUNK = 1 << 16
 
 
 class Channel(Generic[T]):
-    """One end.  What comes is of type T."""
+    """One end of a channel, which receives messages of type T."""
 
     def __init__(self, link: socket.socket, kind: object) -> None:
         self._link = link
@@ -51,13 +53,15 @@ class Channel(Generic[T]):
         return self._link.fileno()
 
     def send(self, record: msgspec.Struct) -> None:
-        """From any thread.  Raises OSError if the other end is gone, or does not read."""
+        """Send a message from any thread. Raises OSError if the peer is gone or times out."""
         with self._sending:
             self._link.sendall(msgspec.json.encode(record) + b"\n")
 
     def receive(self) -> list[T] | None:
-        """What has come, at least something of it (waits for that if the socket blocks); None
-        when the other end is gone.  Raises msgspec.MsgspecError for what is no record."""
+        """Read once and return the complete messages, or None if the peer has closed.
+
+        Raises msgspec.MsgspecError for a malformed message.
+        """
         try:
             data = self._link.recv(_CHUNK)
         except BlockingIOError:

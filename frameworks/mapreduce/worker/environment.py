@@ -1,4 +1,4 @@
-"""The environment of programs, as Hadoop Streaming gives it."""
+"""Environment variables for programs, compatible with Hadoop Streaming."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from frameworks.mapreduce.model.ids import AttemptName
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Work
 
-# The kernel takes no string of 128 KB and, by default, 2 MB in all (MAX_ARG_STRLEN, ARG_MAX).
+# Stay below the kernel's limits: 128 KB per string (MAX_ARG_STRLEN) and 2 MB in total (ARG_MAX).
 MAX_VALUE: Final = 64 * 1024
 MAX_ALL: Final = 1024 * 1024
 
@@ -21,7 +21,7 @@ _OWN_ROOT: Final = Path(__file__).resolve().parents[3]
 _REFERENCE: Final = re.compile(r"\$(\w+)|\$\{(\w+)\}")
 _NOT_IN_NAME: Final = re.compile(r"[^A-Za-z0-9_]")
 
-# Older names of what describes a task; those of properties are in `conf`.
+# Deprecated aliases of task properties. Those of job properties are in `conf`.
 _OLD: Final = {
     "mapreduce.job.id": ("mapred.job.id",),
     "mapreduce.job.user.name": ("user.name",),
@@ -45,8 +45,10 @@ _OLD: Final = {
 def task_properties(
     spec: JobSpec, work: Work, name: AttemptName, *, local_dir: str
 ) -> dict[str, str]:
-    """The job's properties and those of this attempt, by present names.  Of a map whose
-    split has several files, the first one is the input file."""
+    """Return the job's properties plus those that describe this attempt.
+
+    For a combined split, the input file properties describe its first file.
+    """
     found = dict(spec.conf)
     found |= {
         "mapreduce.job.id": spec.job_id,
@@ -83,10 +85,10 @@ def of_program(
     cwd: str,
     tmp: str,
 ) -> dict[str, str]:
-    """given: the worker's own environment; env: what the job sets (-cmdenv), which wins.
+    """Build a program's environment from the worker's (`given`), the properties and -cmdenv.
 
-    Each property is there by all its names, with `_` for what is neither letter nor digit.
-    What the kernel would not take is left out.
+    Later sources win. Each property is exported under all its names, with `_` for non-alphanumeric
+    characters. Values that exec would reject are omitted.
     """
     shown: dict[str, str] = {}
     room = MAX_ALL

@@ -1,4 +1,4 @@
-"""The executor: between the agent and the tracker on one side, attempts on the other."""
+"""The Mesos executor, which connects the agent and tracker to attempt processes."""
 
 from __future__ import annotations
 
@@ -23,14 +23,13 @@ from mesos_py.telemetry import logs
 log = logs.get("mapreduce.worker")
 
 PROGRESS_EVERY_S: Final = 1.0
-# A status is a message of the agent's, and is kept: what a failure tells is cut to fit.
+# Size limits for status updates, which the agent stores. Failures are truncated to fit.
 MAX_DATA: Final = 1 << 20
 MAX_MESSAGE: Final = 2000
 
 
 class Worker(Executor):
-    """Callbacks of the driver are passed on to one thread that has the host, and everything else
-    that changes."""
+    """An executor that forwards driver callbacks to one thread, which owns all mutable state."""
 
     def __init__(self, place: Place) -> None:
         self._place = place
@@ -39,16 +38,16 @@ class Worker(Executor):
         self._progress: dict[str, Running] = {}
         self._forgetting: set[str] = set()
         self._stopping = False
-        # Why it cannot go on; "" if it can.
+        # The fatal error, or "".
         self.failed = ""
         self._host = Host(place)
         self._driver: ExecutorDriver | None = None
         self._thread = threading.Thread(target=self._serve, name="attempts")
 
-    # ---- Callbacks of the driver -------------------------------------------------------------
+    # --- Driver callbacks ------------------------------------------------------------------------
 
     def run(self, driver: ExecutorDriver) -> None:
-        """Until the driver ends, however it does."""
+        """Run the driver until it stops, then kill all attempts."""
         self._driver = driver
         self._thread.start()
         try:
@@ -67,7 +66,7 @@ class Worker(Executor):
         try:
             message = codec.to_worker(data)
         except InvalidValue as error:
-            log.warning("message of the tracker not understood", error=error.message)
+            log.warning("invalid tracker message", error=error.message)
             return
         if isinstance(message, Maps):
             self._call(lambda: self._host.tell(message.attempt, message))
@@ -78,7 +77,7 @@ class Worker(Executor):
         self._call(self._stop)
         self._thread.join()
 
-    # ---- On the thread of the host -----------------------------------------------------------
+    # --- Supervisor thread -----------------------------------------------------------------------
 
     def _call(self, call: Callable[[], None]) -> None:
         self._calls.put(call)
@@ -93,15 +92,15 @@ class Worker(Executor):
                     self._calls.get()()
                 self._say_progress()
         except Unavailable as error:
-            log.error("worker cannot go on", error=error.message)
+            log.error("worker failed", error=error.message)
             self.failed = error.message
         except Exception as error:
-            log.exception("worker cannot go on")
+            log.exception("worker failed")
             self.failed = repr(error)
         finally:
             self._end_all()
         if self.failed and self._driver is not None:
-            # A worker without attempts is of no use; what they have come to is said first.
+            # Exit only after reporting the attempts' final statuses.
             self._driver.stop()
 
     def _launch(self, task: TaskInfo) -> None:
@@ -161,7 +160,9 @@ class Worker(Executor):
         try:
             self._driver.send_status(mesos_py.task_status(task, state, data=data, message=message))
         except MesosPyError as error:
-            log.warning("status not sent", task=task.task_id.value, error=error.message)
+            log.warning(
+                "failed to send status update", task=task.task_id.value, error=error.message
+            )
 
     def _say_progress(self) -> None:
         if self._progress:
@@ -173,9 +174,9 @@ class Worker(Executor):
         try:
             self._driver.send_framework_message(codec.encode(message))  # type: ignore[arg-type]
         except MesosPyError as error:
-            log.warning("message not sent", error=error.message)
+            log.warning("failed to send framework message", error=error.message)
 
-    # ---- Ends --------------------------------------------------------------------------------
+    # --- Cleanup and shutdown --------------------------------------------------------------------
 
     def _attempts_of(self, job_id: str) -> list[str]:
         parsed = {attempt: ids.parse_attempt(attempt) for attempt in self._host.running}
@@ -194,7 +195,7 @@ class Worker(Executor):
         try:
             self._host.forget(job_id)
         except InvalidValue as error:
-            log.warning("cannot forget", error=error.message)
+            log.warning("invalid job cleanup request", error=error.message)
             return
         self._message(Forgotten(job_id))
 
@@ -203,7 +204,7 @@ class Worker(Executor):
 
     def _end_all(self) -> None:
         self._host.close()
-        why = f"its worker has ended: {self.failed}"
+        why = f"the worker exited: {self.failed}"
         for task in list(self._tasks.values()):
             if self.failed:
                 self._send(task, mesos_py.TASK_FAILED, Failure(blame="place", message=why))
@@ -213,7 +214,7 @@ class Worker(Executor):
 
 
 def too_large(outcome: Outcome, size: int) -> Failure:
-    """What is said instead of an outcome that does not fit into a status."""
+    """Return the failure to report for an outcome too large for a status update."""
     if isinstance(outcome, Failure):
         return Failure(
             blame=outcome.blame,
@@ -225,13 +226,15 @@ def too_large(outcome: Outcome, size: int) -> Failure:
         )
     return Failure(
         blame="job",
-        message=f"the record of the attempt's output has {size} bytes, and no more than "
-        f"{MAX_DATA} can be reported: the job has too many reduces or counters",
+        message=(
+            f"the attempt's result has {size} bytes, over the limit of {MAX_DATA}: the job "
+            "has too many reduces or counters"
+        ),
     )
 
 
 def main() -> None:
-    """`python -m frameworks.mapreduce.worker`: what the tracker gives as the executor's command."""
+    """Run a worker in the sandbox provided by the agent."""
     logs.setup()
     root = Path(os.environ.get("MESOS_SANDBOX") or Path.cwd()).absolute()
     place = Place(root, os.environ.get("MESOS_PY_FILES_URL", "").rstrip("/"))

@@ -1,4 +1,4 @@
-"""How attempts fail, in words and with who is to blame."""
+"""Classification and formatting of attempt failures."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Blame = Literal["program", "data", "fetch", "place", "job"]
 MAX_MESSAGE: Final = 1000
 MAX_DETAILS: Final = 16 * 1024
 
-# What the machine lacks or has lost; the same attempt may do well elsewhere.
+# Errors caused by the host, so a retry elsewhere may succeed.
 _OF_THE_PLACE: Final = {
     errno.ENOSPC,
     errno.EDQUOT,
@@ -40,7 +40,7 @@ _FILE: Final = re.compile(r'^ *File "([^"\n]+)", line \d+', re.MULTILINE)
 
 
 class AttemptFailed(Exception):
-    """Ends an attempt; whoever runs it adds counters, split and log."""
+    """Error that fails an attempt. `to_failure` adds the counters, split and log."""
 
     def __init__(self, blame: Blame, message: str, details: str = "", missing: str = "") -> None:
         super().__init__(message)
@@ -51,21 +51,23 @@ class AttemptFailed(Exception):
 
 
 def of(error: BaseException, blame: Blame, doing: str) -> AttemptFailed:
-    """`error`, which came up in `doing` ("reading /data/a.txt").  blame: who it is, unless it
-    is of a kind that the machine is to blame for."""
+    """Wrap an error raised while `doing` something, such as "reading /data/a.txt".
+
+    `blame` is the default category. Host errors override it.
+    """
     if isinstance(error, AttemptFailed):
         return error
     if isinstance(error, MemoryError) or is_of_the_place(error):
         blame = "place"
     elif isinstance(error, InvalidValue) and blame == "place":
-        # Of the job's own properties: they are as wrong elsewhere.
+        # Invalid job properties would fail on every host.
         blame = "job"
     return AttemptFailed(blame, shortened(f"{doing}: {worded(error)}", MAX_MESSAGE))
 
 
 @contextmanager
 def doing(blame: Blame, what: str) -> Iterator[None]:
-    """Whatever is raised inside becomes AttemptFailed; see `of`."""
+    """Convert exceptions raised in the block to AttemptFailed, using `classify`."""
     try:
         yield
     except Exception as error:
@@ -73,7 +75,7 @@ def doing(blame: Blame, what: str) -> Iterator[None]:
 
 
 def is_of_the_place(error: BaseException) -> bool:
-    """Also if it is only the cause of `error`."""
+    """Return whether the error, or any of its causes, indicates a host problem."""
     seen: BaseException | None = error
     while seen is not None:
         if isinstance(seen, OSError) and seen.errno in _OF_THE_PLACE:
@@ -91,9 +93,11 @@ def worded(error: BaseException) -> str:
 
 
 def program_failed(what: str, code: int, tail: str, own_files: set[str]) -> AttemptFailed:
-    """`what` names the program ("mapper: words.py"); tail: the last of its stderr; own_files:
-    names of files that were shipped.  A script that is no Python fails the job: it will not
-    become any."""
+    """Build the failure for a program from its exit code and the tail of its stderr.
+
+    `what` names the program. A Python syntax error in the script or in a shipped file (`own_files`)
+    fails the whole job, since retries cannot help.
+    """
     details, last = told(tail)
     message = f"{what} {exit_worded(code)}"
     if last:
@@ -107,8 +111,7 @@ def program_failed(what: str, code: int, tail: str, own_files: set[str]) -> Atte
 
 
 def told(tail: str) -> tuple[str, str]:
-    """What to show of the last lines of stderr: a traceback first, if there is one, and
-    the line that says most."""
+    """Return stderr with any traceback moved to the top, and a one-line summary."""
     text = tail.strip("\n")
     last = text.rfind(_TRACEBACK)
     if last < 0:
@@ -118,7 +121,7 @@ def told(tail: str) -> tuple[str, str]:
         start = text.rfind(_TRACEBACK, 0, start)
     start = max(start, 0)
     lines = text[last:].split("\n")
-    # What belongs to a traceback is indented, but for its first line and the error.
+    # The first unindented line after the header is the exception.
     end = next((i for i, line in enumerate(lines) if i and line[:1].strip()), len(lines) - 1)
     traceback = text[start:last] + "\n".join(lines[: end + 1])
     others = (text[:start].strip("\n"), "\n".join(lines[end + 1 :]).strip("\n"))
@@ -140,7 +143,7 @@ def _does_not_compile(tail: str, own_files: set[str]) -> bool:
 
 
 def split_worded(split: Split | None) -> str:
-    """ "/data/a.txt bytes 0 to 1000 and 3 others"."""
+    """Describe a split, such as "/data/a.txt bytes 0 to 1000 and 3 others"."""
     if split is None or not split.pieces:
         return ""
     first = split.pieces[0]

@@ -1,5 +1,7 @@
-"""The process that reads a map's input into its program: so that reading and the work on what
-the program writes go on at once, and no thread is needed."""
+"""A process that pipes a map's input to its program.
+
+This overlaps reading with output processing without using threads.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +27,10 @@ _LAST_WORD_S: Final = 10.0
 
 
 class Fed(msgspec.Struct, frozen=True):
-    """How much was read: bytes (unpacked), lines, and `position` of the split's size.  The last
-    has `done`, or who is to blame and why."""
+    """A feeder's report: decompressed bytes and lines fed, and its position in the split.
+
+    The final report sets either `done`, or `blame` and `message`.
+    """
 
     bytes: int = 0
     lines: int = 0
@@ -37,8 +41,10 @@ class Fed(msgspec.Struct, frozen=True):
 
 
 class Feeder:
-    """Reads a split into `stdin`, the end of a pipe from which a program is to read.  See
-    `lines.Reader` for `offsets` and `form`."""
+    """A child process that writes a split to a pipe whose read end is `stdin`.
+
+    See `LineReader` for `offsets` and `form`.
+    """
 
     def __init__(
         self,
@@ -68,8 +74,7 @@ class Feeder:
         return self._reports
 
     def take(self) -> bool:
-        """Read what it says; False when it has said its last.  Raises AttemptFailed if it
-        could not read its input."""
+        """Read pending reports, returning False at EOF. Raises AttemptFailed for an input error."""
         data = os.read(self._reports, 1 << 16)
         *lines, self._rest = (self._rest + data).split(b"\n")
         if lines:
@@ -79,18 +84,17 @@ class Feeder:
         if not data and not self.fed.done:
             code = self.child.ended(wait=True) or 0
             raise failures.AttemptFailed(
-                "place", f"reading the input {exit_status.exit_worded(code)}"
+                "place", f"the input reader {exit_status.exit_worded(code)}"
             )
         return bool(data)
 
     def finish(self) -> Fed:
-        """When the program has ended: what was read in all.  Raises AttemptFailed if that was not
-        what should have been."""
+        """Wait for the final report after the program exits. Raises AttemptFailed."""
         until = time.monotonic() + _LAST_WORD_S
         with selectors.DefaultSelector() as selector:
             selector.register(self, selectors.EVENT_READ)
-            # Nobody reads from it any more: it ends with its next write, or has ended.  Where
-            # reading itself hangs, what the program wanted of it was enough.
+            # The feeder stops at its next write to the closed pipe. If it is stuck reading, give
+            # up: the program did not need the rest.
             while not self.fed.done and selector.select(max(0.0, until - time.monotonic())):
                 self.take()
         return self.fed

@@ -1,5 +1,7 @@
-"""Python functions as programs: what runs in the forked process (`frameworks.mapreduce.functions`
-has the contract)."""
+"""Running Python functions as streaming programs in a forked process.
+
+`frameworks.mapreduce.functions` defines the contract.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +31,7 @@ Read = Callable[[bytes], Any]
 Write = Callable[[Any, Any], bytes]
 
 _BUFFER: Final = 1 << 20
-# Keys and numbers that come again need not be written or read again: so many are kept, of keys
-# those up to so many characters.
+# Entry count and entry length limits for the caches of encoded keys and integers.
 _KEPT: Final = 1 << 15
 _KEPT_SIZE: Final = 64
 _OWN_CODE: Final = str(Path(__file__).resolve().parents[1])
@@ -38,8 +39,7 @@ _OWN_CODE: Final = str(Path(__file__).resolve().parents[1])
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """coded: between map and reduce, keys and values are encoded (all programs of the job are
-    functions); else they are plain text, for commands."""
+    """The intermediate record format: `coded` if all programs are functions, else plain text."""
 
     coded: bool
 
@@ -56,10 +56,10 @@ class Form:
 def runner(
     function: bytes, role: Role, form: Form, cwd: Path, env: Mapping[str, str], word: int
 ) -> Callable[[], int]:
-    """For a process of its own: reads stdin, writes stdout, returns the exit code.
+    """Return the main function of a child process that runs `function` from stdin to stdout.
 
-    word: where it says, in decimals, how many groups of lines with the same key it has read (a
-        mapper: 0), when it has come to its end and all is written.
+    After flushing its output, the child writes the number of key groups read (0 for a mapper) to
+    `done_fd` in decimal.
     """
 
     def run() -> int:
@@ -79,13 +79,13 @@ def runner(
             with os.fdopen(1, "wb", _BUFFER, closefd=False) as out:
                 write_all(made, out, write)
         except BrokenPipeError:
-            # Whoever reads it has gone: there is nobody to complain to.
+            # The attempt process is gone, so there is nowhere to report to.
             return 1
         except Exception as error:
             _explain(error, records.where)
             return 1
         except SystemExit as error:
-            # What was yielded is written: whoever wants to stop there may.
+            # The output has been flushed, so sys.exit(0) is a valid way to stop early.
             if error.code in (None, 0):
                 os.write(word, b"%d" % records.groups)
             raise
@@ -105,9 +105,11 @@ def _prefer_shipped_modules(cwd: Path) -> None:
 
 
 def _own_streams() -> None:
-    """What a function prints goes to the log: records are what it yields.  stderr has no buffer,
-    so that reports come at once; stdout, which is a stream of its own, goes by lines, so that
-    half of one does not get into a report."""
+    """Redirect `sys.stdout` and `sys.stderr` to the log, so that prints are not records.
+
+    stderr is unbuffered for prompt reports. stdout is line-buffered, so that partial lines cannot
+    corrupt a report.
+    """
     sys.stdin = io.StringIO()
     sys.stderr = _log_stream(write_through=True)
     sys.stdout = _log_stream(line_buffering=True)
@@ -125,8 +127,10 @@ def _log_stream(*, write_through: bool = False, line_buffering: bool = False) ->
 
 
 class Records:
-    """stdin as calls of a function, and what these make.  where: the last record, in words.
-    groups: how many keys a reducer was called with."""
+    """A reader that calls a mapper or reducer on the records from stdin.
+
+    `where` describes the last line read, for errors. `groups` counts the keys reduced.
+    """
 
     def __init__(self, stdin: BinaryIO, coded: bool) -> None:
         self._stdin = stdin
@@ -138,7 +142,7 @@ class Records:
 
     @property
     def where(self) -> str:
-        return f"in line {self._number} that was read: {shown(self._line)}" if self._number else ""
+        return f"at input line {self._number}: {shown(self._line)}" if self._number else ""
 
     def mapped(self, mapper: Callable[[str], Any]) -> Iterator[Any]:
         for line in self._stdin:
@@ -158,11 +162,11 @@ class Records:
             if made is not None:
                 yield from made
             for _ in values:
-                # It did not want them all.
+                # Skip the values that the reducer did not consume.
                 pass
 
     def _values(self, key: bytes) -> Iterator[Any]:
-        """Leaves the first line of the next key in `_line`."""
+        """Yield one key's values, leaving the next key's first line in `_line`."""
         read, readline = self._read_value, self._stdin.readline
         with_tab = key + b"\t"
         alone = key + b"\n"
@@ -170,7 +174,7 @@ class Records:
         line = self._line
         while line.startswith(with_tab) or line == alone:
             value = read(line[skip:-1])
-            # Before the value is given away: it may be the last that is asked for.
+            # Advance before yielding, since the consumer may stop here.
             line = self._line = readline()
             self._number += 1
             yield value
@@ -185,7 +189,7 @@ def _text(data: bytes) -> str:
 
 
 def coded_lines() -> Write:
-    """Writes records as `encoded_key` and `encoded_value` do, and keeps what may come again."""
+    """Return a record encoder that caches short string keys and integer values."""
     keys: dict[str, bytes] = {}
     numbers: dict[int, bytes] = {}
 
@@ -195,7 +199,7 @@ def coded_lines() -> Write:
             front = encoded_key(key) + b"\t"
             if type(key) is str and len(keys) < _KEPT and len(key) <= _KEPT_SIZE:
                 keys[key] = front
-        # By its type: a 1 is not True, though they are equal.
+        # Check the exact type, because True == 1.
         end = numbers.get(value) if type(value) is int else None
         if end is None:
             end = encoded_value(value) + b"\n"
@@ -207,7 +211,7 @@ def coded_lines() -> Write:
 
 
 def _values_decoded() -> Read:
-    """`decoded_value` that keeps numbers that may come again."""
+    """Return a value decoder that caches integers."""
     numbers: dict[bytes, int] = {}
 
     def read(data: bytes) -> Any:
@@ -223,7 +227,7 @@ def _values_decoded() -> Read:
 
 
 def write_all(made: Iterator[Any], out: BinaryIO, line: Write) -> None:
-    """Raises InvalidValue for a record that is no pair, or that cannot be written."""
+    """Write all records. Raises InvalidValue for a non-pair or an unencodable record."""
     write = out.write
     for record in made:
         if (type(record) is not tuple and type(record) is not list) or len(record) != 2:
@@ -233,7 +237,7 @@ def write_all(made: Iterator[Any], out: BinaryIO, line: Write) -> None:
 
 
 def _explain(error: BaseException, where: str) -> None:
-    """The user's own frames: not those that called them.  The error is last, as ever."""
+    """Print the input position and the traceback, without framework frames."""
     if where:
         sys.stderr.write(f"[mapreduce] {where}\n")
     lines = traceback.format_exception(type(error), error, _of_user(error.__traceback__))
@@ -241,7 +245,7 @@ def _explain(error: BaseException, where: str) -> None:
 
 
 def _of_user(frames: TracebackType | None) -> TracebackType | None:
-    """From the first frame that is not ours; all, if there is none."""
+    """Return the traceback from the first user frame on, or None if it has none."""
     found = frames
     while found is not None and found.tb_frame.f_code.co_filename.startswith(_OWN_CODE):
         found = found.tb_next

@@ -1,4 +1,4 @@
-"""What all attempts of a job share on a worker: its record and the files that go with it."""
+"""Job localization: downloading a job's specification and shipped files once per worker."""
 
 from __future__ import annotations
 
@@ -32,11 +32,10 @@ class _Trouble(msgspec.Struct):
 
 
 def had(place: Place, job_id: str, job_url: str, log: int) -> JobSpec:
-    """The job's record; its files are there, too.  Raises AttemptFailed.
+    """Download the job's files if needed and return its specification. Raises AttemptFailed.
 
-    Whoever of a job's attempts comes first fetches all, others wait for it.  It is done in a
-    process of its own, since file systems may start threads, after which this one could not be
-    forked.
+    The first attempt downloads while others wait on a lock. It uses a child process, because fsspec
+    may start threads, which would make later forks unsafe.
     """
     directory = place.job(job_id)
     try:
@@ -48,11 +47,11 @@ def had(place: Place, job_id: str, job_url: str, log: int) -> JobSpec:
                 _fetched_elsewhere(directory, job_url, log)
             return codec.decode(JobSpec, spec.read_bytes(), "job.json")
     except OSError as error:
-        raise failures.of(error, "place", f"having the files of {job_id}") from error
+        raise failures.of(error, "place", f"downloading the files of {job_id}") from error
 
 
 def linked(place: Place, spec: JobSpec, cwd: Path) -> None:
-    """Each shipped file under its name in `cwd`.  Raises AttemptFailed."""
+    """Symlink each shipped file into `cwd`. Raises AttemptFailed."""
     shared = place.job(spec.job_id) / _FILES
     for one in spec.shipped:
         target = cwd / one.name
@@ -60,7 +59,7 @@ def linked(place: Place, spec: JobSpec, cwd: Path) -> None:
             target.parent.mkdir(parents=True, exist_ok=True)
             target.symlink_to(shared / one.name)
         except FileExistsError:
-            raise AttemptFailed("job", f"shipped file: {one.name}: is there twice") from None
+            raise AttemptFailed("job", f"shipped file: {one.name}: duplicate name") from None
         except OSError as error:
             raise failures.of(error, "place", f"linking {one.name}") from error
 
@@ -109,10 +108,10 @@ def _fetch_all(directory: Path, job_url: str) -> None:
         except Exception as error:
             blame: Blame = "place" if isinstance(error, OSError) else "job"
             if isinstance(error, FileNotFoundError):
-                # What was shipped is not where it was put: it will be nowhere.
+                # A missing source file would fail on every host.
                 blame = "job"
             raise failures.of(error, blame, f"shipping {one.url} as {one.name}") from error
-    # Last, and in one step: it says that all is there.
+    # Write job.json last and atomically: it marks the download as complete.
     interim = directory / f"{_SPEC}.part"
     interim.write_bytes(data)
     interim.rename(directory / _SPEC)
@@ -121,7 +120,7 @@ def _fetch_all(directory: Path, job_url: str) -> None:
 def _fetch_one(shipped: Shipped, shared: Path, conf: Mapping[str, str]) -> None:
     target = shared / shipped.name
     if not target.resolve().is_relative_to(shared.resolve()):
-        raise AttemptFailed("job", f"shipped file: {shipped.name}: leads out of the directory")
+        raise AttemptFailed("job", f"shipped file: {shipped.name}: escapes the working directory")
     target.parent.mkdir(parents=True, exist_ok=True)
     fs, path = files.resolve(shipped.url, conf)
     if not shipped.archive:
@@ -137,10 +136,12 @@ def _fetch_one(shipped: Shipped, shared: Path, conf: Mapping[str, str]) -> None:
 
 
 def unpack(packed: Path, target: Path) -> None:
-    """A zip or tar file of any usual compression, into the directory `target`, which is made.
-    Nothing is written outside.  Raises AttemptFailed for what is no archive."""
+    """Extract a zip or tar archive into the new directory `target`, never outside it.
+
+    Raises AttemptFailed for other file types.
+    """
     target.mkdir()
-    # tar first: one that has a zip near its end looks like a zip, too, not the other way round.
+    # Test for tar first: a tar with a zip near its end also passes the zip test.
     if tarfile.is_tarfile(packed):
         with tarfile.open(packed) as archive:
             archive.extractall(target, filter="data")
@@ -152,7 +153,7 @@ def unpack(packed: Path, target: Path) -> None:
                 if mode and path.is_file():
                     path.chmod(mode | 0o400)
     else:
-        raise AttemptFailed("job", f"{target.name}: is no zip and no tar archive")
+        raise AttemptFailed("job", f"{target.name}: is not a zip or tar archive")
 
 
 __all__ = ["had", "linked", "unpack"]

@@ -1,7 +1,7 @@
-"""A whole job without a cluster: the same attempts, several at once, on this machine.
+"""The local job runner, which runs attempts in parallel without a cluster.
 
-Of the rules of the cluster it keeps those that a user sees: retries, who is to blame, parts
-that are renamed by one arbiter, `_SUCCESS` last, an output that is there already refused.
+It keeps the user-visible cluster semantics: retries, failure categories, committing parts by
+rename, writing `_SUCCESS` last and rejecting an existing output.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from frameworks.mapreduce.worker.supervisor import Finished, Host, Outcome, Repo
 from frameworks.mapreduce.worker.work_dir import Place, removed
 from mesos_py.errors import AlreadyExists
 
-# How many map outputs go into one answer.
+# Map output locations per reply.
 _ANSWER: Final = 500
 _POLL_S: Final = 1.0
 
@@ -55,7 +55,7 @@ class Moved:
 
 @dataclass(frozen=True, slots=True)
 class AttemptEnded:
-    """outcome: None if it was killed because of another one's failure."""
+    """Event for a finished attempt. `outcome` is None if it was killed."""
 
     attempt: str
     outcome: Outcome | None
@@ -67,9 +67,15 @@ LocalEvent = Planned | Started | Moved | AttemptEnded
 
 @dataclass(frozen=True, slots=True)
 class LocalOutcome:
-    """failure: None if all went well; else the first that failed the job, of `attempt`.
-    maps_given_up: whose input is not in the output (mapreduce.map.failures.maxpercent).
-    map_s, reduce_s: from the first attempt's start to the last one's end."""
+    """The result of a local job.
+
+    Attributes:
+        maps_given_up: Failed maps tolerated under mapreduce.map.failures.maxpercent.
+        map_s: Wall time of the map phase.
+        reduce_s: Wall time of the reduce phase.
+        attempt: The attempt that failed the job.
+        failure: That attempt's failure, or None on success.
+    """
 
     counters: Counters
     maps: int
@@ -88,14 +94,15 @@ def run_local(
     *,
     directory: Path | None = None,
 ) -> LocalOutcome:
-    """Run the job to its end.
+    """Run a job to completion on this machine.
 
-    parallel: attempts at once; None: as many as there are processors.  directory: where what is
-    between maps and reduces lies; None: a new one for temporary files.  Nothing stays in either
-    but, when the job has failed, the logs of its attempts; and no output stays then.
+    A failed job leaves its attempt logs but no output. Raises InvalidValue, NotFound, AlreadyExists
+    or OSError.
 
-    Raises InvalidValue and NotFound (input, properties), AlreadyExists (the output), OSError.
-    What `on_event` raises, and KeyboardInterrupt, end the job.
+    Args:
+        parallel: Number of concurrent attempts. Defaults to the CPU count.
+        on_event: Progress callback. An exception from it aborts the job.
+        directory: Parent directory for intermediate data. Defaults to the temporary directory.
     """
     planned = splits.plan(spec)
     output = _Output(spec)
@@ -125,7 +132,7 @@ def run_local(
 
 
 class _Output:
-    """The job's output directory: this process is the one arbiter of what gets into it."""
+    """The output directory of a local job, to which only this process commits."""
 
     def __init__(self, spec: JobSpec) -> None:
         self._url = files.absolute(spec.output, spec.conf, "output").rstrip("/")
@@ -133,7 +140,7 @@ class _Output:
         self._codec = output_codec(spec.conf)
         self._mark = MARK_SUCCESS.of(spec.conf)
         if files.entry(self._fs, self._path) is not None:
-            raise AlreadyExists(f"output {self._url} exists already", output=self._url)
+            raise AlreadyExists(f"output {self._url} already exists", output=self._url)
         self._made = False
 
     def make(self) -> None:
@@ -144,7 +151,7 @@ class _Output:
         return f"{self._url}/_temporary/{attempt}/{part_name(attempt.task, self._codec)}"
 
     def commit(self, attempt: AttemptName) -> None:
-        """The attempt's part becomes that of its task."""
+        """Move an attempt's part file into the output directory."""
         part = part_name(attempt.task, self._codec)
         files.move(self._fs, f"{self._path}/_temporary/{attempt}/{part}", f"{self._path}/{part}")
 
@@ -155,7 +162,7 @@ class _Output:
             self._fs.pipe_file(f"{self._path}/_SUCCESS", b"")
 
     def remove(self) -> None:
-        """What was made of it."""
+        """Delete the output directory if this job created it."""
         if self._made:
             with suppress(FileNotFoundError):
                 self._fs.rm(self._path, recursive=True)
@@ -163,8 +170,7 @@ class _Output:
 
 @dataclass(slots=True)
 class _Task:
-    """failed, attempts_done: how many of its attempts did, or had output.  done: the one whose
-    output counts."""
+    """A local task with its attempt counts. `done` names the attempt whose output is used."""
 
     kind: Kind
     number: int
@@ -248,7 +254,7 @@ class _LocalJob:
 
     def _start(self, host: Host) -> None:
         while self._waiting:
-            # A map whose output was lost is started beside the reduces that wait for it.
+            # A rerun map bypasses the limit, since reduces waiting for it may hold every slot.
             again = self._waiting[0].kind == "map" and self._waiting[0].attempts_done
             if len(self._runs) >= self._parallel and not again:
                 return
@@ -293,7 +299,7 @@ class _LocalJob:
         host.tell(want.attempt, Maps(want.attempt, want.since, outputs))
 
     def _lost(self, event: FetchFailed) -> None:
-        """Somebody has removed files of ours: these maps are made again, as on a cluster."""
+        """Requeue the maps whose output files have disappeared."""
         for task in self._maps:
             if task.done in event.lost:
                 task.done = ""
@@ -314,7 +320,7 @@ class _LocalJob:
         allowed = properties.MAP_ATTEMPTS if task.kind == "map" else properties.REDUCE_ATTEMPTS
         if self._failure is not None:
             return
-        # There is no other machine that could have a missing program.
+        # There is no other host on which to look for a missing program.
         final = failure.blame == "job" or failure.missing
         if not final and task.failed < allowed.of(self._spec.conf):
             self._waiting.appendleft(task)

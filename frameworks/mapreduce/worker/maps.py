@@ -1,4 +1,4 @@
-"""A map: its split through the mapper, sorted and combined for reduces, or into a part file."""
+"""Map attempts: run the mapper on a split and write sorted output or a part file."""
 
 from __future__ import annotations
 
@@ -16,16 +16,15 @@ from frameworks.mapreduce.worker.feeder import Fed, Feeder
 from frameworks.mapreduce.worker.pipe_backlog import Unread
 from frameworks.mapreduce.worker.reports import FILES
 
-# How much of a map's progress is had when its program has read all: it may have much to do yet,
-# and what it writes is to be sorted.
+# Progress once the mapper has read all input. The rest covers its remaining work and the sort.
 _MAPPING = 0.9
 
 
 def run(attempt: Attempt) -> MapDone:
-    """Raises AttemptFailed."""
+    """Run a map attempt and return its result. Raises AttemptFailed."""
     split = attempt.work.split
     if split is None:
-        raise AttemptFailed("job", "the work of a map has no split")
+        raise AttemptFailed("job", "the map task has no split")
     if attempt.spec.reduces == 0:
         return _into_part(attempt, split)
     return _for_reduces(attempt, split)
@@ -33,7 +32,7 @@ def run(attempt: Attempt) -> MapDone:
 
 def _for_reduces(attempt: Attempt, split: Split) -> MapDone:
     place, spec = attempt.place, attempt.spec
-    with doing("place", "sorting what the mapper writes"):
+    with doing("place", "sorting map output"):
         out = MapOutput(
             place.out,
             spec,
@@ -46,7 +45,7 @@ def _for_reduces(attempt: Attempt, split: Split) -> MapDone:
                 out.add(block)
             attempt.progress.ahead = lambda: (_MAPPING, "sort")
             attempt.progress.say()
-            # Not before: a worker that dies earlier leaves nothing that somebody has to remove.
+            # Create it late, so that an earlier crash leaves nothing to clean up.
             place.out.parent.mkdir(parents=True, exist_ok=True)
             segments = out.finish()
     attempt.tally.task("SPILLED_RECORDS", out.spilled_records)
@@ -69,7 +68,7 @@ def _into_part(attempt: Attempt, split: Split) -> MapDone:
 
 
 def _mapped(attempt: Attempt, split: Split) -> Iterator[bytes]:
-    """What the mapper writes; when that is over, all has gone well."""
+    """Run the mapper on the split and yield its output. Raises AttemptFailed."""
     spec, tally = attempt.spec, attempt.tally
     with doing("place", "starting to read the input"):
         form = formats.InputFormat.of(spec.input_format, spec.conf)
@@ -97,7 +96,7 @@ def _mapped(attempt: Attempt, split: Split) -> Iterator[bytes]:
         try:
             yield from streaming.counted(written, count)
         except AttemptFailed:
-            # Input that cannot be read may be why the program has failed.
+            # Prefer an input error, which may have caused the program's failure.
             feeder.finish()
             raise
         fed = feeder.finish()
@@ -109,8 +108,7 @@ def _mapped(attempt: Attempt, split: Split) -> Iterator[bytes]:
 
 
 def _read(fed: Fed, unread: int, split: Split) -> float:
-    """The share of the split that the program has read, 0 to 1; of what it was fed, `unread`
-    bytes are still on the way."""
+    """Return the fraction of the split consumed, excluding `unread` bytes still in the pipe."""
     share = 1 - unread / max(fed.bytes, unread, 1)
     return min(share * fed.position / max(split.size, 1), 1.0)
 

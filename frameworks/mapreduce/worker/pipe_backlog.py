@@ -1,5 +1,7 @@
-"""What a program has been given and not read yet: it may be all of a small input, and says more
-of how far the program is than what was handed over."""
+"""Measurement of unread bytes in a program's stdin.
+
+A small input fits entirely in the pipe, so the bytes written would overstate progress.
+"""
 
 from __future__ import annotations
 
@@ -15,20 +17,16 @@ _INT: Final = 4
 
 
 class Unread:
-    """Of one pipe, that becomes the stdin of a program.
-
-    moved: is called when some of it has been read since the last time.
-    """
+    """A probe of one pipe's backlog, which calls `on_activity` when the backlog shrinks."""
 
     def __init__(self, pipe: int, moved: Callable[[], None]) -> None:
-        """pipe: either end of it; may be closed afterwards."""
+        """Identify the pipe from either of its descriptors, which may be closed afterwards."""
         self._pipe = _identity(os.fstat(pipe))
         self._moved = moved
         self._last = 0
 
     def bytes_at(self, pid: int) -> int:
-        """How many bytes are in it, if it is the stdin of that process; else, and when it has
-        ended, 0."""
+        """Return the unread bytes in the pipe, or 0 if it is no longer the stdin of `pid`."""
         found = self._look(Path("/proc", str(pid), "fd", "0"))
         if found < self._last:
             self._moved()
@@ -36,8 +34,8 @@ class Unread:
         return found
 
     def _look(self, path: Path) -> int:
-        # Its own end is opened for a moment: one that is kept here would hide from whoever
-        # writes that nobody reads any more, or from who reads that there is no more.
+        # Open it only briefly: holding an end would suppress the writer's EPIPE or the reader's
+        # EOF.
         try:
             if _identity(path.stat()) != self._pipe:
                 return 0
@@ -47,7 +45,7 @@ class Unread:
         try:
             return int.from_bytes(fcntl.ioctl(fd, termios.FIONREAD, bytes(_INT)), sys.byteorder)
         except OSError:
-            return 0  # between the look and the opening it became something else
+            return 0  # stdin was replaced between stat and open
         finally:
             os.close(fd)
 

@@ -1,4 +1,4 @@
-"""Starting what the user has given: commands and functions alike, as a process with pipes."""
+"""Launching user commands and functions as child processes with pipes."""
 
 from __future__ import annotations
 
@@ -19,18 +19,20 @@ from frameworks.mapreduce.worker import functions
 from frameworks.mapreduce.worker.failures import AttemptFailed
 from frameworks.runtime.processes import Child, forked
 
-# As large as an unprivileged process may have it by default (/proc/sys/fs/pipe-max-size).
+# The default limit for unprivileged processes (/proc/sys/fs/pipe-max-size).
 PIPE_BYTES: Final = 1 << 20
 
 
 @dataclass(slots=True)
 class Running:
-    """A program that runs.  stdin is -1 if somebody else feeds it.
+    """A running mapper, combiner or reducer process.
 
-    word: where a function's process says that it has come to its end: exit code 0 alone may be
-    that of an `os._exit` in the middle, with what was not yet written lost.  -1 for commands.
-    complete: whether it has; known when it is closed, as is `groups`: of how many keys it was given
-        the lines (0 for commands, which do not say).
+    Attributes:
+        stdin: Write end of its input pipe, or -1 if a feeder owns it.
+        done_fd: Pipe on which a function confirms completion, or -1 for a command. Exit code 0 is
+            not enough, because `os._exit` discards buffered output.
+        complete: Whether completion was confirmed. Valid after `close`.
+        groups: Number of keys that a function reduced. Valid after `close`.
     """
 
     what: str
@@ -48,7 +50,7 @@ class Running:
             self.stdin = -1
 
     def close(self) -> None:
-        """Nothing of it is left afterwards; again is no harm."""
+        """Kill the program and close its pipes. Idempotent."""
         self.child.kill()
         self.close_stdin()
         if self.word >= 0:
@@ -65,10 +67,7 @@ class Running:
 
 @dataclass(frozen=True, slots=True)
 class Launcher:
-    """Starts programs of one attempt, in its directory and environment.
-
-    form: how functions read and write (`functions.Form`).
-    """
+    """A launcher of programs in one attempt's directory and environment."""
 
     cwd: Path
     env: Mapping[str, str]
@@ -76,7 +75,7 @@ class Launcher:
     def start(
         self, program: Program, role: functions.Role, form: functions.Form, stdin: int | None = None
     ) -> Running:
-        """stdin: what it reads; it is closed here.  None: a pipe.  Raises AttemptFailed."""
+        """Start a program, taking ownership of `stdin` or creating a pipe. Raises AttemptFailed."""
         what = f"{role}: {program.command}" if program.command else f"{role}: function"
         own: list[int] = []
         given: list[int] = [] if stdin is None else [stdin]
@@ -120,7 +119,7 @@ class Launcher:
     def _executed(self, command: str, role: str, std: tuple[int, int, int]) -> Child:
         words = self.words(command, role)
         try:
-            # It is waited for as any Child; Popen only starts it, as cheaply as can be (vfork).
+            # Popen is used only for its fast vfork. Child does the waiting.
             process = subprocess.Popen(
                 words,
                 cwd=self.cwd,
@@ -133,16 +132,18 @@ class Launcher:
         except OSError as error:
             raise _not_started(role, command, self._named(words[0]), error) from error
         child = Child(process.pid)
-        # So that Popen does not wait for it, or warn that nobody did.
+        # Keep Popen from reaping the process or warning about it.
         process.returncode = 0
         return child
 
     def words(self, command: str, role: str) -> list[str]:
-        """Raises AttemptFailed if there is no such program here."""
+        """Split a command into argv and check that its program exists. Raises AttemptFailed."""
         try:
             words = shlex.split(command)
         except ValueError as error:
-            raise AttemptFailed("job", f"{role}: {command}: cannot be parted: {error}") from None
+            raise AttemptFailed(
+                "job", f"{role}: {command}: invalid command line: {error}"
+            ) from None
         if not words:
             raise AttemptFailed("job", f"{role}: the command is empty")
         shipped = self.cwd / words[0]
@@ -154,20 +155,19 @@ class Launcher:
             name = self._named(words[0])
             raise AttemptFailed(
                 "place",
-                f"{role}: {command}: there is no program {name} among the files of the job "
-                "nor in PATH of this machine",
+                f"{role}: {command}: program {name} not found in the job's files or in PATH",
                 missing=name,
             )
         return words
 
     def _named(self, program: str) -> str:
-        """By the same name on all agents: attempts have directories of their own."""
+        """Strip the attempt directory from a path, so that the name is the same on all agents."""
         return program.removeprefix(f"{self.cwd}/")
 
 
 def pipe() -> tuple[int, int]:
     read, write = os.pipe()
-    # Over the user's limit for pipes it stays small; that is only slower.
+    # Over the user's pipe limit, keep the default size, which is only slower.
     with contextlib.suppress(OSError):
         fcntl.fcntl(write, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
     return read, write
@@ -181,12 +181,16 @@ def _make_executable(path: Path) -> None:
 def _not_started(role: str, command: str, program: str, error: OSError) -> AttemptFailed:
     if error.errno == errno.ENOEXEC:
         return AttemptFailed(
-            "job", f"{role}: {command}: {program} is no program and has no first line as #!/bin/sh"
+            "job",
+            (
+                f"{role}: {command}: {program} is not a binary and has no shebang line such "
+                "as #!/bin/sh"
+            ),
         )
     if error.errno == errno.ENOENT:
         return AttemptFailed(
             "place",
-            f"{role}: {command}: its interpreter (the first line) is not on this machine",
+            f"{role}: {command}: the interpreter in its shebang line was not found",
             missing=f"the interpreter of {program}",
         )
     return AttemptFailed(

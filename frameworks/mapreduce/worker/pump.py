@@ -1,4 +1,4 @@
-"""Bytes through a program: its stdin, stdout and stderr at once, on one thread."""
+"""Single-threaded multiplexing of a program's stdin, stdout and stderr."""
 
 from __future__ import annotations
 
@@ -15,31 +15,26 @@ from frameworks.mapreduce.worker.reports import Reports
 CHUNK: Final = 1 << 20
 MAX_LINE: Final = 1 << 30
 _TICK_S: Final = 0.25
-# A program that has ended may have left others that still hold its stdout: they may go on
-# writing, but are not waited for when they are silent so long.
+# After a program exits, its descendants may still hold stdout. Stop reading once they have been
+# idle this long.
 _LEFT_BEHIND_S: Final = 5.0
 
 
 class Watch(Protocol):
-    """Told of everything that moves; ends the attempt by an exception (a time-out)."""
+    """An observer of program activity, which may raise to time out the attempt."""
 
     def moved(self) -> None:
-        """Bytes have gone in or out."""
+        """Record that data was read or written."""
 
     def tick(self) -> None:
-        """Called a few times a second, and after each block."""
+        """Run periodic checks. Called several times per second and after each block."""
 
 
 class Pump:
-    """One run of a program.
+    """The I/O loop for one run of a program.
 
-    ::
-
-        for block in Pump(running, reports, watch).run(blocks):
-            ...
-
-    also: other file descriptors, with what is to be called when one can be read; it returns
-    False when it is at its end.
+    `also` maps extra descriptors to callbacks, which are invoked when the descriptor is readable
+    and return False at EOF.
     """
 
     def __init__(
@@ -58,13 +53,14 @@ class Pump:
         self._held = 0
         self._unwritten = memoryview(b"")
         self._ended = False
-        # When it ended, or was heard of after that.
+        # Time of the program's exit or of the latest output.
         self._heard_at = 0.0
 
     def run(self, blocks: Iterator[bytes] | None = None) -> Generator[bytes]:
-        """Blocks of whole lines that the program writes; `blocks` is what it is to read (None:
-        somebody else feeds it).  The program has ended afterwards, however this is left; its
-        exit code is `code`.  A last line without a newline gets one."""
+        """Feed `blocks`, if given, to the program and yield its output in whole lines.
+
+        A missing final newline is added. The program is killed if the generator exits early.
+        """
         running = self._running
         try:
             self._register(running.stdout, selectors.EVENT_READ, "out")
@@ -95,15 +91,15 @@ class Pump:
 
     @property
     def code(self) -> int:
-        """As subprocess has it."""
+        """The exit code, negative for a signal as in `subprocess`."""
         return self._running.child.ended(wait=True) or 0
 
     @property
     def complete(self) -> bool:
-        """Whether it has come to its own end, as far as it can tell (functions can)."""
+        """Whether a function confirmed its completion. Always true for commands."""
         return self._running.complete
 
-    # ---- Each of its streams ---------------------------------------------------------------
+    # --- Stream handlers -------------------------------------------------------------------------
 
     def _register(self, fd: int, events: int, data: str) -> None:
         if fd >= 0:
@@ -136,16 +132,16 @@ class Pump:
         if cut < len(chunk):
             self._hold(chunk[cut:])
         yield block
-        # What was done with it is our own time, not the program's.
+        # Time spent by the consumer must not count towards the timeout.
         self._watch.moved()
 
     def _hold(self, part: bytes) -> None:
-        """A line must be had whole before anything can be done with it."""
+        """Buffer a partial line, failing the attempt if it exceeds `MAX_LINE`."""
         self._rest.append(part)
         self._held += len(part)
         if self._held > MAX_LINE:
             raise AttemptFailed(
-                "program", f"{self._running.what}: has written {MAX_LINE} bytes without a newline"
+                "program", f"{self._running.what}: wrote {MAX_LINE} bytes without a newline"
             )
 
     def _other(self, key: selectors.SelectorKey) -> None:
@@ -178,7 +174,7 @@ class Pump:
         except BlockingIOError:
             return
         except BrokenPipeError:
-            # It reads no more.  Whether that is a fault its exit code will say.
+            # The program closed stdin. Its exit code decides whether that is a failure.
             self._stop_feeding()
             return
         self._watch.moved()
@@ -216,14 +212,16 @@ class Pump:
 
 
 def checked(pump: Pump, what: str, reports: Reports, own_files: set[str], strict: bool) -> None:
-    """Raises AttemptFailed if the program has failed (with code 0, too, if a function was not
-    through).  strict: so it has with any code but 0."""
+    """Raise AttemptFailed if the program was killed or a function exited prematurely.
+
+    With `strict`, any non-zero exit code is also a failure.
+    """
     code = pump.code
     if code == 0 and not pump.complete:
         raise AttemptFailed(
             "program",
-            f"{what} ended with exit code 0 in the middle of its work, and what it had not "
-            "written yet is lost: does it call os._exit?",
+            f"{what} exited with code 0 before finishing, so buffered output was lost: does it "
+            "call os._exit?",
             reports.tail,
         )
     if code == 0 or (code > 0 and not strict):

@@ -1,4 +1,4 @@
-"""A reduce: its partition of all maps' outputs, merged, through the reducer into a part file."""
+"""Reduce attempts: shuffle and merge one partition, run the reducer and write a part file."""
 
 from __future__ import annotations
 
@@ -24,19 +24,18 @@ from frameworks.mapreduce.worker.pipe_backlog import Unread
 from frameworks.mapreduce.worker.programs import Running
 
 _EVERY_S = 1.0
-# What of a reduce's progress it has with the maps' outputs, and when its program has read all:
-# it may have much to do yet.
+# Progress after the copy phase, and once the reducer has read all input.
 _COPYING = 0.5
 _REDUCING = 0.95
 
 
 def run(attempt: Attempt) -> ReduceDone:
-    """Raises AttemptFailed."""
+    """Run a reduce attempt and return its result. Raises AttemptFailed."""
     program = attempt.spec.reducer
     if program is None:
         raise AttemptFailed("job", "the job has reduces and no reducer")
-    # A function is forked while this process has one thread; a command is better started when
-    # there is something for it to do.
+    # Fork a function before the shuffle starts threads. A command can wait until its input is
+    # ready.
     early = attempt.start(program, "reducer") if program.function else None
     try:
         return _reduced(attempt, program, early)
@@ -52,7 +51,7 @@ def _reduced(attempt: Attempt, program: Program, early: Running | None) -> Reduc
     attempt.progress.ahead = lambda: (_COPYING * shuffle.progress, "copy")
     merged = shuffle.run()
     with _Listener(attempt, shuffle) as listener, closing(merged):
-        with doing("fetch", "having the outputs of the maps"):
+        with doing("fetch", "fetching map outputs"):
             first = next(merged, b"")
         listener.copied = True
         tally.task("SHUFFLED_MAPS", attempt.work.maps)
@@ -135,8 +134,7 @@ def _into_part(attempt: Attempt, blocks: Iterator[bytes]) -> int:
 
 
 class _Listener:
-    """A thread that takes what the tracker answers, and says how far copying is: the attempt's own
-    thread waits in the shuffle meanwhile."""
+    """A thread that receives map output locations and reports progress during the shuffle."""
 
     def __init__(self, attempt: Attempt, shuffle: Shuffle) -> None:
         self.copied = False
@@ -148,7 +146,7 @@ class _Listener:
 
     @property
     def raw_bytes(self) -> int:
-        """Of all maps' outputs that were told of, unpacked."""
+        """The total uncompressed size of the segments announced so far."""
         return sum(self._sizes.values())
 
     def __enter__(self) -> _Listener:
@@ -165,7 +163,7 @@ class _Listener:
                 if selector.select(_EVERY_S):
                     answers = self._attempt.channel.receive()
                     if answers is None:
-                        # The worker is gone, and kills all that it has started.
+                        # The worker is gone, so this process is about to be killed.
                         return
                     for maps in answers:
                         self._sizes |= {one.map: one.segment.raw for one in maps.outputs}

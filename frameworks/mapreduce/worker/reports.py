@@ -1,9 +1,9 @@
-"""What an attempt counts, and what programs report by lines on stderr.
+"""Attempt counters and the Hadoop Streaming reporter protocol on stderr.
 
     reporter:counter:<group>,<counter>,<amount>
     reporter:status:<text>
 
-All other lines go to the log, byte for byte.
+All other lines go to the log unchanged.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ FILES: Final = "org.apache.hadoop.mapreduce.FileSystemCounter"
 MAX_COUNTERS: Final = 1000
 MAX_NAME: Final = 200
 MAX_STATUS: Final = 500
-# A line that is longer is passed on in parts: it is no report.
+# Longer lines cannot be reports, and are logged in pieces.
 MAX_LINE: Final = 64 * 1024
 MAX_LOG: Final = 64 * 1024 * 1024
 TAIL: Final = 8 * 1024
@@ -31,14 +31,14 @@ _COUNTER: Final = re.compile(r"reporter:counter:([^,]+),(.+),\s*(-?\d{1,18})\s*"
 
 
 class Tally:
-    """Counters as they grow."""
+    """An attempt's counters, bounded in number and name length."""
 
     def __init__(self) -> None:
         self._groups: dict[str, dict[str, int]] = {}
         self._names = 0
 
     def add(self, group: str, name: str, amount: int = 1) -> bool:
-        """False if there are too many counters for another one."""
+        """Increment a counter, returning False if creating it would exceed `MAX_COUNTERS`."""
         group, name = group[:MAX_NAME], name[:MAX_NAME]
         counters = self._groups.get(group, {})
         if name not in counters:
@@ -56,7 +56,7 @@ class Tally:
         self.put(TASKS, name, amount)
 
     def put(self, group: str, name: str, amount: int) -> None:
-        """Set it, whatever it was."""
+        """Set a counter to `amount`."""
         self.add(group, name, amount - self._groups.get(group, {}).get(name, 0))
 
     def all(self) -> Counters:
@@ -64,10 +64,10 @@ class Tally:
 
 
 class Reports:
-    """Takes in what the programs of an attempt write to stderr (`program`).
+    """A handler that splits program stderr into reports and log output.
 
-    log: is given what belongs there.  Of more than MAX_LOG only the tail is kept, for the
-    failure; that something is missing is said in the log.
+    `log` receives up to `MAX_LOG` bytes and then a truncation notice. The tail is always kept for
+    failure messages.
     """
 
     def __init__(self, tally: Tally, log: Callable[[bytes], object]) -> None:
@@ -80,23 +80,23 @@ class Reports:
         self._full = False
 
     def program(self) -> Stderr:
-        """For one program: several may be heard in turn, each in the middle of a line."""
+        """Return a separate line buffer for one program, since programs' output can interleave."""
         return Stderr(self)
 
     @property
     def tail(self) -> str:
-        """The last lines that were no reports."""
+        """The last lines of stderr, excluding reports."""
         data = b"".join(self._tail)
         if len(data) > TAIL:
             data = data[-TAIL:].partition(b"\n")[2] or data[-TAIL:]
         return data.decode("utf-8", "replace")
 
     def say(self, text: str) -> None:
-        """A line of ours in the log."""
+        """Write a framework message to the attempt's log."""
         self._log(f"[mapreduce] {text}\n".encode())
 
     def take(self, line: bytes) -> None:
-        """A whole line."""
+        """Apply a reporter line, or log any other line."""
         if not line.startswith(_REPORT):
             self.keep(line)
             return
@@ -109,30 +109,30 @@ class Reports:
             self.keep(line)
         elif not self._tally.add(found[1], found[2], int(found[3])) and not self._full:
             self._full = True
-            self.say(f"more than {MAX_COUNTERS} counters: others are not counted")
+            self.say(f"more than {MAX_COUNTERS} counters: ignoring new ones")
 
     def keep(self, data: bytes) -> None:
-        """Not reports: for the log."""
+        """Append ordinary output to the log and the tail."""
         self._tail.append(data[-TAIL:])
         self._tail_bytes += min(len(data), TAIL)
         while self._tail_bytes - len(self._tail[0]) >= TAIL:
             self._tail_bytes -= len(self._tail.popleft())
         if self._logged <= MAX_LOG < self._logged + len(data):
-            self.say(f"more than {MAX_LOG} bytes: the rest is not kept")
+            self.say(f"log truncated after {MAX_LOG} bytes")
         self._logged += len(data)
         if self._logged <= MAX_LOG:
             self._log(data)
 
 
 class Stderr:
-    """What one program writes, made whole lines."""
+    """A line buffer for one program's stderr."""
 
     def __init__(self, reports: Reports) -> None:
         self._reports = reports
         self._rest = b""
 
     def feed(self, data: bytes) -> None:
-        """Some bytes, not always whole lines."""
+        """Process the complete lines in `data` and buffer the remainder."""
         data = self._rest + data
         cut = data.rfind(b"\n") + 1
         self._rest = data[cut:]
@@ -146,7 +146,7 @@ class Stderr:
             self._rest = b""
 
     def end(self) -> None:
-        """There is no more: what is left is a line, too."""
+        """Flush an unterminated last line at EOF."""
         if self._rest:
             self._reports.take(self._rest + b"\n")
             self._rest = b""

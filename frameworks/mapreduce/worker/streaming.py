@@ -1,4 +1,4 @@
-"""What programs read and how it is counted: lines of bytes, a block at a time."""
+"""Counting and reformatting of line blocks between the stages of a task."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from frameworks.mapreduce.data.sort.keys import Keys, separator
 
 
 def counted(blocks: Iterator[bytes], count: Callable[[int, int], None]) -> Iterator[bytes]:
-    """The same; `count` is given lines and bytes of each block."""
+    """Yield blocks unchanged, calling `count(lines, bytes)` for each."""
     for block in blocks:
         count(lines_in(block), len(block))
         yield block

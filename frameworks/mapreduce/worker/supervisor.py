@@ -1,4 +1,4 @@
-"""Attempts of one place: starting them, hearing of them, ending them; with or without a cluster."""
+"""Starting, monitoring and killing attempt processes, for workers and local jobs."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.worker")
 
-# An attempt that does not take what it is told for so long hangs.
+# An attempt that blocks a send for this long is considered hung.
 _TELL_S: Final = 10.0
-# Attempts speak every second, but while they finish a file: nothing that works takes so long.
+# Attempts report every second, except while finishing a file, so this is generous.
 SILENT_S: Final = 3600.0
 
 Outcome = MapDone | ReduceDone | Failure
@@ -42,8 +42,7 @@ class Reported:
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """The last of an attempt: nothing of it runs any more.  outcome: None if it was killed by
-    `Host.kill`."""
+    """Event sent once all of an attempt's processes have exited. `outcome` is None if killed."""
 
     attempt: str
     outcome: Outcome | None
@@ -59,20 +58,18 @@ class _Live:
     ended: Ended | None = None
     killed: bool = False
     heard_s: float = 0.0
-    # Why it is ended, as its own failure.
+    # Why the attempt was killed as hung, or "".
     hangs: str = ""
 
 
 class Host:
-    """Runs attempts, any number at once.
-
-    `poll` is called by one thread; so are all others but `wake`, which makes a `poll` that
-    waits return.
-    """
+    """A supervisor of concurrent attempts. Call all methods except `wake` from one thread."""
 
     def __init__(self, place: Place, *, silent_s: float = SILENT_S) -> None:
-        """The place's directory is there.  silent_s: an attempt that says nothing for so long
-        hangs, and is ended.  Raises OSError."""
+        """Start the zygote for an existing work directory. Raises OSError.
+
+        An attempt that sends nothing for `hang_timeout_s` is killed.
+        """
         self._silent_s = silent_s
         self.place = place
         self._zygote = Zygote()
@@ -92,16 +89,18 @@ class Host:
         return set(self._live)
 
     def start(self, work: Work) -> None:
-        """Finished tells how it went, also if it could not be started.  Raises InvalidValue for
-        what is no attempt's name, Unavailable when the zygote is gone."""
+        """Start an attempt. A Finished event follows, even if setup fails.
+
+        Raises InvalidValue for an invalid attempt id, or Unavailable if the zygote has died.
+        """
         place = self.place.attempt(work.attempt)
         if work.attempt in self._live:
-            log.warning("attempt runs already", attempt=work.attempt)
+            log.warning("attempt is already running", attempt=work.attempt)
             return
         try:
             place.make(codec.encode(work))
         except OSError as error:
-            failed = failures.of(error, "place", "making the attempt's directory")
+            failed = failures.of(error, "place", "creating the attempt's directory")
             self._events.append(Finished(work.attempt, _failure(failed, place, work)))
             return
         try:
@@ -114,8 +113,7 @@ class Host:
         self._selector.register(channel, selectors.EVENT_READ, work.attempt)
 
     def kill(self, attempt: str) -> None:
-        """At once and with all that it has started.  Finished follows; nothing happens if the
-        attempt has ended.  Raises Unavailable."""
+        """Kill a running attempt and its descendants. Finished follows. Raises Unavailable."""
         live = self._live.get(attempt)
         if live is None:
             return
@@ -126,22 +124,23 @@ class Host:
             raise self._gone() from error
 
     def tell(self, attempt: str, maps: Maps) -> None:
-        """Best effort, as messages are: it asks again."""
+        """Send map output locations to a reduce. Best effort, since the reduce polls again."""
         live = self._live.get(attempt)
         if live is None:
             return
         try:
             live.channel.send(maps)
         except TimeoutError:
-            self._end_hanging(attempt, live, f"has taken no message for {_TELL_S:g} s")
+            self._end_hanging(attempt, live, f"read no message for {_TELL_S:g} s")
         except OSError:
-            # It is about to end.
+            # The attempt is exiting.
             pass
 
     def poll(self, timeout_s: float | None) -> list[Event]:
-        """What has happened; waits for it, at most so long, if nothing has.  Raises Unavailable
-        when the zygote is gone, and with it all attempts; what had happened before is told
-        first."""
+        """Return pending events, waiting up to `timeout_s` for one.
+
+        If the zygote has died, deliver the earlier events and then raise Unavailable.
+        """
         if self._dead:
             raise self._gone()
         wait = 0.0 if self._events else timeout_s
@@ -165,19 +164,19 @@ class Host:
         return events
 
     def wake(self) -> None:
-        """From any thread, also after `close`."""
+        """Interrupt `poll`. Safe from any thread, even after `close`."""
         with contextlib.suppress(OSError):
             self._wake.send(b"w")
 
     def forget(self, job_id: str) -> None:
-        """Remove the job's files.  Its attempts have ended."""
+        """Delete the files of a job whose attempts have all ended."""
         try:
             self.place.forget(job_id)
         except OSError as error:
-            log.warning("job's files not removed", job=job_id, error=str(error))
+            log.warning("failed to remove job files", job=job_id, error=str(error))
 
     def close(self) -> None:
-        """All attempts are killed and their directories removed."""
+        """Kill all attempts and remove their directories."""
         self._zygote.close()
         for live in self._live.values():
             live.channel.close()
@@ -188,7 +187,7 @@ class Host:
         self._wake.close()
 
     def _gone(self) -> Unavailable:
-        """With it, its attempts are: it is their parent, with whom they die."""
+        """Reap the dead zygote, whose attempts died with it, and return the error to raise."""
         with contextlib.suppress(KeyError, ValueError):
             self._selector.unregister(self._zygote)
         code = self._zygote.ended_how()
@@ -201,22 +200,22 @@ class Host:
         now = time.monotonic()
         for attempt, live in self._live.items():
             if now - live.heard_s > self._silent_s and not live.hangs and not live.killed:
-                self._end_hanging(attempt, live, f"has said nothing for {self._silent_s:g} s")
+                self._end_hanging(attempt, live, f"sent no report for {self._silent_s:g} s")
 
     def _end_hanging(self, attempt: str, live: _Live, why: str) -> None:
-        log.warning("attempt hangs", attempt=attempt, why=why)
+        log.warning("killing hung attempt", attempt=attempt, why=why)
         live.hangs = why
         with contextlib.suppress(OSError):
             self._zygote.kill(attempt)
 
-    # ---- What comes --------------------------------------------------------------------------
+    # --- Incoming messages -----------------------------------------------------------------------
 
     def _hear(self, attempt: str, live: _Live) -> bool:
-        """False when it has nothing more to say."""
+        """Process an attempt's messages, returning False once its channel is closed."""
         try:
             said = live.channel.receive()
         except (msgspec.MsgspecError, TimeoutError) as error:
-            log.error("attempt is not understood", attempt=attempt, error=str(error))
+            log.error("invalid message from attempt", attempt=attempt, error=str(error))
             said = None
         if said is None:
             with contextlib.suppress(KeyError):
@@ -237,7 +236,7 @@ class Host:
         if live is None:
             return
         while self._hear(gone.attempt, live):
-            # All that it has said before it ended is there.
+            # Drain the messages sent before it exited.
             pass
         del self._live[gone.attempt]
         live.channel.close()
@@ -254,7 +253,7 @@ class Host:
 
 def _without_word(gone: Gone, hangs: str) -> failures.AttemptFailed:
     if hangs:
-        return failures.AttemptFailed("place", f"the attempt's process {hangs}, and was ended")
+        return failures.AttemptFailed("place", f"the attempt's process {hangs} and was killed")
     how = exit_status.exit_worded(gone.code)
     hint = exit_status.memory_hint(gone.code)
     return failures.AttemptFailed("place", f"the attempt's process {how}{hint}")
@@ -273,7 +272,7 @@ def _clear(place: AttemptPlace, *, keep_output: bool) -> None:
     try:
         place.clear(keep_output=keep_output)
     except OSError as error:
-        log.warning("attempt's files not removed", attempt=str(place.name), error=str(error))
+        log.warning("failed to remove attempt files", attempt=str(place.name), error=str(error))
 
 
 __all__ = ["Event", "Finished", "Host", "Outcome", "Reported"]

@@ -1,11 +1,9 @@
-"""Where a worker keeps things: one directory per worker (on agents, its sandbox).
+"""Layout of a worker's directory, which on an agent is its sandbox.
 
-::
-
-    jobs/<job>/job.json, files/       what is the job's, had once and for all attempts
-    work/<attempt>/                   an attempt's own: work.json, cwd/, tmp/, spill/
-    published/<job>/<attempt>.out     outputs of maps; the agent serves them
-    logs/<job>/<attempt>.log          what programs write to stderr
+jobs/<job>/job.json, files/       job files, shared by all attempts
+work/<attempt>/                   per attempt: work.json, cwd/, tmp/, spill/
+published/<job>/<attempt>.out     map outputs, served by the agent
+logs/<job>/<attempt>.log          program stderr
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ from mesos_py.errors import InvalidValue
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """files_url: where `root` is served, without a slash at the end; "" if it is not."""
+    """A worker's directory. `files_url` is its HTTP URL without a trailing slash, or ""."""
 
     root: Path
     files_url: str = ""
@@ -37,20 +35,20 @@ class Place:
         return self.root / "published" / ids.checked_job_id("job", job_id)
 
     def attempt(self, attempt: str) -> AttemptPlace:
-        """Raises InvalidValue if that is no attempt's name."""
+        """Return the paths of an attempt. Raises InvalidValue for an invalid id."""
         name = ids.parse_attempt(attempt)
         if name is None:
-            raise InvalidValue("attempt", attempt, "is not the name of an attempt")
+            raise InvalidValue("attempt", attempt, "is not a valid attempt id")
         return AttemptPlace(self, name)
 
     def url(self, path: Path) -> str:
-        """Where others find it: by the agent, if this place is served; else the path."""
+        """Return the URL at which the agent serves `path`, or the path if it is not served."""
         if not self.files_url:
             return str(path)
         return f"{self.files_url}/{path.relative_to(self.root)}"
 
     def forget(self, job_id: str) -> None:
-        """Remove all of the job but its logs.  Again is no harm; raises OSError."""
+        """Delete a job's files except its logs. Idempotent. Raises OSError."""
         for path in (self.job(job_id), self.published(job_id)):
             removed(path)
         self.job_lock(job_id).unlink(missing_ok=True)
@@ -90,24 +88,24 @@ class AttemptPlace:
         return self.place.root / "logs" / self.name.job_id / f"{self.name}.log"
 
     def make(self, work: bytes) -> None:
-        """All directories, empty, and what is to be done.  Raises OSError."""
+        """Create empty attempt directories and write `work.json`. Raises OSError."""
         removed(self.root)
         for path in (self.cwd, self.tmp, self.spill, self.log.parent):
             path.mkdir(parents=True, exist_ok=True)
         self.work.write_bytes(work)
 
     def clear(self, *, keep_output: bool) -> None:
-        """What nobody needs when the attempt has ended; its log stays.  Raises OSError."""
+        """Delete a finished attempt's working files, keeping its log. Raises OSError."""
         removed(self.root)
         if not keep_output:
             self.out.unlink(missing_ok=True)
-        # Of an attempt that was killed while it wrote it.
+        # Partial output of an attempt that was killed while writing.
         for unfinished in self.out.parent.glob(f".{self.out.name}.*"):
             unfinished.unlink(missing_ok=True)
 
 
 def removed(path: Path) -> None:
-    """With all that is in it, also what a program has made unreadable for its owner."""
+    """Delete a directory tree if it exists, fixing permissions that block the removal."""
     try:
         shutil.rmtree(path)
     except FileNotFoundError:

@@ -1,9 +1,8 @@
-"""The zygote: has everything loaded and no thread, and forks an attempt in milliseconds.
+"""The zygote: a single-threaded fork server that preloads libraries for attempts.
 
-Whoever holds the other end of its socket (`Zygote`) asks it to start and to kill attempts, and
-is told when one has ended; with the holder, all end.  An attempt is its process and whatever
-came from it: orphans become children of the attempt or, once that is gone, of the zygote,
-which kills them before it says that the attempt has ended.
+The worker controls it through `Zygote`, and all attempts die when that socket closes. Orphaned
+processes are reparented to the attempt and then to the zygote, which kills them before reporting
+the attempt's exit.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ import msgspec
 from frameworks.runtime import processes
 from frameworks.runtime.forkloop import ForkLoop, sweep
 
-# What was killed and does not end hangs in the kernel (a dead file server): told all the same.
+# How long to wait for killed processes, which may be stuck in uninterruptible I/O.
 _SWEEP_S: Final = 10.0
 _MESSAGE: Final = 1 << 16
 _THREADS: Final = "OPENBLAS_NUM_THREADS"
@@ -31,7 +30,7 @@ _MODULE: Final = "frameworks.mapreduce.worker.zygote"
 
 
 class Start(msgspec.Struct, frozen=True, tag="Start"):
-    """With a socket for the attempt's channel.  The directories are made."""
+    """A request to fork an attempt, sent with its channel socket. Its directories must exist."""
 
     root: str
     files_url: str
@@ -43,7 +42,7 @@ class Kill(msgspec.Struct, frozen=True, tag="Kill"):
 
 
 class Gone(msgspec.Struct, frozen=True, tag="Gone"):
-    """code: as subprocess has it; nothing of the attempt runs any more."""
+    """A notice that all of an attempt's processes have exited. `code` is negative for a signal."""
 
     attempt: str
     code: int
@@ -53,19 +52,19 @@ _Order = Start | Kill
 
 
 class Zygote:
-    """The holder's side.  Not thread-safe."""
+    """The worker's handle to a zygote process. Not thread-safe."""
 
     def __init__(self) -> None:
-        """Raises OSError if no process can be started."""
+        """Start the zygote process. Raises OSError."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             try:
                 self._process = subprocess.Popen(
-                    # -P: a numpy.py in the directory of whoever starts a job is not ours.
+                    # -P keeps modules in the working directory from shadowing installed ones.
                     [sys.executable, "-P", "-m", _MODULE, str(theirs.fileno())],
                     pass_fds=(theirs.fileno(),),
                     stdin=subprocess.DEVNULL,
-                    # A Ctrl-C at the terminal is for the holder, which then ends it.
+                    # Ctrl-C must reach only the parent, which then stops the zygote.
                     start_new_session=True,
                 )
             except BaseException:
@@ -74,11 +73,11 @@ class Zygote:
         self._link = ours
 
     def fileno(self) -> int:
-        """To be read from: then call `gone`, which waits otherwise."""
+        """Return a descriptor that is readable when `next_exit` would not block."""
         return self._link.fileno()
 
     def start(self, root: Path, files_url: str, attempt: str) -> socket.socket:
-        """The attempt's channel.  Raises OSError if the zygote is gone."""
+        """Fork an attempt and return its channel socket. Raises OSError if the zygote has died."""
         ours, theirs = socket.socketpair()
         with theirs:
             order = msgspec.json.encode(Start(str(root), files_url, attempt))
@@ -90,11 +89,11 @@ class Zygote:
         return ours
 
     def kill(self, attempt: str) -> None:
-        """No harm if it has ended.  `gone` tells when nothing of it is left."""
+        """Kill an attempt if it is running. `next_exit` reports when it is gone."""
         self._link.send(msgspec.json.encode(Kill(attempt)))
 
     def gone(self) -> Gone | None:
-        """The next attempt that has ended; None when the zygote itself has."""
+        """Wait for the next attempt to exit. Return None if the zygote has died."""
         try:
             data = self._link.recv(_MESSAGE)
         except ConnectionError:
@@ -102,12 +101,12 @@ class Zygote:
         return msgspec.json.decode(data, type=Gone) if data else None
 
     def ended_how(self) -> int:
-        """The exit code of one that has ended, or is about to, as subprocess has it."""
+        """Wait for the zygote to exit and return its exit code."""
         self._link.close()
         return self._waited()
 
     def close(self) -> None:
-        """All attempts are killed; returns when they have ended."""
+        """Kill all attempts and wait for the zygote to exit."""
         self._link.close()
         self._waited()
 
@@ -120,14 +119,14 @@ class Zygote:
 
 
 class _Server:
-    """In the zygote's process."""
+    """The request loop inside the zygote process."""
 
     def __init__(self, link: socket.socket) -> None:
         self._link = link
         self._loop: ForkLoop[str] = ForkLoop(link)
 
     def serve(self) -> None:
-        """Until the holder closes its end."""
+        """Handle requests until the worker closes the socket."""
         self._loop.run(self._obey, self._reap)
 
     def end(self) -> None:
@@ -151,7 +150,7 @@ class _Server:
         try:
             pid = os.fork()
         except OSError:
-            # No more processes or memory: as if it had ended at once.
+            # Out of processes or memory: report an immediate exit.
             self._say(Gone(order.attempt, -int(signal.SIGKILL)))
             os.close(fd)
             return
@@ -172,7 +171,7 @@ class _Server:
     def _reap(self) -> None:
         ended = [Gone(attempt, code) for attempt, _, code in self._loop.reap()]
         if ended:
-            # What they have left behind.
+            # Kill their orphaned descendants.
             sweep(_SWEEP_S, self._loop.children)
         for gone in ended:
             self._say(gone)
@@ -183,7 +182,7 @@ class _Server:
 
 
 def _attempt(order: Start, fd: int, close: tuple[int, ...]) -> int:
-    """In the attempt's process."""
+    """Set up the forked process and run the attempt in it."""
     from frameworks.mapreduce.worker import attempt, channel
     from frameworks.mapreduce.worker.work_dir import Place
 
@@ -202,9 +201,8 @@ def _attempt(order: Start, fd: int, close: tuple[int, ...]) -> int:
 
 
 def _load() -> None:
-    """What attempts need, so that none has to load it."""
-    # numpy's library for matrices starts threads when it is loaded, unless told not to; programs
-    # are not told.
+    """Import the modules that attempts need before the first fork."""
+    # Keep OpenBLAS from starting threads on import, then restore the variable for user programs.
     before = os.environ.get(_THREADS)
     os.environ[_THREADS] = "1"
     import numpy  # noqa: F401
@@ -220,7 +218,7 @@ def _load() -> None:
 
 
 def main() -> None:
-    """`python -m frameworks.mapreduce.worker.zygote FD`."""
+    """Run the zygote on the socket whose descriptor is the first argument."""
     processes.become_subreaper()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     _load()

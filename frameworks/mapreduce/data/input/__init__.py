@@ -1,0 +1,1 @@
+"""Job input: listing files, computing splits, locating blocks and reading lines."""

@@ -1,8 +1,7 @@
-"""Reading a split: lines, each of which belongs to the piece of the file it begins in.
+"""Line reader for input splits.
 
-A line begins at byte 0 and after each LF, CRLF or CR (raw records: LF only).  So a piece goes
-from the first line that begins at its start or later to the first that begins at its end or
-later, and pieces that follow one another have each line once, however they were cut.
+A line starts at byte 0 and after each LF, CRLF or CR (only LF for raw records). It belongs to the
+piece that contains its first byte, so adjacent pieces yield each line exactly once.
 """
 
 from __future__ import annotations
@@ -25,33 +24,32 @@ from frameworks.mapreduce.data.input import sources
 from frameworks.mapreduce.data.input.sources import Source
 from frameworks.mapreduce.model.job import Piece
 
-# How much of a file is looked through for the end of a line at first; then twice as much.
+# Initial read size when searching for a line end; doubled on each miss.
 _SCAN: Final = 1 << 14
-# What a pipe is made to hold, if we may; the kernel sends at most so much at once.
+# Requested pipe capacity, and the maximum size of one sendfile call.
 _PIPE: Final = 1 << 20
-# Not every file system can do it.
+# Errors that mean the file system does not support sendfile.
 _NO_SENDFILE: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
-# It is the file that cannot be read, not the pipe that cannot be written.
+# Errors from sendfile that concern the input file, not the pipe.
 _BAD_FILE: Final = (errno.EIO, errno.ESTALE)
-# A line is held in memory by those who ask for lines.
+# Bounds memory use, since `blocks` and `lines` buffer whole lines.
 MAX_LINE: Final = 1 << 30
 _LF: Final = re.compile(rb"\n")
 _LINE_END: Final = re.compile(rb"\r\n?|\n")
 
 
 class Reader:
-    """Reads the pieces of a split, one after the other, once: by `copy_to`, `blocks` or `lines`.
+    """A single-pass reader over the pieces of a split.
 
-    A last line of a file that has no newline gets one.  Raises Unreadable, naming file and
-    byte: what is not there or not readable any more, shorter than it was when the job was
-    planned, damaged or cut off.  Not safe for use by several threads, but `position` and
-    `records` may be looked at by others.
+    Use one of `copy_to`, `blocks` or `lines`. A missing final newline is added. Reads raise
+    Unreadable if a file is missing, corrupt or shorter than when the job was planned. Other threads
+    may only read `position` and `records`.
 
-    count: whether `records` is wanted, which costs as much again as sending a plain file.
-    chunk: how many bytes are read at once; None: what suits the kind of file.
-    offsets: `copy_to` writes in front of each line the byte of the file at which it begins, and
-    a tab; each piece begins where a line does.
-    form: the input format; it overrides `offsets`.
+    Args:
+        count: Count records, which doubles the cost of sending an uncompressed file.
+        chunk: Read size in bytes, or None for the source's default.
+        offsets: Make `copy_to` prefix each line with its byte offset and a tab.
+        form: The input format. Overrides `offsets`.
     """
 
     def __init__(
@@ -76,27 +74,26 @@ class Reader:
 
     @property
     def position(self) -> int:
-        """Bytes of the files that were read so far, out of about the size of the split."""
+        """The number of input bytes read so far."""
         return self._position
 
     @property
     def records(self) -> int:
-        """Lines that were handed over so far; 0 if they are not counted."""
+        """The number of lines delivered so far, or 0 if counting is off."""
         return self._records
 
     @property
     def stopped(self) -> bool:
-        """Whether `copy_to` ended because nobody reads any more."""
+        """Whether `copy_to` stopped because the consumer closed its input."""
         return self._stopped
 
     def copy_to(self, fd: int, on_bytes: Callable[[int], None]) -> None:
-        """Write all lines into a pipe, socket or file that blocks.
+        """Write all lines to a blocking descriptor and leave it open.
 
-        `on_bytes` is called with the number of bytes after each write.  Ends quietly, with
-        `stopped`, when the reader has closed its end: a program need not read all its input.
-        The descriptor stays open.  Raises Unreadable, and OSError of the write.
+        `on_bytes` receives the size of each write. A broken pipe only sets `stopped`, since a
+        program need not read all its input. Raises Unreadable, or OSError for other write errors.
         """
-        with contextlib.suppress(OSError):  # no pipe, or more than this user may have
+        with contextlib.suppress(OSError):  # not a pipe, or above the user's limit
             fcntl.fcntl(fd, fcntl.F_SETPIPE_SZ, _PIPE)
         try:
             for piece in self._pieces:
@@ -105,13 +102,12 @@ class Reader:
             self._stopped = True
 
     def blocks(self) -> Generator[bytes]:
-        """Blocks of whole lines, each with its newline; as large as is well read at once, or
-        as its one line.  None is empty."""
+        """Yield non-empty blocks of newline-terminated lines."""
         for piece in self._pieces:
             yield from self._blocks(piece)
 
     def lines(self) -> Generator[bytes]:
-        """Without their newlines."""
+        """Yield lines without their newlines."""
         for block in self.blocks():
             yield from block[:-1].split(b"\n")
 
@@ -185,7 +181,7 @@ class Reader:
         fd: int,
         on_bytes: Callable[[int], None],
     ) -> None:
-        # The bytes do not go through us: the kernel gives the file's pages to the pipe.
+        # sendfile avoids copying the data through this process.
         raw = self._form.raw
         at = begin
         while at < end:
@@ -204,7 +200,7 @@ class Reader:
                     raise Unreadable(source.url, files.why(error), at) from error
                 raise
             if not sent:
-                raise Unreadable(source.url, "became shorter while it was read", at)
+                raise Unreadable(source.url, "was truncated while being read", at)
             if self._count:
                 self._records += lines_in(ahead[:sent])
             at += sent
@@ -214,7 +210,7 @@ class Reader:
             self._write(iter((self._counted(b"\n"),)), fd, on_bytes)
 
     def _chunks(self, piece: Piece) -> Iterator[bytes]:
-        """What belongs to the piece; its last line has its newline."""
+        """Yield the piece's data in chunks, ending with a newline."""
         with sources.opened(piece.url, self._conf, self._chunk) as source:
             yield from self._terminated(self._content(source, piece)[1])
 
@@ -250,7 +246,7 @@ class Reader:
             at += len(chunk)
             self._position += len(chunk)
         if at < end:
-            raise Unreadable(source.url, "became shorter while it was read", at)
+            raise Unreadable(source.url, "was truncated while being read", at)
 
     def _terminated(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
         """End every line with LF, including the last."""
@@ -270,9 +266,9 @@ class Reader:
         """Return where the lines of the piece begin and end."""
         stop = piece.start + piece.length
         if 0 <= source.size < stop:
-            why = f"has {source.size} bytes, and had {stop} or more when the job was planned"
+            why = f"has {source.size} bytes, but had at least {stop} when the job was planned"
             raise Unreadable(piece.url, why)
-        # No line that begins behind the piece is its own: no need to look for one there.
+        # Lines that start after the piece belong to the next one, so stop searching there.
         begin = _line_at(source, piece.start, stop - 1, self._line_end)
         if begin >= stop:
             return begin, begin
@@ -288,8 +284,10 @@ def _check_length(piece: Piece, held: int) -> None:
 
 
 def _line_at(source: Source, position: int, limit: int, ending: re.Pattern[bytes]) -> int:
-    """Where the first line begins at `position` or later: the end of the file, if none does;
-    beyond `limit` if the newline before it is not among the bytes up to there."""
+    """Return the offset of the first line that starts at or after `position`.
+
+    Return the file size at EOF, or `limit + 1` if no line ends before `limit`.
+    """
     if position == 0:
         return 0
     at = position - 1

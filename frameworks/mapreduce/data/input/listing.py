@@ -1,9 +1,8 @@
-"""What a job reads: from names, globs and directories to files, in order.
+"""Expansion of input paths, globs and directories into an ordered list of files.
 
-A name that exists as it is written means just that.  Else it may be a list (`a,b`), have
-alternatives (`{a,b}`), and be a glob (`*`, `?`, `[a-z]`, and `**` for any directories); `\\`
-takes the next character as it is.  Names beginning with `_` or `.` are hidden: globs and
-directories do not lead to them, unless the glob begins so, too.
+A path that exists is taken literally. Otherwise it may be a list (`a,b`), contain alternatives
+(`{a,b}`) or be a glob (`*`, `?`, `[a-z]`, `**`), with `\\` as the escape character. Names that
+start with `_` or `.` are skipped unless the pattern starts that way too.
 """
 
 from __future__ import annotations
@@ -27,8 +26,13 @@ _MAGIC = re.compile(r"[*?\[]")
 
 
 class InputFile(NamedTuple):
-    """url: absolute.  size: in bytes, -1 if not known.  parted: whether a piece of it can be
-    read without the rest."""
+    """An input file of a job.
+
+    Attributes:
+        url: The absolute URL.
+        size: The size in bytes, or -1 if unknown.
+        parted: Whether the file is splittable.
+    """
 
     url: str
     size: int
@@ -36,11 +40,10 @@ class InputFile(NamedTuple):
 
 
 def find(names: Sequence[str], conf: Mapping[str, str]) -> list[InputFile]:
-    """All files of a job, in the order of `names`, and of names in each directory.
+    """Return the files that `names` match, in argument order and then by name.
 
-    A file that two names lead to is there twice.  Each directory is listed once.  Raises
-    NotFound for a name that leads to nothing, and InvalidValue for what is no file, has
-    directories where none are expected, or cannot be looked at.
+    A file matched by two arguments appears twice. Raises NotFound if an argument matches nothing,
+    and InvalidValue for special files, unexpected subdirectories and unreadable paths.
     """
     finder = _Finder(conf)
     found: list[InputFile] = []
@@ -65,7 +68,7 @@ class _Finder:
 
     def _part(self, name: str, part: str) -> list[InputFile]:
         patterns = alternatives(part)
-        # What several alternatives lead to is there once: they are one glob.
+        # Alternatives form a single glob, so deduplicate their matches.
         found = {
             files.url_of(url, match.path, fs): (url, fs, match)
             for pattern in patterns
@@ -73,13 +76,12 @@ class _Finder:
         }
         if not found:
             globs = len(patterns) > 1 or _MAGIC.search(part)
-            why = "matches nothing" if globs else "is not there"
+            why = "matches nothing" if globs else "does not exist"
             raise NotFound(FIELD, part if globs else _unescaped(part), why)
         return [file for url, fs, match in found.values() for file in self._files(url, fs, match)]
 
     def _there(self, name: str) -> list[InputFile] | None:
-        """None if there is nothing of exactly this name, as far as can be told: a list or a
-        glob may be no name at all where it points to."""
+        """Return the files at the literal path `name`, or None if it is missing or invalid."""
         try:
             fs, path = files.resolve(name, self._conf, FIELD)
             found = _looked(name, lambda: files.entry(fs, path))
@@ -100,14 +102,14 @@ class _Finder:
         base = "/".join(map(_unescaped, parts[:first])) or fs.root_marker
         url = self._url(pattern)
         for match in self._glob(name, fs, base, parts[first:]):
-            # What ** goes through would be there twice.
+            # ** already descends into directories, so yielding them would duplicate files.
             if match.kind != "directory" or "**" not in parts:
                 yield url, fs, match
 
     def _glob(self, name: str, fs: FileSystem, base: str, parts: list[str]) -> Iterator[Entry]:
         part, rest = parts[0], parts[1:]
         if part == "**":
-            # It stands for no directory, too.
+            # ** also matches zero directories.
             yield from self._glob(name, fs, base, rest or ["*"])
             for found in self._listing(name, fs, base):
                 if found.kind == "directory" and not is_hidden(found.name):
@@ -131,7 +133,7 @@ class _Finder:
         return files.absolute(name, self._conf, FIELD)
 
     def _files(self, url: str, fs: FileSystem, found: Entry, depth: int = 0) -> list[InputFile]:
-        """A file, or the files of a directory.  url: of anything on that file system."""
+        """Expand a file or directory into input files. `url` identifies the file system."""
         if found.kind == "file" and not (files.is_http(fs) and found.path.endswith("/")):
             return [_file(files.url_of(url, found.path, fs), found.size)]
         if found.kind == "other":
@@ -144,10 +146,12 @@ class _Finder:
                 result.append(_file(files.url_of(url, one.path, fs), one.size))
                 continue
             if one.kind == "directory" and not self._recursive:
-                wanted = f"{properties.RECURSIVE.name}=true reads them, too"
-                raise InvalidValue(FIELD, found.path, f"has directories in it ({wanted})")
+                wanted = f"set {properties.RECURSIVE.name}=true to read them"
+                raise InvalidValue(FIELD, found.path, f"has subdirectories ({wanted})")
             if depth == _MAX_DEPTH:
-                raise InvalidValue(FIELD, found.path, "is too deep; do links lead in a circle?")
+                raise InvalidValue(
+                    FIELD, found.path, "is nested too deeply; check for a symlink loop"
+                )
             result += self._files(url, fs, one, depth + 1)
         return result
 
@@ -160,7 +164,7 @@ class _Finder:
 
 
 def _looked(name: str, look: Callable[[], T]) -> T | None:
-    """None if it is not there."""
+    """Run a file system query, returning None for a missing path. Raises InvalidValue."""
     try:
         return look()
     except MesosPyError:
@@ -168,7 +172,7 @@ def _looked(name: str, look: Callable[[], T]) -> T | None:
     except (FileNotFoundError, NotADirectoryError):
         return None
     except Exception as error:
-        # Each kind of file system raises what it likes.
+        # Each fsspec backend has its own exception types.
         raise InvalidValue(FIELD, name, f"cannot be read: {files.why(error)}") from error
 
 
@@ -176,12 +180,12 @@ def _file(url: str, size: int) -> InputFile:
     try:
         url.encode()
     except UnicodeEncodeError:
-        raise InvalidValue(FIELD, url, "has a name that is no UTF-8") from None
+        raise InvalidValue(FIELD, url, "has a name that is not valid UTF-8") from None
     return InputFile(url, size, size >= 0 and codecs.by_extension(url) is None)
 
 
 def _matcher(part: str) -> Callable[[str], bool]:
-    # fnmatch has [!a] for [^a], and no backslash but as a letter.
+    # fnmatch spells [^a] as [!a] and has no backslash escapes.
     text = re.sub(
         r"\\(.)",
         lambda found: f"[{found[1]}]" if found[1] in "*?[" else found[1],
@@ -197,8 +201,7 @@ def _unescaped(text: str) -> str:
 
 
 def split_list(text: str) -> list[str]:
-    """Parts between commas that are not in braces nor after a backslash.  Raises InvalidValue
-    for an empty part."""
+    """Split at unescaped commas outside braces. Raises InvalidValue for an empty item."""
     parts = _split(text)
     if not all(parts):
         raise InvalidValue(FIELD, text, "has an empty name in its list")
@@ -221,7 +224,7 @@ def _split(text: str) -> list[str]:
 
 
 def alternatives(text: str) -> list[str]:
-    """`a{b,c}` is `ab` and `ac`.  Raises InvalidValue: more than ten thousand."""
+    """Expand `a{b,c}` to `ab` and `ac`. Raises InvalidValue above 10,000 results."""
     found: list[str] = []
     waiting = [text]
     while waiting:
@@ -239,7 +242,7 @@ def alternatives(text: str) -> list[str]:
 
 
 def _group(text: str) -> tuple[int, int] | None:
-    """Where the first braces are that belong together, the outer ones of several."""
+    """Return the indices of the first outermost pair of braces, or None."""
     starts: list[int] = []
     escaped = False
     for at, sign in enumerate(text):

@@ -1,17 +1,17 @@
-"""Location manifests: a JSON file that says which hosts have which files at hand.
+"""Location manifests: JSON files that list the hosts storing each input file.
 
-::
+```json
+{"version": 1,
+ "files": {
+   "logs/2026-11-28.txt": ["node1", "node2"],
+   "hdfs://nn:8020/data/big": [{"start": 0, "length": 134217728, "hosts": ["node1"]},
+                               {"start": 134217728, "length": 134217728, "hosts": ["node3"]}],
+   "/mnt/bricks/7/": ["node7"]}}
+```
 
-    {"version": 1,
-     "files": {
-       "logs/2026-11-28.txt": ["node1", "node2"],
-       "hdfs://nn:8020/data/big": [{"start": 0, "length": 134217728, "hosts": ["node1"]},
-                                   {"start": 134217728, "length": 134217728, "hosts": ["node3"]}],
-       "/mnt/bricks/7/": ["node7"]}}
-
-A name is a URL, a path, or relative to the directory of the manifest; with a slash at its end
-it stands for everything below that has no line of its own.  A list of hosts has all of the
-file.  For plain and shared file systems whose machines have parts of them as local disks.
+A key is a URL, an absolute path or a path relative to the manifest. A key ending in a slash covers
+all files below it that have no entry of their own. A plain host list covers the whole file.
+Manifests provide locality on shared file systems backed by the agents' disks.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Manifest(Locator):
-    """`manifest:URL`.  Read when it is made; raises InvalidValue naming what is wrong in it."""
+    """The `manifest:URL` locator. The constructor reads the file and may raise InvalidValue."""
 
     def __init__(self, text: str, conf: Mapping[str, str]) -> None:
         super().__init__(text, conf)
@@ -51,7 +51,7 @@ class Manifest(Locator):
 
     def _entries(self, url: str, manifest: _Manifest) -> Iterator[tuple[str, list[Block]]]:
         if manifest.version != 1:
-            why = f"has version {manifest.version}; known is 1"
+            why = f"has unsupported version {manifest.version}; expected 1"
             raise InvalidValue(properties.LOCATIONS.name, url, why)
         for name, given in manifest.files.items():
             whole = tuple(one for one in given if isinstance(one, str))
@@ -84,9 +84,9 @@ def _read(url: str, fs: files.FileSystem, path: str) -> _Manifest:
     try:
         data: bytes = fs.cat_file(path)
     except Exception as error:
-        # Each kind of file system raises what it likes.
+        # Each fsspec backend has its own exception types.
         raise InvalidValue(field, url, f"cannot be read: {files.why(error)}") from error
     try:
         return msgspec.json.decode(decode_text(field, data, source=url), type=_Manifest)
     except msgspec.MsgspecError as error:
-        raise InvalidValue(field, url, f"is no location manifest: {error}") from None
+        raise InvalidValue(field, url, f"is not a valid location manifest: {error}") from None

@@ -1,4 +1,4 @@
-"""Splits by lines (NLineInputFormat): for input of which each line is much work."""
+"""NLineInputFormat: splits with a fixed number of lines, for expensive records."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ NLINE: Final = "nline"
 
 
 def divide(found: Sequence[InputFile], conf: Mapping[str, str], most: int) -> Iterator[Split]:
-    """Each file in pieces of so many lines, in order; the last may have fewer.  All is read.
+    """Scan each file and yield splits of the configured number of lines.
 
-    Raises InvalidValue for a packed file and for more than `most` splits, Unreadable.
+    Raises Unreadable, or InvalidValue for a compressed file or more than `maximum` splits.
     """
     lines = properties.LINES_PER_MAP.of(conf)
     made = 0
     for file in found:
         if not file.parted:
-            raise InvalidValue(FIELD, file.url, "is packed: NLineInputFormat cannot part it")
+            raise InvalidValue(FIELD, file.url, "is compressed: NLineInputFormat cannot split it")
         begin = 0
         for end in _ends(file.url, conf, lines):
             made += 1
             if made > most:
                 name = properties.LINES_PER_MAP.name
-                raise InvalidValue(name, str(lines), f"makes more than {most} splits")
+                raise InvalidValue(name, str(lines), f"would create more than {most} splits")
             yield Split((Piece(file.url, begin, end - begin),), end - begin)
             begin = end
 
 
 def _ends(url: str, conf: Mapping[str, str], lines: int) -> Iterator[int]:
-    """Where each piece ends."""
+    """Yield the end offset of each group of `lines` lines."""
     last = at = seen = 0
     with sources.opened(url, conf) as source:
         for chunk in source.range(0, 1 << 62):

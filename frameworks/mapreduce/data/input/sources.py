@@ -1,4 +1,4 @@
-"""Open files, read at any byte; what can go wrong with them is Unreadable."""
+"""Random-access readers for local and remote files. I/O errors become Unreadable."""
 
 from __future__ import annotations
 
@@ -11,36 +11,36 @@ from typing import Any, Final
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.data.files import Unreadable
 
-# How much is read at once: of a file of this machine, and of one that costs a request.
+# Read sizes. Remote reads are larger because each one costs a request.
 LOCAL_CHUNK: Final = 1 << 18
 REMOTE_CHUNK: Final = 4 << 20
 
 
 class Source(ABC):
-    """url: as it stands in the split.  chunk: how many bytes are well read at once."""
+    """An open input file. `chunk` is its preferred read size in bytes."""
 
     url: str
     chunk: int
 
     @abstractmethod
     def at(self, offset: int, size: int) -> bytes:
-        """At most `size` bytes, b"" only at the end of the file.  Raises Unreadable."""
+        """Read up to `size` bytes at `offset`, returning b"" only at EOF. Raises Unreadable."""
 
     @property
     @abstractmethod
     def size(self) -> int:
-        """As it is now, in bytes; -1 if it is not known."""
+        """The file size in bytes, or -1 if unknown."""
 
     @property
     def fd(self) -> int | None:
-        """Of a plain file of this machine: the kernel can send it."""
+        """The descriptor of a local file, for sendfile, or None."""
         return None
 
     @abstractmethod
     def close(self) -> None: ...
 
     def range(self, begin: int, end: int) -> Iterator[bytes]:
-        """The bytes from `begin` up to `end`, or to the end of the file."""
+        """Yield chunks from offset `begin` up to `end` or EOF."""
         while begin < end and (found := self.at(begin, min(self.chunk, end - begin))):
             yield found
             begin += len(found)
@@ -56,13 +56,13 @@ class _Local(Source):
     def __init__(self, url: str, path: str, chunk: int) -> None:
         self.url = url
         self.chunk = chunk
-        # Without O_NONBLOCK it would wait for somebody to write into a pipe.
+        # Without O_NONBLOCK, opening a FIFO would wait for a writer.
         with files.reading(url):
             self._fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         found = os.fstat(self._fd)
         if not stat.S_ISREG(found.st_mode):
             os.close(self._fd)
-            raise Unreadable(url, "is no regular file")
+            raise Unreadable(url, "is not a regular file")
         self._size = found.st_size
 
     def at(self, offset: int, size: int) -> bytes:
@@ -88,7 +88,7 @@ class _Remote(Source):
         self.url = url
         self.chunk = chunk
         with files.reading(url):
-            # Exactly what is asked for: reading ahead would cost more than it saves here.
+            # Read-ahead costs more than it saves here.
             self._file = fs.open(path, "rb", cache_type="none")
         size = getattr(self._file, "size", None)
         self._size = size if isinstance(size, int) else -1
@@ -98,7 +98,7 @@ class _Remote(Source):
             self._file.seek(offset)
             found: bytes = self._file.read(size)
         except Exception as error:
-            # Each kind of file system raises what it likes.
+            # Each fsspec backend has its own exception types.
             raise Unreadable(self.url, files.why(error), offset) from error
         return found
 
@@ -111,8 +111,8 @@ class _Remote(Source):
 
 
 def opened(url: str, conf: Mapping[str, str], chunk: int | None = None) -> Source:
-    """Raises Unreadable, and InvalidValue for a file system that cannot be used here."""
-    # A split may have thousands of small files: what they are is clear at a glance, mostly.
+    """Open an input file. Raises Unreadable, or InvalidValue for an unusable file system."""
+    # Bypass fsspec for local URLs, since a split may have thousands of small files.
     local = files.local_path(url)
     if local is not None:
         return _Local(url, local, chunk or LOCAL_CHUNK)

@@ -1,4 +1,4 @@
-"""From the input of a job to the splits of its maps."""
+"""Computation of a job's input splits."""
 
 from __future__ import annotations
 
@@ -16,22 +16,20 @@ from frameworks.mapreduce.data.locations import Block
 from frameworks.mapreduce.model.job import JobSpec, Piece, Split
 from mesos_py.errors import InvalidValue
 
-# "auto" combines when there are more files than this.
+# mesos.input.combine=auto combines files when there are more than this.
 MANY_FILES: Final = 1000
-# Opening a file takes as long as reading so many bytes: a thousand empty ones fill a split of
-# 64 MB.
+# Cost of opening a file, in bytes read. About 1,000 empty files fill a 64 MB split.
 OPEN_COST: Final = 64 * 1024
-# A split travels to its worker in one message.
+# A split must fit in one message.
 MAX_PIECES: Final = 5000
 MAX_SPLITS: Final = 1_000_000
 
 
 def plan(spec: JobSpec) -> list[Split]:
-    """The splits, in the order of the input: each line of each file is in exactly one.
+    """List the job's input and return splits that cover each line exactly once.
 
-    Looks at file systems and asks a locator: it blocks, and is not to be called in an event
-    loop's thread.  Raises NotFound and InvalidValue naming the input or the property.
-    No splits: a directory without files.  A file without bytes has a piece, too.
+    Blocks on the file system and the locator. An empty directory gives no splits, but an empty file
+    still gets a piece. Raises NotFound or InvalidValue.
     """
     found = listing.find(spec.inputs, spec.conf)
     if spec.input_format == nline_splits.NLINE:
@@ -46,12 +44,12 @@ def plan(spec: JobSpec) -> list[Split]:
 def divide(
     found: Sequence[InputFile], where: Sequence[Sequence[Block]], conf: Mapping[str, str]
 ) -> list[Split]:
-    """`plan` without looking at anything.  `where`: of each file, what is known of its blocks."""
+    """Compute splits for the files in `found` and their blocks in `where`, without I/O."""
     sizes = _Sizes.of(found, conf)
     most = sizes.largest or 1
     if sum(max(0, file.size) for file in found) // most > MAX_SPLITS:
         raise InvalidValue(
-            properties.SPLIT_MAX.name, str(most), f"makes more than {MAX_SPLITS} splits"
+            properties.SPLIT_MAX.name, str(most), f"would create more than {MAX_SPLITS} splits"
         )
     parts = [
         part
@@ -65,7 +63,7 @@ def divide(
 
 
 class _Sizes(NamedTuple):
-    """In bytes: no part is smaller (if its file has so much), none larger."""
+    """The minimum and maximum split size in bytes."""
 
     smallest: int
     largest: int
@@ -79,7 +77,7 @@ class _Sizes(NamedTuple):
 
 
 class _Part(NamedTuple):
-    """weights: bytes that each host has of it."""
+    """A piece of a file. `weights` gives the number of its bytes stored on each host."""
 
     piece: Piece
     size: int
@@ -97,7 +95,7 @@ def _split(group: Sequence[_Part]) -> Split:
 
 
 def _best(weights: Mapping[str, int]) -> tuple[str, ...]:
-    """Hosts by how much they have.  Less than half of what the best has is not worth a wait."""
+    """Rank hosts by bytes stored, dropping those with less than half as many as the best."""
     if not weights:
         return ()
     most = max(weights.values())
@@ -105,7 +103,7 @@ def _best(weights: Mapping[str, int]) -> tuple[str, ...]:
     return tuple(sorted(near, key=lambda host: -weights[host]))
 
 
-# ---- Parting a file ------------------------------------------------------------------------
+# --- Splitting a file ----------------------------------------------------------------------------
 
 
 def _parts(file: InputFile, blocks: Sequence[Block], sizes: _Sizes) -> Iterator[_Part]:
@@ -122,7 +120,7 @@ def _parts(file: InputFile, blocks: Sequence[Block], sizes: _Sizes) -> Iterator[
     if not file.parted or size <= sizes.smallest:
         yield _Part(whole, size, _weights(ranges))
         return
-    # Cut where blocks end, so that all of a part is at the same hosts.
+    # Cut at block boundaries, so that each part is stored on one set of hosts.
     pieces = [cut for one in ranges for cut in _even(one, sizes)]
     for one in _merged(pieces, sizes):
         start, length = one[0].start, sum(cut.length for cut in one)
@@ -130,7 +128,7 @@ def _parts(file: InputFile, blocks: Sequence[Block], sizes: _Sizes) -> Iterator[
 
 
 def _ranges(size: int, blocks: Sequence[Block]) -> Iterator[Block]:
-    """All of the file, each byte once, whatever the locator says."""
+    """Yield blocks that cover the file exactly, trimming overlaps and filling gaps."""
     at = 0
     for block in sorted(blocks):
         start, end = max(at, block.start), min(size, block.start + block.length)
@@ -152,8 +150,7 @@ def _even(one: Block, sizes: _Sizes) -> Iterator[Block]:
 
 
 def _merged(pieces: Iterable[Block], sizes: _Sizes) -> list[list[Block]]:
-    """Neighbours together while they are too small, or are at the same hosts and not too
-    large together."""
+    """Merge adjacent blocks that are too small, or that share a host and fit in one split."""
     groups: list[list[Block]] = []
     length = 0
     for one in pieces:
@@ -188,21 +185,20 @@ def _cost(part: _Part) -> int:
 
 
 def _room(parts: Sequence[_Part], conf: Mapping[str, str]) -> int:
-    """What a split may cost."""
+    """Return the maximum cost of a combined split."""
     share = -(-sum(map(_cost, parts)) // properties.MAPS_HINT.of(conf))
     return max(properties.SPLIT_MIN.of(conf), min(properties.SPLIT_MAX.of(conf), share))
 
 
 def _groups(parts: Sequence[_Part], room: int) -> list[list[_Part]]:
-    """Parts that share a split.  In order of the first of each; parts that nobody has at hand
-    stay neighbours, others are with those of the same host."""
+    """Pack parts into combined splits by host, preserving input order within each."""
     groups: list[list[_Part]] = []
-    # By host ("" for those without): the group that is being filled, and what it costs.
+    # Host ("" if unknown) -> the group being filled and its cost.
     open_groups: dict[str, tuple[list[_Part], int]] = {}
     loads: defaultdict[str, int] = defaultdict(int)
     for part in parts:
         cost = _cost(part)
-        # The host that has got least: else the first in each list would have all.
+        # Pick the least loaded replica, or the first listed host would get everything.
         host = min(_best(part.weights), key=lambda one: loads[one], default="")
         loads[host] += cost
         group, spent = open_groups.get(host, ([], 0))

@@ -1,4 +1,4 @@
-"""Where HDFS has the blocks of files, by the REST API of its namenode (WebHDFS)."""
+"""HDFS block locations from the NameNode's WebHDFS REST API."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.locations")
 
-# Namenodes answer thousands of these in a second; a job does not wait longer than this.
+# Time limit for all of a job's lookups. A NameNode serves thousands per second.
 BUDGET_S: Final = 10.0
 _PARALLEL: Final = 32
 
-# The first is newer (Hadoop 3.2, 2.9.2) and documented, the second what there was before.
+# The documented operation (Hadoop 3.2, 2.9.2), then its predecessor.
 _OPERATIONS: Final = ("GETFILEBLOCKLOCATIONS", "GET_BLOCK_LOCATIONS")
 
 
@@ -55,7 +55,7 @@ class _LocatedBlocks(msgspec.Struct, rename="camel"):
 
 
 class _Answer(msgspec.Struct):
-    """Of either operation."""
+    """The response to either block location operation."""
 
     new: _Locations | None = msgspec.field(name="BlockLocations", default=None)
     old: _LocatedBlocks | None = msgspec.field(name="LocatedBlocks", default=None)
@@ -70,14 +70,14 @@ class _Answer(msgspec.Struct):
 
 
 class _Refused(Exception):
-    """The text says why, in the namenode's words."""
+    """An error response from the NameNode."""
 
 
 class WebHdfs(Locator):
-    """`webhdfs://[USER@]HOST:PORT`: the namenode's HTTP address (dfs.namenode.http-address).
+    """The `webhdfs://[USER@]HOST:PORT` locator, addressed as in dfs.namenode.http-address.
 
-    Asked about inputs of the schemes hdfs, webhdfs and swebhdfs.  When it fails, or takes
-    longer than ten seconds in all, what is not known yet stays unknown.
+    Handles hdfs, webhdfs and swebhdfs inputs. After a failure or timeout, the remaining files have
+    no locations.
     """
 
     def __init__(self, text: str, conf: Mapping[str, str], *, budget_s: float = BUDGET_S) -> None:
@@ -108,7 +108,7 @@ class WebHdfs(Locator):
         refused: list[str] = []
         try:
             async with asyncio.timeout(self._budget_s), aiohttp.ClientSession() as session:
-                # One first: it tells whether there is any sense in asking, and which way.
+                # Probe with one file to learn which operation, if any, works.
                 i, path = waiting[0]
                 found[i] = await self._first(session, path)
                 queue = iter(waiting[1:])
@@ -119,7 +119,7 @@ class WebHdfs(Locator):
             refused.append(_cause(errors))
         if refused:
             log.warning(
-                "block locations are not known",
+                "failed to get block locations",
                 namenode=self._base,
                 known=sum(map(bool, found)),
                 asked=len(waiting),
@@ -144,7 +144,7 @@ class WebHdfs(Locator):
         try:
             return await self._ask(session, path)
         except _Refused:
-            # An older namenode does not know the name of the operation.
+            # Older NameNodes reject the newer operation.
             self._operation = _OPERATIONS[1]
             return await self._ask(session, path)
 
@@ -158,8 +158,8 @@ class WebHdfs(Locator):
 
 
 def _path(file: InputFile) -> str:
-    """ "" for what is not in HDFS."""
-    # Not by urlsplit: names in HDFS may have ? and # in them.
+    """Return the file's HDFS path, or "" if it is on another file system."""
+    # Avoid urlsplit, because HDFS names may contain ? and #.
     scheme, _, rest = file.url.partition("://")
     known = scheme in ("hdfs", "webhdfs", "swebhdfs")
     return "/" + rest.partition("/")[2] if known else ""
@@ -170,7 +170,7 @@ def _reason(status: int, data: bytes) -> str:
         told = msgspec.json.decode(data)["RemoteException"]
         return f"{status} {told['exception']}: {told['message']}"
     except (msgspec.MsgspecError, LookupError, TypeError):
-        return f"the server answered {status}"
+        return f"the server returned HTTP {status}"
 
 
 def _cause(errors: BaseException) -> str:

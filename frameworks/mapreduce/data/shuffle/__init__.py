@@ -1,0 +1,1 @@
+"""The shuffle: partitioning, spilling, storing and fetching map output."""

@@ -1,4 +1,4 @@
-"""The shuffle: a reduce's parts of all map outputs, fetched and merged."""
+"""Reduce-side shuffle: fetch one partition of every map output and merge the segments."""
 
 from __future__ import annotations
 
@@ -30,19 +30,19 @@ from mesos_py.telemetry import logs
 log = logs.get("mapreduce.shuffle")
 
 ASK_S: Final = 1.0
-# Without news for so long everything is asked for once more, then after twice as long.
+# Request the full output list again after this long without updates. Doubles each time.
 AGAIN_S: Final = 30.0
 TIMEOUT_S: Final = 30.0
-# Segments up to so many bytes are sorted again, all others are merged by GNU sort, which is much
-# faster, from a file for each.
+# Segments up to this size are re-sorted in memory. Larger ones go to disk and are merged by GNU
+# sort, which is much faster.
 _SMALL: Final = 1 << 18
-# How long `close` waits for a fetch that does not notice it.
+# How long `close` waits for each blocked fetch thread.
 _CLOSE_S: Final = 5.0
 
 
 @dataclass(slots=True)
 class _Started:
-    """A segment that is fetched to disk, as far as it is there."""
+    """A segment partially downloaded to disk."""
 
     attempt: str
     path: Path
@@ -51,14 +51,19 @@ class _Started:
 
 
 class Shuffle:
-    """Made for one reduce.  `run` is called once and does everything; `offer` brings what the
-    tracker says, from any thread.
+    """The shuffle of one reduce attempt.
 
-    keys, codec: of the job.  memory_bytes: in all; small segments are kept in memory, as many as
-    it holds, all others go to `directory`, which is there.  maps: how many
-    there are.  ask(since): asks the tracker for entries from `since` on; answers go to `offer`,
-    now, later or never.  lost(attempts, why): tells it of outputs that could not be had after
-    some tries; again and again as long as that is so.  Both are called by `run`.
+    Call `run` once, and pass the tracker's replies to `offer` from any thread. Both callbacks are
+    invoked from `run`.
+
+    Args:
+        memory_bytes: Total memory budget.
+        directory: Existing directory for segments that are not kept in memory.
+        parallel: Number of concurrent fetches.
+        maps: Number of maps in the job.
+        ask: Requests output locations from an index on. The reply may never arrive.
+        lost: Reports map attempts whose output cannot be fetched, with a reason. Repeats while the
+            failure lasts.
     """
 
     def __init__(
@@ -78,7 +83,7 @@ class Shuffle:
         timeout_s: float = TIMEOUT_S,
         ask_s: float = ASK_S,
     ) -> None:
-        # What is on its way shares a third of the memory, what has come has the rest.
+        # In-flight segments share a third of the memory, and the sorter gets the rest.
         self._small = min(memory_bytes // (3 * parallel), _SMALL)
         self._sorter = Sorter(keys, memory_bytes - memory_bytes // 3, directory)
         self._directory = directory
@@ -94,9 +99,9 @@ class Shuffle:
         self._names = itertools.count()
         self._started: dict[int, _Started] = {}
         self._sorting = threading.Lock()
-        # Held by who ends the fetching: whoever comes second returns when all is ended, not before.
+        # Makes a concurrent `close` wait until shutdown is complete.
         self._closing = threading.RLock()
-        # All below is guarded by this; told of each change.
+        # Guards the fields below and is notified on every change.
         self._changed = threading.Condition()
         self._outputs = Outputs(maps, dice or Random(), retry_s)
         self._news = 0
@@ -108,7 +113,7 @@ class Shuffle:
 
     @property
     def progress(self) -> float:
-        """The share of the maps whose output is here, 0 to 1."""
+        """The fraction of map outputs fetched, from 0 to 1."""
         return self._outputs.done_count / self._maps if self._maps else 1.0
 
     @property
@@ -116,16 +121,18 @@ class Shuffle:
         return self._sorter.spilled_records
 
     def offer(self, maps: Maps) -> None:
-        """Raises InvalidValue when it speaks of maps that there are not."""
+        """Add map output locations. Raises InvalidValue for an out-of-range map number."""
         with self._changed:
             if self._outputs.learn(maps, self._clock()):
                 self._news += 1
                 self._changed.notify_all()
 
     def run(self) -> Generator[bytes, None, None]:
-        """Fetch all; then the lines in order, as blocks.  To be closed when it is not read to
-        its end.  Raises OSError (ENOSPC when the disk is full), Unavailable when another thread
-        closes it meanwhile, and what `ask` and `lost` raise."""
+        """Fetch all segments, then yield blocks of sorted lines.
+
+        Close the generator if it is not exhausted. Raises OSError, Unavailable if closed by another
+        thread, or any error from the callbacks.
+        """
         try:
             self._start()
             self._wait_for_all()
@@ -139,10 +146,10 @@ class Shuffle:
             self.close()
 
     def close(self) -> None:
-        """End what is under way and remove what is on disk; from any thread, more than once."""
+        """Stop fetching and delete temporary files. Thread-safe and idempotent."""
         with self._closing:
             self._stop()
-            # A copy: a thread that did not end in time may still be at its file.
+            # Iterate over a copy, since a thread that missed the timeout may still be running.
             runs.remove([started.path for started in list(self._started.values())])
             self._started.clear()
             self._sorter.close()
@@ -166,7 +173,7 @@ class Shuffle:
                 thread.join(_CLOSE_S)
             self._threads.clear()
 
-    # ---- In the caller's thread ------------------------------------------------------------
+    # --- Calling thread --------------------------------------------------------------------------
 
     def _wait_for_all(self) -> None:
         pause_s, seen = AGAIN_S, 0
@@ -178,7 +185,7 @@ class Shuffle:
                 if self._error is not None:
                     raise self._error
                 if self._stopped:
-                    raise Unavailable("the shuffle was closed before all map outputs were here")
+                    raise Unavailable("the shuffle was closed before all map outputs were fetched")
                 reports, self._reports = self._reports, []
                 complete = self._outputs.complete
                 if self._news != seen:
@@ -201,7 +208,7 @@ class Shuffle:
                 if since is not None:
                     self._ask(since)
 
-    # ---- In the threads that fetch ---------------------------------------------------------
+    # --- Fetch threads ---------------------------------------------------------------------------
 
     def _work(self, fetcher: Fetcher) -> None:
         try:
@@ -236,19 +243,22 @@ class Shuffle:
                 if lost:
                     self._reports.append((lost, str(error)))
                 self._changed.notify_all()
-            log.warning("map output not fetched", attempt=output.attempt, error=error)
+            log.warning("failed to fetch map output", attempt=output.attempt, error=error)
         else:
             with self._changed:
                 self._outputs.done(output)
                 self._changed.notify_all()
 
     def _fetch(self, fetcher: Fetcher, output: MapOutput) -> None:
-        """Into the sorter.  Raises FetchError, Damaged, Unreadable; OSError is about our disk."""
+        """Add a segment to the sorter, reading it from local disk if possible.
+
+        FetchError, Damaged and Unreadable concern the source; OSError concerns the local disk.
+        """
         if is_local(output):
             try:
                 self._take(output, lambda skip: read_local(output, skip))
             except (FetchError, Damaged, Unreadable) as error:
-                log.warning("map output not read in its place", path=output.path, error=error)
+                log.warning("failed to read local map output", path=output.path, error=error)
                 self._forget(output)
             else:
                 self.local_bytes += output.segment.length
@@ -261,7 +271,7 @@ class Shuffle:
         self.fetched_bytes += output.segment.length
 
     def _take(self, output: MapOutput, source: Callable[[int], Iterator[bytes]]) -> None:
-        """source(skip): the bytes of the segment, but for the first `skip`."""
+        """Verify a segment and add it to the sorter. `source(skip)` yields it from byte `skip`."""
         segment = output.segment
         if segment.raw > self._small:
             run = self._unpacked(output, self._on_disk(output, source))
@@ -274,7 +284,7 @@ class Shuffle:
             self._sorter.add_form(block)
 
     def _on_disk(self, output: MapOutput, source: Callable[[int], Iterator[bytes]]) -> Path:
-        """The segment as a file.  What breaks off is gone on with the next time."""
+        """Download a segment to a file, resuming any interrupted download."""
         started = self._started.get(output.map)
         if started is None or started.attempt != output.attempt:
             self._forget(output)
@@ -288,16 +298,16 @@ class Shuffle:
         segment = output.segment
         if (started.size, started.crc) != (segment.length, segment.crc):
             self._forget(output)
-            raise Damaged(f"{output.url}: the checksum of its {started.size} bytes is wrong")
+            raise Damaged(f"{output.url}: checksum mismatch in {started.size} bytes")
         return started.path
 
     def _forget(self, output: MapOutput) -> None:
-        """What there is on disk of this map's output."""
+        """Delete the partial download of a map's output."""
         if started := self._started.pop(output.map, None):
             started.path.unlink(missing_ok=True)
 
     def _unpacked(self, output: MapOutput, path: Path) -> Path:
-        """The file unpacked; it is gone then."""
+        """Turn a downloaded segment into an uncompressed run file, removing the download."""
         run = path.with_name(f"{path.name}.run")
         if self._codec is None:
             path.rename(run)

@@ -1,7 +1,4 @@
-"""What a reduce knows of map outputs: which there are, which it has, and when to try which.
-
-It does nothing itself; time is an argument (seconds, monotonic).
-"""
+"""I/O-free scheduling and retrying of a reduce's fetches. Times are monotonic seconds."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ from frameworks.mapreduce.model.messages import MapOutput, Maps
 from frameworks.runtime.fetching import Blame
 from mesos_py.errors import InvalidValue
 
-# After so many failures in a row an output counts as lost.
+# Consecutive failures after which an output is reported as lost.
 TRIES: Final = 4
 RETRY_S: Final = 1.0
 MAX_RETRY_S: Final = 30.0
@@ -32,8 +29,13 @@ class _Map:
 
 @dataclass(slots=True)
 class _Host:
-    """waiting: (when, a number drawn, map, attempt), a heap; entries may have been overtaken.
-    active: how many are being fetched from it.  failures: in a row, all of its outputs."""
+    """The fetch state of one host.
+
+    Attributes:
+        waiting: Heap of (due time, random tiebreak, map, attempt). Entries may be stale.
+        active: Number of fetches in progress.
+        failures: Consecutive failures across all its outputs.
+    """
 
     waiting: list[tuple[float, float, int, str]] = field(default_factory=list)
     active: int = 0
@@ -42,13 +44,11 @@ class _Host:
 
 
 class Outputs:
-    """Outputs of `maps` maps.  What is fetched comes from the host of which least is fetched
-    now, in an order that is drawn, so that reduces do not all go to one host at once.
+    """A scheduler that decides which map output to fetch next.
 
-    A host that fails is left alone for a while (RETRY_S, each time twice as long up to
-    MAX_RETRY_S, give or take a half that is drawn), and then tried by one fetch at a time.  An
-    output that nobody has is reported as lost and tried on, ever less often, until the tracker
-    names another: it may have been the network only.
+    It picks the least busy host and randomizes the order, so that reduces do not all hit one host.
+    A failing host gets exponential backoff with jitter, then one fetch at a time. An output
+    reported as lost is retried until the tracker replaces it, in case only the network failed.
     """
 
     def __init__(self, maps: int, dice: Random, retry_s: float = RETRY_S) -> None:
@@ -67,12 +67,14 @@ class Outputs:
 
     @property
     def wanting(self) -> bool:
-        """Whether there is something that only the tracker can tell."""
+        """Whether any output location is unknown or lost, so the tracker must be polled."""
         return self._known < len(self._maps) or bool(self._lost)
 
     def learn(self, maps: Maps, now_s: float) -> bool:
-        """What the tracker says; whether there was news in it.  What has come before, and what
-        comes before its turn, is left out.  Raises InvalidValue for maps that there are not."""
+        """Add locations from the tracker and return whether any were new.
+
+        Duplicate and out-of-order replies are ignored. Raises InvalidValue for unknown maps.
+        """
         if maps.since > self.since:
             return False
         fresh = maps.outputs[self.since - maps.since :]
@@ -84,7 +86,7 @@ class Outputs:
         return sum([self._learn(output, now_s) for output in fresh]) > 0
 
     def again(self) -> None:
-        """Hear everything again from the start: a tracker that took over may count otherwise."""
+        """Restart from the first entry, since a new tracker may number entries differently."""
         self.since = 0
 
     def _learn(self, output: MapOutput, now_s: float) -> bool:
@@ -115,7 +117,7 @@ class Outputs:
         return self._hosts.setdefault(urlsplit(output.url).netloc, _Host())
 
     def take(self, now_s: float) -> MapOutput | None:
-        """An output to fetch now; `done` or `failed` are to be told of it."""
+        """Claim an output that is due, if any. The caller must then call `done` or `failed`."""
         best: _Host | None = None
         for host in self._hosts.values():
             due_s = self._due(host)
@@ -130,7 +132,7 @@ class Outputs:
         return entry.output
 
     def next_due_s(self) -> float | None:
-        """When `take` has something next, if nothing else happens."""
+        """Return when the next fetch is due, or None if none is scheduled."""
         due = [self._due(host) for host in self._hosts.values()]
         return min((due_s for due_s in due if due_s is not None), default=None)
 
@@ -147,7 +149,7 @@ class Outputs:
         return entry.done or entry.fetching or not current
 
     def done(self, output: MapOutput) -> None:
-        """It was fetched, and is whole."""
+        """Record a successful fetch."""
         host = self._host(output)
         host.active -= 1
         host.failures = 0
@@ -157,13 +159,13 @@ class Outputs:
         self._finish(self._maps[output.map])
 
     def failed(self, output: MapOutput, blame: Blame, now_s: float) -> tuple[str, ...]:
-        """It could not be fetched.  Returns attempts whose outputs are to be reported as lost."""
+        """Record a failed fetch and return the map attempts to report as lost."""
         host = self._host(output)
         host.active -= 1
         if blame is not Blame.HOST:
             host.failures = 0
         elif now_s >= host.due_s:
-            # Once for all that break at the same time.
+            # Count concurrent failures only once.
             host.failures += 1
             host.due_s = now_s + self._pause(host.failures)
         entry = self._maps[output.map]

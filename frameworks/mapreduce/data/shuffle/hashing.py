@@ -1,18 +1,18 @@
-"""The hash of a key, which says what partition it is in: the same on all machines, always.
+"""The partition hash. It is part of the map output format and must never change.
 
-Over bytes, in words of 8 (little-endian, the last one filled up with zeros), all modulo 2**64::
+Keys are read as little-endian 8-byte words, the last one zero-padded. Modulo 2**64:
 
     h = 0x9E3779B97F4A7C15 * (number of bytes + 1)
     for each word:  h = (h ^ word) * 0xFF51AFD7ED558CCD;  h ^= h >> 32
     h = (h ^ h >> 29) * 0xC4CEB9FE1A85EC53;  h ^= h >> 32
 
-Of several parts of a key, each hashed so::
+The hashes of a multi-part key are combined as:
 
     h = (hash of the first)
     for each other:  h = h * 0xFF51AFD7ED558CCD ^ (its hash);  h ^= h >> 32
 
-The constants are those of splitmix64 and MurmurHash3.  It is made for spreading words of text, a
-block of them at a time, and is no guard against keys that somebody has chosen to clash.
+The constants come from splitmix64 and MurmurHash3. The hash vectorizes well and spreads text
+evenly, but does not resist deliberate collisions.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def of_bytes(key: bytes) -> int:
 
 
 def of_spans(padded: bytes | bytearray, spans: list[tuple[Positions, Positions]]) -> Words:
-    """For each line the hash of its bytes from start to end; of several spans, as of_parts."""
+    """Hash the (start, end) spans of every line; the vectorized form of `of_parts`."""
     total = _of_span(padded, *spans[0])
     for starts, ends in spans[1:]:
         total = total * np.uint64(_STEP) ^ _of_span(padded, starts, ends)
@@ -49,7 +49,7 @@ def of_spans(padded: bytes | bytearray, spans: list[tuple[Positions, Positions]]
 
 
 def of_parts(parts: list[bytes]) -> int:
-    """For a key that has these parts, at least one."""
+    """Hash a key made of one or more parts."""
     total = of_bytes(parts[0])
     for part in parts[1:]:
         total = total * _STEP & _ALL ^ of_bytes(part)
@@ -65,7 +65,7 @@ def _of_span(padded: bytes | bytearray, starts: Positions, ends: Positions) -> W
     while len(longer):
         left = sizes[longer] - done
         word = words_at(padded, starts[longer] + done)
-        # A shift by 64 is not defined: only what is cut is shifted.
+        # Clear the bytes past the key's end, avoiding an undefined shift by 64.
         shift = (np.maximum(WORD - left, 0) * 8).astype(np.uint64)
         word = word << shift >> shift
         step = (value[longer] ^ word) * np.uint64(_STEP)

@@ -1,4 +1,4 @@
-"""A segment of a map's output from its own place, when this process can read it there."""
+"""Reading map output directly from local disk instead of over HTTP."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from frameworks.runtime.fetching import Blame, FetchError
 
 
 def is_local(output: MapOutput) -> bool:
-    """Whether this process may read the file in its place.  One of that name may be another:
-    what is read is to be checked."""
+    """Return whether the output's path is readable here and long enough.
+
+    It may be an unrelated file with the same name, so the caller must verify the checksum.
+    """
     try:
         with Path(output.path or "/").open("rb") as file:
             end = output.segment.offset + output.segment.length
@@ -23,7 +25,7 @@ def is_local(output: MapOutput) -> bool:
 
 
 def read_local(output: MapOutput, skip: int = 0) -> Iterator[bytes]:
-    """The bytes of the segment, but for the first `skip`, from its place.  Raises FetchError."""
+    """Yield a segment from the local file, starting at byte `skip`. Raises FetchError."""
     try:
         yield from read_raw(Path(output.path), output.segment, skip)
     except OSError as error:

@@ -1,15 +1,13 @@
-"""A map's output: one file, in which each partition has its sorted lines (a segment).
+"""Map output: one file with a sorted segment for each partition.
 
-Until they are too many, lines stay in memory; then they are sorted and spilled to disk, and the
-spills merged at the end.  The file is complete or not there: it is written beside its name and
-renamed.  It is not synced, since it can be made again: segments carry checksums.
+Lines are buffered, sorted and spilled when memory fills, and the spills are merged at the end. The
+file is renamed into place without fsync, because it is checksummed and can be regenerated.
 
-A combiner goes over the sorted lines of all partitions before each spill, in one run, since
-starting it for each of ten thousand partitions would take minutes; what it gives is partitioned
-and sorted as what a map gives, so it may change keys as well.  When three or more spills are
-merged it runs again, on partitions that are worth it.
+The combiner runs once per spill over all partitions, since starting it per partition could take
+minutes. Its output is partitioned and sorted again, so it may change keys. It runs again on large
+partitions when three or more spills are merged.
 
-Where the first lines after a spill show that most come again, each is kept once (`repeats.py`).
+If most lines at the start of a spill are duplicates, they are counted instead of stored.
 """
 
 from __future__ import annotations
@@ -32,23 +30,22 @@ from frameworks.mapreduce.data.sort.ordering import gathered, grouped, order
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Segment
 
-# Takes sorted blocks of whole lines, gives blocks of whole lines.  If it is a generator, it is
-# closed when its output is not wanted any more.
+# Maps sorted blocks to output blocks. A generator is closed if its output is abandoned.
 Combine = Callable[[Iterator[bytes]], Iterator[bytes]]
 
-# Combining spills again: from so many on, and for so many bytes.
+# Minimum spill count and range size for running the combiner during the merge.
 COMBINED_SPILLS: Final = 3
 COMBINED_BYTES: Final = 1 << 20
 
 
 class MapOutput:
-    """Takes blocks of whole lines; `finish` makes the file at `path`.
+    """A collector that sorts blocks of lines and writes them to `path` on `finish`.
 
-    directory: is there, for what does not fit into memory_bytes.  Not for several threads at
-    once.  `close` removes all but the finished file, whatever has happened.
+    Data beyond `memory_bytes` spills to `directory`, which must exist. `close` removes all
+    temporary files. Not thread-safe.
     """
 
-    # So many bytes show whether lines come again.
+    # Bytes sampled to decide whether to count duplicate lines.
     SHOWN: ClassVar[int] = 1 << 20
 
     def __init__(
@@ -59,7 +56,7 @@ class MapOutput:
         directory: Path,
         combine: Combine | None = None,
     ) -> None:
-        """Raises InvalidValue for properties of the job that are wrong."""
+        """Create the collector. Raises InvalidValue for invalid job properties."""
         self._path = path
         self._unfinished = path.with_name(f".{path.name}.unfinished")
         self._keys = Keys.of(spec.conf)
@@ -70,24 +67,26 @@ class MapOutput:
         self._spills = Spills(directory, self._partitioner.count, memory_bytes)
         self._blocks: list[bytes] = []
         self._cost = 0
-        # Of `_blocks`, until it is known whether lines come again; then -1.
+        # Bytes in `_blocks` while sampling for duplicates, then -1.
         self._size = 0
         self._repeats: Repeats | None = None
         self._written = (0, 0)
 
     @property
     def spilled_records(self) -> int:
-        """Lines written to disk, each as often as it was."""
+        """The number of lines written to disk, counting every merge pass."""
         return self._spills.records + self._written[0]
 
     @property
     def spilled_bytes(self) -> int:
-        """The same in bytes, before packing."""
+        """The uncompressed bytes written to disk, counting every merge pass."""
         return self._spills.bytes + self._written[1]
 
     def add(self, block: bytes) -> None:
-        """Raises InvalidValue when the block does not end with a newline; OSError (ENOSPC when
-        the disk is full); what the combiner raises."""
+        """Buffer a block of lines, spilling if memory is full.
+
+        Raises InvalidValue if the final newline is missing, OSError, or the combiner's error.
+        """
         whole(block)
         if self._repeats is not None:
             self._repeats.add(block)
@@ -111,8 +110,10 @@ class MapOutput:
             self._spills.add(pieces)
 
     def _taken(self) -> Iterator[Iterable[Piece]]:
-        """What was added, combined, partitioned and sorted: mostly at once, in several portions
-        when the combiner makes more of it."""
+        """Drain the buffer and yield it combined, partitioned and sorted.
+
+        There is one batch unless the combiner's output exceeds the memory budget.
+        """
         blocks, repeats, times = self._blocks, self._repeats, None
         self._blocks, self._repeats = [], None
         self._cost = self._size = 0
@@ -132,7 +133,7 @@ class MapOutput:
             yield self._sorted(portion)
 
     def _in_order(self, form: Lines, times: Positions | None) -> Iterator[bytes]:
-        """As a combiner reads them."""
+        """Return sorted plain-text blocks for the combiner."""
         wanted = order(form)
         if times is None:
             blocks = gathered(form, wanted)
@@ -155,7 +156,7 @@ class MapOutput:
             yield Lines.of(*held)
 
     def _sorted(self, lines: Lines, times: Positions | None = None) -> Iterator[Piece]:
-        """times: how often each line is there; None: once."""
+        """Partition and sort lines. `times` optionally gives each line's repeat count."""
         ends = self._keys.ends(lines)
         numbers = self._partitioner.numbers(lines, ends)
         form = self._keys.form(lines, ends)
@@ -165,7 +166,7 @@ class MapOutput:
         return repeated(form, wanted, numbers[wanted], times[wanted])
 
     def finish(self) -> tuple[Segment, ...]:
-        """Write the file and give its segments, one per partition.  Raises as `add` does."""
+        """Write the output file and return one segment per partition. Raises like `add`."""
         with self._unfinished.open("wb") as file:
             writer = SegmentWriter(file, self._codec)
             segments = self._finish(writer)
@@ -199,8 +200,10 @@ class MapOutput:
         return tuple(segments)
 
     def _combined(self, merge: Merge, of: Range) -> Iterator[Piece] | None:
-        """Merged partitions through the combiner; None when it does not pay, since the result
-        is still more than memory holds, or when it does not belong there (keys were changed)."""
+        """Run the combiner over a merged range of partitions.
+
+        Return None if its output exceeds the memory budget or has keys outside the range.
+        """
         assert self._combine is not None
         pieces = merge.pieces(of)
         blocks = self._combine(self._keys.plain(block) for _, block in pieces)
@@ -220,7 +223,7 @@ class MapOutput:
     def _write(
         self, writer: SegmentWriter, pieces: Iterable[Piece], segments: list[Segment]
     ) -> None:
-        """pieces: in the order of partitions."""
+        """Write pieces, which must be ordered by partition, and fill in `segments`."""
         records = size = 0
         for partition, group in itertools.groupby(pieces, key=lambda piece: piece[0]):
             for _, block in group:

@@ -1,7 +1,6 @@
-"""Partitions: which reduce a line goes to.
+"""Assignment of map output lines to reduces.
 
-Lines with the same key (with "key-field": with the same named parts of the key) are in the same
-partition, on all machines and at all times: the hash (`hashing.py`) modulo the number of reduces.
+The partition is the hash of the key, or of selected key fields, modulo the number of reduces.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ KEY_FIELD: Final = "key-field"
 
 @dataclass(frozen=True, slots=True)
 class Partitioner:
-    """count: how many partitions.  parts: of the key; () is all of it."""
+    """A hash partitioner over `count` partitions. Empty `parts` means the whole key."""
 
     keys: Keys
     count: int
@@ -37,7 +36,7 @@ class Partitioner:
 
     @classmethod
     def of(cls, spec: JobSpec) -> Partitioner:
-        """Raises InvalidValue that names the property."""
+        """Build a job's partitioner. Raises InvalidValue."""
         parts: tuple[KeyPart, ...] = ()
         if spec.partitioner not in (HASH, KEY_FIELD):
             raise InvalidValue("partitioner", spec.partitioner, f"is not {HASH} or {KEY_FIELD}")
@@ -53,7 +52,7 @@ class Partitioner:
         return hashing.of_parts(parts) % self.count
 
     def numbers(self, lines: Lines, ends: Positions) -> Groups:
-        """The partition of each line, of which the ends of the keys are given."""
+        """Return the partition of each line, given the end offsets of the keys."""
         if self.count == 1:
             return np.zeros(len(lines), np.uint32)
         hashes = hashing.of_spans(lines.padded, self._spans(lines, ends))
@@ -67,7 +66,7 @@ class Partitioner:
         return [part.spans(found, len(between), lines.starts, ends) for part in self.parts]
 
     def divide(self, block: bytes) -> list[bytes]:
-        """The lines of each partition, in the order in which they come."""
+        """Split a block into one block per partition, preserving line order."""
         lines = Lines.of(block)
         numbers = self.numbers(lines, self.keys.ends(lines))
         order = np.argsort(numbers, kind="stable")
@@ -79,7 +78,7 @@ class Partitioner:
 
 
 def _chosen_parts(conf: Mapping[str, str]) -> tuple[KeyPart, ...]:
-    """By the one property or the older one, that only counts fields.  Raises InvalidValue."""
+    """Parse the key fields to partition by, from either property. Raises InvalidValue."""
     options, older = properties.PARTITION_FIELDS, properties.PARTITION_KEY_FIELDS
     parts = key_fields.parse(options.name, options.of(conf))
     count = older.of(conf)

@@ -1,6 +1,6 @@
-"""Segments of a map's output file: the sorted lines of one partition, packed if so asked.
+"""Segments of a map output file: one partition's sorted lines, optionally compressed.
 
-Lines are kept in the form that `keys.py` makes for sorting.
+Lines are stored in the sortable encoding defined in `data.sort.keys`.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ NOTHING: Final = Segment(0, 0, 0, 0)
 
 
 class Damaged(MesosPyError):
-    """A segment is not what was written: too short, or other bytes."""
+    """Error raised when a segment has the wrong length or checksum."""
 
     code = "damaged"
 
 
 def codec_of(spec: JobSpec) -> Codec | None:
-    """How a job packs what maps leave for reduces.  Raises InvalidValue."""
+    """Return the codec for map output, or None if uncompressed. Raises InvalidValue."""
     if not properties.COMPRESS_MAP.of(spec.conf):
         return None
     return codecs.named(properties.MAP_CODEC.name, properties.MAP_CODEC.of(spec.conf))
 
 
 class SegmentWriter:
-    """Writes segments, one after the other, into an empty file."""
+    """A writer that appends consecutive segments to an empty file."""
 
     def __init__(self, file: BinaryIO, codec: Codec | None) -> None:
         self._file = file
@@ -57,8 +57,7 @@ class SegmentWriter:
         self._crc = zlib.crc32(data, self._crc)
 
     def end(self) -> Segment:
-        """The segment is complete; what is written next is of another.  One without lines takes
-        no bytes."""
+        """Finish the current segment and return its index entry. Empty segments take no space."""
         if not self._raw:
             return NOTHING
         if self._packer:
@@ -70,14 +69,12 @@ class SegmentWriter:
 
 
 def read_segment(path: Path, segment: Segment, codec: Codec | None) -> Iterator[bytes]:
-    """A segment's lines, as blocks of some size (not of whole lines).  Raises Damaged, at the
-    end at the latest; OSError when the file cannot be read."""
+    """Yield a segment's decompressed data in arbitrary chunks. Raises Damaged or OSError."""
     yield from unpacked(checked(read_raw(path, segment), segment, str(path)), segment, codec)
 
 
 def read_raw(path: Path, segment: Segment, skip: int = 0) -> Iterator[bytes]:
-    """The bytes of a segment, but for the first `skip`, as they lie in the file; fewer when it
-    is too short."""
+    """Yield a segment's stored bytes from offset `skip`, stopping early at EOF."""
     with path.open("rb") as file:
         file.seek(segment.offset + skip)
         left = segment.length - skip
@@ -87,7 +84,7 @@ def read_raw(path: Path, segment: Segment, skip: int = 0) -> Iterator[bytes]:
 
 
 def checked(chunks: Iterable[bytes], segment: Segment, where: str) -> Iterator[bytes]:
-    """The chunks; Damaged, at their end at the latest, when they are not this segment."""
+    """Yield the chunks, then raise Damaged if their length or CRC is wrong."""
     length = crc = 0
     for chunk in chunks:
         length += len(chunk)
@@ -96,14 +93,13 @@ def checked(chunks: Iterable[bytes], segment: Segment, where: str) -> Iterator[b
             break
         yield chunk
     if length != segment.length:
-        raise Damaged(f"{where}: {length} bytes came where {segment.length} were due")
+        raise Damaged(f"{where}: received {length} bytes, expected {segment.length}")
     if crc != segment.crc:
-        raise Damaged(f"{where}: the checksum of its {length} bytes is wrong")
+        raise Damaged(f"{where}: checksum mismatch in {length} bytes")
 
 
 def unpacked(chunks: Iterable[bytes], segment: Segment, codec: Codec | None) -> Iterator[bytes]:
-    """What the chunks of a segment hold.  Raises Damaged when it is not as much as was
-    written."""
+    """Decompress a segment's chunks. Raises Damaged if the result has the wrong size."""
     raw = 0
     for block in codec.unpack(chunks, "map output") if codec else chunks:
         raw += len(block)
@@ -111,4 +107,4 @@ def unpacked(chunks: Iterable[bytes], segment: Segment, codec: Codec | None) -> 
             break
         yield block
     if raw != segment.raw:
-        raise Damaged(f"map output: {raw} bytes were unpacked where {segment.raw} were due")
+        raise Damaged(f"map output: decompressed {raw} bytes, expected {segment.raw}")

@@ -1,4 +1,4 @@
-"""Spills: files of lines by partition, sorted in each, that a map writes when memory is full."""
+"""Spill files: partitioned, sorted lines that a map writes when its buffer is full."""
 
 from __future__ import annotations
 
@@ -17,15 +17,14 @@ from frameworks.mapreduce.data.sort.ordering import grouped, order
 
 Piece = tuple[int, bytes]
 
-# GNU sort merges three times as fast as we sort, but takes some milliseconds to start: it is given
-# partitions of so many bytes on.
+# Partitions of at least this size go to GNU sort, which merges three times faster than the
+# in-memory sort but takes milliseconds to start.
 LARGE: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Spill:
-    """sizes, lines: bytes and lines of each partition; they lie in the file one after the
-    other, without gaps."""
+    """A spill file with the byte and line count of each of its contiguous partitions."""
 
     path: Path
     sizes: Positions
@@ -33,7 +32,7 @@ class Spill:
 
 
 def write(path: Path, count: int, pieces: Iterable[Piece]) -> Spill:
-    """pieces: sorted lines with their partition, in its order.  Raises OSError."""
+    """Write (partition, block) pairs, ordered by partition, to a spill file. Raises OSError."""
     sizes = np.zeros(count, np.int64)
     lines = np.zeros(count, np.int64)
     with path.open("wb") as file:
@@ -46,7 +45,7 @@ def write(path: Path, count: int, pieces: Iterable[Piece]) -> Spill:
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """Partitions first to end - 1, of so many bytes.  small: they are merged in memory at once."""
+    """Partitions [first, end), totalling `size` bytes. A `small` range is merged in memory."""
 
     first: int
     end: int
@@ -55,9 +54,11 @@ class Range:
 
 
 class Merge:
-    """Spills read together.  Neighbouring partitions that are small are merged in memory at once
-    as long as it holds them, so that ten thousand take no longer than a few; a larger one by
-    GNU sort.  To be closed."""
+    """A merge of several spill files. The caller must close it.
+
+    Adjacent small partitions are merged together in memory, which avoids per-partition overhead.
+    Large ones are merged by GNU sort.
+    """
 
     def __init__(self, spills: Sequence[Spill], memory_bytes: int, directory: Path) -> None:
         self._memory = memory_bytes
@@ -74,7 +75,7 @@ class Merge:
             file.close()
 
     def ranges(self) -> Iterator[Range]:
-        """All partitions."""
+        """Yield ranges that cover all partitions in order."""
         sizes = self._sizes.sum(axis=0).tolist()
         costs = [cost(*pair) for pair in zip(sizes, self._lines.sum(axis=0).tolist(), strict=True)]
         small = [
@@ -92,7 +93,7 @@ class Merge:
             first = end
 
     def pieces(self, of: Range) -> Iterator[Piece]:
-        """The lines of a range, sorted, by partition.  Raises OSError."""
+        """Yield the merged (partition, block) pairs of a range. Raises OSError."""
         if not of.small:
             blocks = self._large(of.first)
             try:
@@ -137,7 +138,7 @@ def _read(file: BinaryIO, begin: int, size: int) -> bytes:
     while len(data) < size:
         more = os.pread(file.fileno(), size - len(data), begin + len(data))
         if not more:
-            raise OSError(f"{file.name}: ends at byte {begin + len(data)}")
+            raise OSError(f"{file.name}: unexpected EOF at byte {begin + len(data)}")
         data += more
     return data
 
@@ -146,14 +147,13 @@ def _copy(source: BinaryIO, begin: int, size: int, target: BinaryIO) -> None:
     while size:
         copied = os.sendfile(target.fileno(), source.fileno(), begin, min(size, 1 << 30))
         if not copied:
-            raise OSError(f"{source.name}: ends at byte {begin}")
+            raise OSError(f"{source.name}: unexpected EOF at byte {begin}")
         begin += copied
         size -= copied
 
 
 class Spills:
-    """The spills of one map.  When there are 64 of a kind they become one of the next, so that
-    a map of any size has few files open at its end."""
+    """The spill files of one map, merged in tiers of 64 to bound the number of open files."""
 
     AT_ONCE: Final = 64
 
@@ -170,7 +170,7 @@ class Spills:
         return sum(map(len, self._levels))
 
     def add(self, pieces: Iterable[Piece]) -> None:
-        """Sorted lines with their partition, in its order.  Raises OSError."""
+        """Write a spill from sorted (partition, block) pairs. Raises OSError."""
         self._put(0, pieces)
         level = 0
         while len(self._levels[level]) >= self.AT_ONCE:

@@ -1,0 +1,1 @@
+"""Key extraction, and in-memory and external sorting of lines."""

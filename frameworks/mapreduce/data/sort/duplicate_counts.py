@@ -1,6 +1,4 @@
-"""Lines that come again and again, as words in a text do: each is kept once, with how often it
-was there, so that memory holds many more, and only what differs is hashed and sorted.
-"""
+"""Counting of duplicate lines, which saves memory and sorting in jobs like word count."""
 
 from __future__ import annotations
 
@@ -14,15 +12,15 @@ import numpy as np
 from frameworks.mapreduce.data.blocks import Lines, Positions
 from frameworks.mapreduce.data.sort.ordering import Groups
 
-# From so many lines for each that differs on it is faster.
+# Counting pays off from this ratio of total to distinct lines.
 _OFTEN: Final = 4
-# Memory for a line, beside its bytes: as an entry of the table, and to be sorted.
+# Memory overhead per distinct line, for its table entry and for sorting.
 _COST: Final = 272
 _BLOCK: Final = 1 << 20
 
 
 class Repeats:
-    """Lines with their counts; not their order."""
+    """A multiset of lines with an estimate of its memory use."""
 
     def __init__(self) -> None:
         self._counts: Counter[bytes] = Counter()
@@ -31,14 +29,14 @@ class Repeats:
 
     @classmethod
     def of(cls, blocks: list[bytes]) -> Repeats | None:
-        """None if lines seldom come again."""
+        """Count the lines in `blocks`, or return None if there are too few duplicates."""
         found = cls()
         for block in blocks:
             found.add(block)
         return found if found._lines >= _OFTEN * len(found._counts) else None
 
     def add(self, block: bytes) -> None:
-        """Whole lines."""
+        """Count a block of newline-terminated lines."""
         if not block:
             return
         counts = self._counts
@@ -47,12 +45,12 @@ class Repeats:
         counts.update(lines)
         self._lines += len(lines)
         added = len(counts) - before
-        # A table keeps its order: the new ones are the last.
+        # Dicts preserve insertion order, so the new lines come last.
         size = sum(map(len, itertools.islice(reversed(counts), added)))
         self.cost += 3 * size + _COST * added
 
     def taken(self) -> tuple[Lines, Positions]:
-        """Each line once, and how often it was there; nothing is left."""
+        """Remove and return the distinct lines and their counts."""
         times = np.fromiter(self._counts.values(), np.int64, len(self._counts))
         block = b"\n".join((*self._counts, b""))
         self._counts.clear()
@@ -62,8 +60,10 @@ class Repeats:
 def repeated(
     lines: Lines, wanted: Positions, groups: Groups, times: Positions
 ) -> Iterator[tuple[int, bytes]]:
-    """These lines, in this order, each so many times, as blocks that are of one group each.
-    groups, times: of each line wanted; groups ascend."""
+    """Yield (group, block) pairs with each line in `wanted` repeated by its count.
+
+    `groups` (ascending) and `times` are parallel to `wanted`.
+    """
     data = lines.padded
     held: list[bytes] = []
     size = group = 0

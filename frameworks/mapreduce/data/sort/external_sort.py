@@ -1,4 +1,4 @@
-"""Sorting lines, as many as the disk holds, in a given amount of memory."""
+"""External merge sort of lines within a memory budget."""
 
 from __future__ import annotations
 
@@ -13,10 +13,9 @@ from frameworks.mapreduce.data.sort.ordering import gathered, order
 
 
 class Sorter:
-    """Takes blocks of lines, gives them sorted.  What memory does not hold goes as sorted runs
-    to files in `directory` (which is there), and is merged from them by GNU sort.
+    """A line sorter that spills runs to an existing `directory` and merges them with GNU sort.
 
-    Not for several threads at once.  `close` removes the files, whatever has happened.
+    `close` removes the run files. Not thread-safe.
     """
 
     def __init__(self, keys: Keys, memory_bytes: int, directory: Path) -> None:
@@ -32,26 +31,26 @@ class Sorter:
 
     @property
     def held(self) -> int:
-        """Bytes of memory that sorting what is held now would take."""
+        """The estimated bytes of memory needed to sort the buffered lines."""
         return self._cost
 
     def add(self, block: bytes) -> None:
-        """Whole lines.  Raises InvalidValue, OSError (ENOSPC when the disk is full)."""
+        """Add a block of plain lines. Raises InvalidValue or OSError."""
         self.add_form(self._keys.sortable(block))
 
     def add_form(self, block: bytes) -> None:
-        """The same with lines in sortable form."""
+        """Add a block of lines that are already in the sortable encoding."""
         self._blocks.append(whole(block))
         self._cost += cost(len(block), lines_in(block))
         if self._cost > self._memory:
             self.spill()
 
     def add_run(self, path: Path) -> None:
-        """A file of lines in sortable form, sorted; it is ours from now on."""
+        """Take ownership of a file of sorted, encoded lines."""
         self._runs.append(path)
 
     def spill(self) -> None:
-        """Write what is in memory to disk."""
+        """Sort the buffered lines and write them to a run file."""
         if not self._blocks:
             return
         path = self._directory / f"run-{id(self):x}-{next(self._own)}"
@@ -70,8 +69,10 @@ class Sorter:
         self._cost = 0
 
     def result(self) -> Generator[bytes, None, None]:
-        """All lines, sorted, as blocks.  Once, after all was added; to be closed when it is not
-        read to its end.  Raises OSError."""
+        """Yield all lines in sorted blocks. Raises OSError.
+
+        Call this once, after adding all input, and close the generator if it is not exhausted.
+        """
         if self._runs:
             self.spill()
             forms = runs.merged(self._runs, self._directory, self._memory)

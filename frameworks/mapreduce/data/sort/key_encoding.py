@@ -1,13 +1,13 @@
-"""Codes for parts of keys: bytes that have the order that is asked for, each with its end.
+"""Order-preserving byte encodings of key fields.
 
-A code has no newline and no byte 0, and ends with byte 1, which it has nowhere else; so no code
-begins another, and codes in a row are ordered by the first, then by the second, and so on.
+An encoding contains no newline or NUL, and byte 1 appears only as its terminator. Concatenated
+encodings therefore compare field by field.
 
-- By bytes: 0, 1 and 2 become 2 2, 2 3 and 2 4; all others are as they are.
-- By number: its sign (0: below zero, 1: zero, 2: above), how many digits are before the point
-  (eight digits), these, and those behind it; below zero each digit taken from 9, and an end
-  that is above digits, since of two such numbers the one with more digits is smaller.
-- The other way round: the code by bytes or number, each byte taken from 255, in hexadecimal.
+- Bytes: 0, 1 and 2 are escaped as 2 2, 2 3 and 2 4.
+- Numbers: the sign (0 negative, 1 zero, 2 positive), the count of integer digits (8 wide), then all
+  digits. Negative numbers use the nines' complement and an end marker above all digits, so that
+  longer ones sort first.
+- Reversed: the bitwise complement of either encoding, in hexadecimal.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _FROM_255: Final = bytes(range(255, -1, -1))
 
 
 def code(part: bytes, how: KeyPart) -> bytes:
-    """The code of a part of a key."""
+    """Encode a key field so that byte order matches the ordering in `how`."""
     found = _number(part) if how.numeric else _bytes(part)
     if how.reverse:
         found = (found + END).translate(_FROM_255).hex().encode()
@@ -38,11 +38,11 @@ def _bytes(part: bytes) -> bytes:
 
 def _number(part: bytes) -> bytes:
     if part.isdigit():
-        # As most are, and three times as fast.
+        # Fast path for the common case: three times faster than the regex.
         whole = part.lstrip(b"0")
         return b"2%08d%b" % (len(whole), whole) if whole else b"1"
     found = _NUMBER.match(part)
-    assert found is not None  # it matches nothing, too
+    assert found is not None  # the pattern matches the empty string
     sign, digits, fraction = found.groups(b"")
     digits = digits.lstrip(b"0")
     fraction = fraction.rstrip(b"0")

@@ -1,10 +1,9 @@
-"""Parts of keys, named as `sort -k` names them: `-k1.2,3nr`.
+"""Key field specifications in `sort -k` syntax, such as `-k1.2,3nr`.
 
-`-kF[.C][,G[.D]]`: from byte C (from 1) of field F to byte D of field G; without D to the end
-of that field, without G to the end of the key.  n: by its number at the front (blanks, a minus
-sign, digits with a decimal point; 0 if there is none).  r: the other way round.  n and r before
-all -k, or alone, hold for each part that has none of its own.  As in `sort`, a part that begins
-behind the key's end is empty, and bytes are counted on beyond the end of a field.
+`-kF[.C][,G[.D]]` selects from byte C of field F to byte D of field G, counting from 1. D defaults
+to the end of the field and G to the end of the key. `n` compares the leading decimal number (0 if
+none), and `r` reverses the order. Standalone `-n` and `-r` apply to specifications without their
+own flags. As in `sort`, a range past the key is empty, and byte offsets may cross field ends.
 """
 
 from __future__ import annotations
@@ -23,8 +22,10 @@ _SPEC: Final = re.compile(r"(\d{1,6})(?:\.(\d{1,9}))?([nr]*)(?:,(\d{1,6})(?:\.(\
 
 @dataclass(frozen=True, slots=True)
 class KeyPart:
-    """Fields and bytes count from 1.  end_field 0: to the key's end; end_byte 0: to the end
-    of end_field."""
+    """One `-k` specification, counting from 1.
+
+    `end_field` 0 means the end of the key, and `end_byte` 0 the end of `end_field`.
+    """
 
     field: int = 1
     byte: int = 1
@@ -34,7 +35,7 @@ class KeyPart:
     reverse: bool = False
 
     def of(self, key: bytes, separator: bytes) -> bytes:
-        """This part of a key."""
+        """Extract the selected bytes from a key."""
         starts = [0]
         ends = []
         for match in re.finditer(re.escape(separator), key):
@@ -52,8 +53,10 @@ class KeyPart:
     def spans(
         self, found: Positions, width: int, starts: Positions, limits: Positions
     ) -> tuple[Positions, Positions]:
-        """Where this part of each key begins and ends; the keys go from starts to limits, and
-        separators, `width` bytes each, are at `found`."""
+        """Return the start and end offsets of this part in each key.
+
+        Keys run from `starts` to `limits`. `found` holds the offsets of `width`-byte separators.
+        """
 
         def begin(field: int) -> Positions:
             if field == 1:
@@ -71,8 +74,7 @@ class KeyPart:
 
 
 def parse(name: str, text: str) -> tuple[KeyPart, ...]:
-    """The parts in options like "-k1,1 -k2,2nr" or "-nr"; () if there is nothing in them.
-    Raises InvalidValue that names the property and what is wrong in it."""
+    """Parse options such as "-k1,1 -k2,2nr". Raises InvalidValue naming property `name`."""
     parts: list[KeyPart] = []
     common = ""
     rest = text.split()
@@ -85,7 +87,7 @@ def parse(name: str, text: str) -> tuple[KeyPart, ...]:
         elif re.fullmatch("-[nr]+", word):
             common += word[1:]
         else:
-            raise InvalidValue(name, text, f"{word!r} is none of -kF[.C][,G[.D]], -n and -r")
+            raise InvalidValue(name, text, f"{word!r} is not -kF[.C][,G[.D]], -n or -r")
     if not parts:
         parts = [KeyPart()] if common else []
     return tuple(_with(part, common) for part in parts)

@@ -1,15 +1,14 @@
-"""Keys of lines, and the order that lines have.
+"""Key extraction and the sort order of lines.
 
-The key of a line is its first n fields; a line that has fewer is all key.  Lines are ordered by
-key, and lines with the same key by all of their bytes, which count from 0 to 255 whatever the
-locale.  With KeyFieldBasedComparator the parts of the key that it names come before that.
+A line's key is its first n fields, or the whole line if it has fewer. Lines are ordered by any
+KeyFieldBasedComparator fields, then by key, then by the rest, comparing unsigned bytes.
 
-For sorting, lines are given a form (`sortable`) in which this order is simply that of their
-bytes; what sorts, merges, spills and ships lines knows no other.  `plain` takes it back:
+`sortable` encodes lines so that plain byte order gives this order, and `plain` decodes them.
+Sorting, spilling and the shuffle see only the encoding:
 
-- In the key, byte 0 becomes 1 1, and byte 1 becomes 1 2 (most blocks have neither); the first
-  byte of the separator behind it becomes 0.  So a key is smaller than whatever it begins.
-- With parts, the code of each comes in front, and after each a byte 1 (see `codes.py`).
+- In the key, bytes 0 and 1 are escaped as 1 1 and 1 2. The first byte of the following separator
+  becomes 0, so that a key sorts before any key that it is a prefix of.
+- Encoded comparator fields (see `key_encoding`) are prepended to the line.
 """
 
 from __future__ import annotations
@@ -38,8 +37,10 @@ _COMMON: Final = {b"\x01\x01": b"\x00", b"\x01\x02": b"\x01"}
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """separator: between the fields of a line, of which the first `fields` are its key.
-    parts: by what of the key lines are ordered first; part_separator is between its fields."""
+    """A job's key definition: the first `fields` fields of a line, split by `separator`.
+
+    `parts` lists the comparator's fields within the key, split by `part_separator`.
+    """
 
     separator: bytes = b"\t"
     fields: int = 1
@@ -48,12 +49,12 @@ class Keys:
 
     @classmethod
     def of(cls, conf: Mapping[str, str]) -> Keys:
-        """Raises InvalidValue that names the property."""
+        """Build the key definition from job properties. Raises InvalidValue."""
         parts: tuple[KeyPart, ...] = ()
         if comparator := properties.COMPARATOR.of(conf):
             if comparator.rpartition(".")[2] != _COMPARATOR:
                 name = properties.COMPARATOR.name
-                raise InvalidValue(name, comparator, f"the only one here is {_COMPARATOR}")
+                raise InvalidValue(name, comparator, f"only {_COMPARATOR} is supported")
             parts = key_fields.parse(properties.ORDER_FIELDS.name, properties.ORDER_FIELDS.of(conf))
         return cls(
             separator=separator(properties.MAP_SEPARATOR, conf),
@@ -63,7 +64,7 @@ class Keys:
         )
 
     def key(self, line: bytes) -> bytes:
-        """Of a line, with or without its newline."""
+        """Return the key of a line, which may end with a newline."""
         line = line.removesuffix(b"\n")
         at = -len(self.separator)
         for _ in range(self.fields):
@@ -73,17 +74,17 @@ class Keys:
         return line[:at]
 
     def ends(self, lines: Lines) -> Positions:
-        """Where the key of each line ends."""
+        """Return the end offset of each line's key."""
         found = positions(lines.data, self.separator)
         return nth(found, len(self.separator), lines.starts, lines.ends, self.fields)
 
     def sortable(self, block: bytes) -> bytes:
-        """The lines of a block in the form that is ordered by bytes; as many, in this order."""
+        """Convert a block to the sortable encoding, without reordering it."""
         lines = Lines.of(block)
         return bytes(self.form(lines, self.ends(lines)).data)
 
     def form(self, lines: Lines, ends: Positions) -> Lines:
-        """The same for lines of which the ends of their keys are known."""
+        """Convert indexed lines to the sortable encoding, given their key end offsets."""
         size = len(lines.data)
         rare = any(lines.padded.find(one, 0, size) >= 0 for one in _RARE)
         if self.parts or rare:
@@ -103,7 +104,7 @@ class Keys:
             yield b"%b%b%b%b\n" % (front, key, mark, data[end + 1 : limit])
 
     def _fronts(self, data: bytes, lines: Lines, ends: Positions) -> Iterable[bytes]:
-        """What comes before the key of each line: the codes of its parts."""
+        """Return the encoded comparator fields to prepend to each line."""
         if not self.parts:
             return itertools.repeat(b"", len(lines))
         found = positions(lines.data, self.part_separator)
@@ -117,12 +118,12 @@ class Keys:
         texts = [
             data[start:end] for start, end in zip(spans[0].tolist(), spans[1].tolist(), strict=True)
         ]
-        # Parts are often the same, and coding one takes longer than all else.
+        # Encoding dominates the cost and values often repeat, so encode each only once.
         known = {text: key_encoding.code(text, part) for text in set(texts)}
         return [known[text] for text in texts]
 
     def plain(self, form: bytes) -> bytes:
-        """The lines that have this form."""
+        """Convert a block from the sortable encoding back to plain lines."""
         if self.parts:
             form = re.sub(rb"^(?:[^\x01]*\x01){%d}" % len(self.parts), b"", form, flags=re.M)
         first = self.separator[:1]
@@ -145,8 +146,8 @@ def _plain(form: bytes, first: bytes) -> bytes:
 
 
 def separator(which: Property[str], conf: Mapping[str, str]) -> bytes:
-    """The bytes of a property that is a separator.  Raises InvalidValue."""
+    """Return a separator property as bytes. Raises InvalidValue."""
     text = which.of(conf)
     if not text or "\n" in text:
-        raise InvalidValue(which.name, text, "must have a character, and no newline")
+        raise InvalidValue(which.name, text, "must be non-empty and contain no newline")
     return text.encode("utf-8", "surrogateescape")

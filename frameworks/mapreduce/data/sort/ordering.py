@@ -1,7 +1,7 @@
-"""The order of lines by their bytes, and lines put into an order.
+"""Vectorized sorting and reordering of lines.
 
-Lines are compared seven bytes at a time, all at once: the next seven bytes of each and how many
-there are make one number, and only lines that are equal in it and go on are looked at again.
+Each pass packs the next seven bytes of every line and their count into an integer and sorts those.
+Only lines that tie and have more bytes take part in the next pass.
 """
 
 from __future__ import annotations
@@ -15,32 +15,32 @@ import numpy.typing as npt
 
 from frameworks.mapreduce.data.blocks import WORD, Lines, Positions, Words, words_at
 
-# Bytes that one step compares; four more bits say how many there are.
+# Bytes compared per pass. Four more bits hold the byte count.
 STEP: Final = 7
 _MORE: Final = 8
 _BITS: Final = 60
 _UNUSED: Final = 64 - _BITS
-# By how many bytes of a word are the line's.
+# Indexed by the number of bytes in a word that belong to the line.
 _MASKS: Final = np.array([(1 << 64) - (1 << 64 - 8 * min(size, STEP)) for size in range(9)], "u8")
-# Lines that are the same for so many steps are left to Python, which has one step for each.
+# Lines still tied after this many passes fall back to Python's sort.
 _STEPS: Final = 6
-# Words are read for all lines, from left to right, where at least one of so many needs its own.
+# Read words for all lines sequentially if at least one line in this many is tied.
 _MOST: Final = 4
 
-# Lines up to so many bytes, on average and at most, are moved as words, longer ones as slices.
+# Limits on the mean and maximum line length for copying by words instead of slices.
 _SHORT: Final = 80
 _LONGEST: Final = 512
-# Lines moved at once.
+# Lines copied per batch.
 _BATCH: Final = 32_768
 
 Groups = npt.NDArray[np.uint32]
 
 
 def order(lines: Lines, groups: Groups | None = None) -> Positions:
-    """The numbers of the lines, ordered by their group first, and then by their bytes."""
+    """Return line indices sorted by group and then by content."""
     count = len(lines)
     found = np.arange(count)
-    # What is not told apart yet: where in `found` it is, and what it is equal to.
+    # Positions in `found` that are still tied, and the tie group of each.
     ties = np.arange(count)
     group = np.zeros(count, np.uint64) if groups is None else groups.astype(np.uint64)
     for step in range(_STEPS):
@@ -57,8 +57,10 @@ def order(lines: Lines, groups: Groups | None = None) -> Positions:
 
 
 def _words(lines: Lines, which: Positions | None, step: int) -> Words:
-    """A number of _BITS bits, the upper ones of 64, for each of these lines (None: all), that is
-    ordered as its next seven bytes are, and what is shorter before what is longer."""
+    """Return the integer sort key of pass `step` for the lines in `which`, or all lines.
+
+    The upper `_BITS` bits hold the next seven bytes and their count, so shorter lines sort first.
+    """
     starts, ends = lines.starts, lines.ends
     if which is not None:
         starts, ends = starts[which], ends[which]
@@ -66,7 +68,7 @@ def _words(lines: Lines, which: Positions | None, step: int) -> Words:
         starts = np.minimum(starts + step * STEP, ends)
     sizes = np.minimum(ends - starts, _MORE)
     words = words_at(lines.padded, starts).byteswap(inplace=True)
-    # Bytes behind the line's end are cut off.
+    # Mask out bytes past the end of the line.
     words &= _MASKS[sizes]
     words |= sizes.view(np.uint64) << np.uint64(_UNUSED)
     return words
@@ -75,10 +77,11 @@ def _words(lines: Lines, which: Positions | None, step: int) -> Words:
 def _apart(
     found: Positions, ties: Positions, group: Words, words: Words
 ) -> tuple[Positions, Words]:
-    """Order ties of one group by their words; what is equal then and goes on, with new groups.
+    """Sort each tie group by `words` in place and return the remaining ties and groups.
 
-    Numbers alone are sorted ten times as fast as with a permutation.  So each has group, the next
-    bits of its word, and its index at the end, as far as there is room for these."""
+    `sort` is ten times faster than `argsort`, so each line's group, index and as many key bits as
+    fit are packed into one integer.
+    """
     tied = found[ties]
     more = words & np.uint64(_MORE << _UNUSED) != 0
     bits = _BITS
@@ -113,7 +116,7 @@ def _apart(
 
 
 def _finish(lines: Lines, found: Positions, ties: Positions, group: Words) -> None:
-    """Order ties of one group by the bytes that were not looked at."""
+    """Break the remaining ties by comparing the rest of each line in Python."""
     tied = found[ties]
     data = lines.padded
     bounds = ((lines.starts[tied] + _STEPS * STEP).tolist(), lines.ends[tied].tolist())
@@ -126,14 +129,13 @@ def _finish(lines: Lines, found: Positions, ties: Positions, group: Words) -> No
 
 
 def gathered(lines: Lines, wanted: Positions) -> Iterator[bytes]:
-    """These lines, in this order, as blocks."""
+    """Yield blocks of the lines at the indices in `wanted`, in that order."""
     for first in range(0, len(wanted), _BATCH):
         yield _moved(lines, wanted[first : first + _BATCH])
 
 
 def grouped(lines: Lines, wanted: Positions, groups: Groups) -> Iterator[tuple[int, bytes]]:
-    """These lines, in this order, as blocks that are of one group each.  groups: of each line
-    wanted, ascending."""
+    """Yield the lines in `wanted` as (group, block) pairs. `groups` is parallel and ascending."""
     for first in range(0, len(wanted), _BATCH):
         batch = wanted[first : first + _BATCH]
         block = _moved(lines, batch)
@@ -157,8 +159,10 @@ def _moved(lines: Lines, batch: Positions) -> bytes:
 
 
 def _as_words(padded: bytes | bytearray, starts: Positions, sizes: Positions) -> bytes:
-    """A word at a time, the last ones of the lines first.  The last word of a line is written
-    whole and spoils first words of lines behind it, which are written after it."""
+    """Concatenate lines by copying 8-byte words, last words first.
+
+    A line's last word overruns into the following lines, so first words must be written last.
+    """
     places = np.cumsum(sizes)
     size = int(places[-1])
     places -= sizes

@@ -1,7 +1,4 @@
-"""Runs: files of sorted lines, and their merge by GNU sort, which needs little memory for it.
-
-Lines are ordered by their bytes; see `keys.py` for how this comes to be the order asked for.
-"""
+"""Merging of sorted run files with GNU sort, in byte order (see `keys`)."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 _READ: Final = 1 << 18
-# Files that sort merges at once; of more it makes fewer first, on disk.
+# Files merged per pass. With more, sort writes intermediate files.
 _AT_ONCE: Final = 256
 _LEAST_MEMORY: Final = 1 << 20
 
@@ -22,10 +19,10 @@ _LEAST_MEMORY: Final = 1 << 20
 def merged(
     paths: Iterable[Path], directory: Path, memory_bytes: int
 ) -> Generator[bytes, None, None]:
-    """The lines of all these files in order, as blocks.  To be closed when it is not read to its
-    end.  `directory` is for what sort and we write meanwhile.
+    """Merge sorted files and yield blocks of lines, using `directory` for temporary files.
 
-    Raises OSError: a file is not there, the disk is full (ENOSPC), there is no sort program.
+    Close the generator if it is not exhausted. Raises OSError if a file or the sort program is
+    missing, or the disk is full.
     """
     with tempfile.TemporaryDirectory(prefix="merge-", dir=directory) as own:
         names = Path(own) / "names"
@@ -50,7 +47,7 @@ def merged(
         output = process.stdout
         assert output is not None
         try:
-            # sort writes little at a time.
+            # Batch sort's small writes into larger blocks.
             yield from whole_lines(iter(lambda: output.read(_READ), b""))
             if code := process.wait():
                 raise _failed(code, errors.read_bytes())
@@ -63,11 +60,11 @@ def merged(
 def _failed(code: int, said: bytes) -> OSError:
     text = said.decode("utf-8", "replace").strip()
     full = os.strerror(errno.ENOSPC) in text
-    return OSError(errno.ENOSPC if full else errno.EIO, f"sort ended with {code}: {text}")
+    return OSError(errno.ENOSPC if full else errno.EIO, f"sort exited with {code}: {text}")
 
 
 def whole_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """The same bytes in blocks of whole lines."""
+    """Regroup chunks into blocks that end at line boundaries."""
     rest: list[bytes] = []
     for chunk in chunks:
         if end := chunk.rfind(b"\n") + 1:
@@ -81,6 +78,6 @@ def whole_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def remove(paths: Iterable[Path]) -> None:
-    """Files that may be gone."""
+    """Delete files, ignoring missing ones."""
     for path in paths:
         path.unlink(missing_ok=True)

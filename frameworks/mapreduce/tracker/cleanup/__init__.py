@@ -1,0 +1,1 @@
+"""Cleanup of finished jobs and released workers."""

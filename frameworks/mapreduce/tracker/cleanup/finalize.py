@@ -1,4 +1,4 @@
-"""From a job's end to nothing being left of it but its history."""
+"""Finalization of finished jobs, which leaves only their history."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.endings")
 
-# Of a job's tasks, so many are looked at in one round.
+# Tasks collected for a job's history per round.
 TASKS_AT_ONCE: Final = 2000
-# What attempts have left in the output is tried to be removed for so long.
+# How long to retry removing temporary files from the output.
 TIDY_S: Final = 30.0
 
 
@@ -34,11 +34,10 @@ class _Ending:
 
 
 class Endings:
-    """Of jobs that have ended: the history is written, agents are cleaned, and when both is
-    done the job is forgotten.  All of it is gone through again after a failover.
+    """A coordinator that writes each finished job's history and cleans up its files.
 
-    For the engine's thread.  later: has a call made in a round to come.  over: told when
-    nothing of a job is left to be done.
+    All steps repeat after a failover. Use only on the engine thread. `later` schedules a call in a
+    future round, and `on_finalized` receives the id of each job that can be dropped.
     """
 
     def __init__(
@@ -65,7 +64,7 @@ class Endings:
         return bool(self._endings)
 
     def begin(self, job_id: str, now_s: float) -> None:
-        """The job has ended (its output is as it is to be)."""
+        """Start finalizing a finished job. Idempotent."""
         if job_id in self._endings:
             return
         self._endings[job_id] = _Ending()
@@ -73,23 +72,23 @@ class Endings:
         self._gather(job_id)
 
     def cleaned(self, done: Done) -> None:
-        """No agent is asked any more to remove the job's files."""
+        """Record that cleanup on agents has completed or timed out."""
         ending = self._endings.get(done.job_id)
         if ending is None:
             return
         ending.cleaned = done
         log.info(
-            "files of a job removed from agents",
+            "removed job files from agents",
             job=done.job_id,
             workers=done.cleaned,
             left=dict(done.left),
         )
         self._advance(done.job_id)
 
-    # ---- Inside ----------------------------------------------------------------------------
+    # --- Internals -------------------------------------------------------------------------------
 
     def _gather(self, job_id: str) -> None:
-        """A part of the tasks per round: there may be very many."""
+        """Collect tasks in batches, to keep rounds short, and then write the history."""
         tasks = self._endings[job_id].tasks
         more = self._brain.tasks(job_id, since=len(tasks), limit=TASKS_AT_ONCE)
         tasks.extend(more)
@@ -125,14 +124,16 @@ class Endings:
 
         def remove(why: str = "", given_up: object = None) -> None:
             if why:
-                log.warning("attempts' leftovers stay in an output", job=job_id, error=why)
+                log.warning("failed to remove temporary output", job=job_id, error=why)
             self._labour.begin(
-                f"end of {job_id}", last, lambda: self._later(lambda: self._forget(job_id))
+                f"removing the state of {job_id}",
+                last,
+                lambda: self._later(lambda: self._forget(job_id)),
             )
 
-        # An output that cannot be reached any more keeps no job from being forgotten.
+        # An unreachable output directory must not block finalization.
         self._labour.attempt(
-            f"leftovers of {job_id}",
+            f"removing temporary output of {job_id}",
             lambda: Output(summary.spec).tidy(),
             remove,
             remove,
@@ -145,7 +146,7 @@ class Endings:
 
 
 def shown(spec: JobSpec) -> JobSpec:
-    """Without the code of functions, which may be large and is of no use to anybody later."""
+    """Return the spec without pickled functions, which are large and useless in history."""
 
     def bare(program: Program | None) -> Program | None:
         return None if program is None else Program(command=program.command)

@@ -1,9 +1,8 @@
-"""Who must still remove files of which ended job, and how it is got to do so.  Pure.
+"""I/O-free planning of job file cleanup on agents.
 
-Where a worker runs, it is told Forget, again and again, until it has answered.  Where
-the worker is gone, what it has left is removed by a short command (`sweep`), once the agent offers
-room for one.  What is not done in time is left to the agent, which removes sandboxes that are
-old; it is counted, and said.
+A running worker gets PurgeJob until it replies. If the worker is gone, a small task (`sweep`) runs
+on the agent's next offer. Files that remain at the deadline are reported and left to the agent's
+sandbox garbage collection.
 """
 
 from __future__ import annotations
@@ -16,13 +15,16 @@ TELL_EVERY_S: Final = 2.0
 TASK_PREFIX: Final = "clean_"
 
 
-# An agent and one of the workers that it has had for the job: (agent id, worker id).
+# (agent id, worker id)
 Spot: TypeAlias = tuple[str, str]
 
 
 @dataclass(slots=True)
 class _Left:
-    """told_s: at first when the job ended, since the brain has its workers told then."""
+    """One worker's pending cleanup.
+
+    `sent_s` starts at the job's end, when the core sends the first request.
+    """
 
     hostname: str
     told_s: float
@@ -40,7 +42,7 @@ class _Job:
 
 @dataclass(frozen=True, slots=True)
 class Tell:
-    """Send Forget to the worker."""
+    """An instruction to send PurgeJob to a worker."""
 
     agent_id: str
     worker_id: str
@@ -49,7 +51,7 @@ class Tell:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A task that removes what the worker has left of the job, and needs hardly anything."""
+    """A small task that deletes a job's files from the sandbox of an exited worker."""
 
     task_id: str
     worker_id: str
@@ -58,7 +60,7 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """All that could be done has been.  left: why, by host name, where files may remain."""
+    """The result of a job's cleanup. `left` maps each host with remaining files to a reason."""
 
     job_id: str
     cleaned: int
@@ -66,8 +68,10 @@ class Done:
 
 
 class Cleaning:
-    """is_there: whether a worker runs, as far as is known.
-    serial: a word in the ids of tasks, that no other tracker of the framework uses."""
+    """The cleanup state of all finished jobs.
+
+    `is_running` reports whether a worker is alive. `serial` makes task ids unique across trackers.
+    """
 
     def __init__(self, is_there: Callable[[Spot], bool], serial: str, limit_s: float) -> None:
         self._is_there = is_there
@@ -78,8 +82,7 @@ class Cleaning:
         self._numbers = 0
 
     def begin(self, job_id: str, spots: Mapping[Spot, str], now_s: float) -> None:
-        """A job has ended, that has had attempts at these spots (with the agents' host names).
-        Nothing if that was said before."""
+        """Start cleaning a job from the given workers (mapped to hostnames). Idempotent."""
         if job_id not in self._jobs:
             lefts = {spot: _Left(hostname, now_s) for spot, hostname in spots.items()}
             self._jobs[job_id] = _Job(now_s + self._limit_s, lefts)
@@ -88,21 +91,21 @@ class Cleaning:
     def busy(self) -> bool:
         return bool(self._jobs)
 
-    # ---- What happens ----------------------------------------------------------------------
+    # --- Events ----------------------------------------------------------------------------------
 
     def forgotten(self, spot: Spot, job_id: str) -> None:
-        """The worker has removed what there was."""
+        """Record that a worker has deleted a job's files."""
         self._settled(job_id, spot)
 
     def agent_lost(self, agent_id: str) -> None:
-        """It may come back, and is waited for as others are."""
+        """Record an agent's loss, but keep waiting until the deadline in case it returns."""
         for job in self._jobs.values():
             for spot, left in job.spots.items():
                 if spot[0] == agent_id:
-                    left.why, left.task_id = "the agent is gone", ""
+                    left.why, left.task_id = "the agent was lost", ""
 
     def task_ended(self, task_id: str, failed: str) -> None:
-        """failed: why a command did not do it, "" if it did.  Nothing for an unknown one."""
+        """Record the result of a cleanup task. `failed` is its error, or "" on success."""
         if task_id not in self._tasks:
             return
         job_id, spot = self._tasks.pop(task_id)
@@ -111,12 +114,12 @@ class Cleaning:
             return
         job.spots[spot].task_id = ""
         if failed:
-            # Once more, if it is not too late.
+            # Retry until the deadline.
             job.spots[spot].why = failed
         else:
             self._settled(job_id, spot)
 
-    # ---- What is to be done ----------------------------------------------------------------
+    # --- Pending work ----------------------------------------------------------------------------
 
     def due(self, now_s: float) -> list[Tell | Done]:
         orders: list[Tell | Done] = []
@@ -133,7 +136,7 @@ class Cleaning:
         return orders
 
     def next_s(self) -> float | None:
-        """When to ask again at the latest what is due."""
+        """Return when `due` must next be called, or None if nothing is pending."""
         times = [
             min(job.deadline_s, left.told_s + TELL_EVERY_S)
             if self._is_there(spot)
@@ -144,7 +147,7 @@ class Cleaning:
         return min(times, default=None)
 
     def wants_room(self) -> set[str]:
-        """Agents on which a command is to run."""
+        """Return the ids of agents that need a cleanup task."""
         return {
             spot[0]
             for job in self._jobs.values()
@@ -153,7 +156,7 @@ class Cleaning:
         }
 
     def commands(self, agent_id: str, at_most: int) -> list[Command]:
-        """To be launched on an agent now, where there is room for so many."""
+        """Create up to `at_most` cleanup tasks to launch on an agent."""
         found: list[Command] = []
         for job_id, job in self._jobs.items():
             for spot, left in job.spots.items():
@@ -166,10 +169,14 @@ class Cleaning:
                     found.append(Command(left.task_id, spot[1], job_id))
         return found
 
-    # ---- Inside ----------------------------------------------------------------------------
+    # --- Internals -------------------------------------------------------------------------------
 
     def _missed(self, spot: Spot) -> str:
-        return "no answer in time" if self._is_there(spot) else "no room for a command in time"
+        return (
+            "timed out waiting for the worker"
+            if self._is_there(spot)
+            else "timed out waiting for an offer"
+        )
 
     def _needs_command(self, spot: Spot, left: _Left) -> bool:
         return not left.task_id and not self._is_there(spot)

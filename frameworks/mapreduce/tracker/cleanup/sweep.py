@@ -1,11 +1,9 @@
-"""The command that removes what a worker that is gone has left of a job.  Pure.
+"""Shell command that deletes a job's files from the sandboxes of an exited worker.
 
-It runs as a task of the framework, on the worker's agent, and so in a sandbox of its own beside
-the worker's: agents keep them as `frameworks/ID/executors/EXECUTOR/runs/CONTAINER`, as in Mesos.
-That is all it goes by, so that it finds also what nobody has heard of: a worker may be killed
-before it has said anything.  It removes nothing but what has the job's name, in directories that
-workers make (`worker.place`), in sandboxes of that worker, and follows no link; where sandboxes
-do not lie so, it removes nothing, and fails.
+It runs as a task on the same agent and relies only on the sandbox layout,
+`frameworks/ID/executors/EXECUTOR/runs/CONTAINER`, so it also finds files that the worker never
+reported. It deletes only that job's paths (see `worker.work_dir`) and follows no symlinks. If the
+layout differs, it fails without deleting anything.
 """
 
 from __future__ import annotations
@@ -40,7 +38,7 @@ exit $failed
 
 
 def command(task_id: str, worker_id: str, job_id: str) -> list[str]:
-    """Words to be executed, as a task of this id.  Exit code 0: there is nothing (any more)."""
+    """Return the argv for cleanup task `task_id`. The command exits with 0 if no files remain."""
     attempts = f"attempt_{job_id.removeprefix('job_')}_"
     return ["sh", "-c", _SCRIPT, "sweep", task_id, worker_id, job_id, attempts]
 

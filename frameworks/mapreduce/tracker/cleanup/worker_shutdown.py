@@ -1,7 +1,7 @@
-"""Workers that were told to end, until it is known that they have.  Pure.
+"""I/O-free retry schedule for worker shutdown requests.
 
-The order to end is lost with a link, and does not reach an agent that is cut off; a worker
-that never got it would keep its resources for as long as the framework lives.
+A request can be lost on disconnection or a network partition. Without retries, the worker would
+hold its resources for the life of the framework.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ from typing import Final
 from frameworks.mapreduce.tracker.cleanup.plan import Spot
 
 AGAIN_S: Final = 30.0
-# One that has not answered for so long was gone before it was asked; of an agent that is cut
-# off, when it does not come back for so long.
+# When to stop retrying: normally (the worker had already exited), and for unreachable agents.
 FORGET_S: Final = 600.0
 CUT_OFF_S: Final = 24 * 3600.0
 
@@ -24,18 +23,17 @@ class Departures:
         self._next_s: dict[Spot, float] = {}
 
     def asked(self, spot: Spot, now_s: float, *, told: bool) -> None:
-        """It is to end.  told: the order has just been sent; else it is due."""
+        """Track a shutdown request, which is due immediately unless it was just `sent`."""
         self._until[spot] = now_s + FORGET_S
         self._next_s[spot] = now_s + AGAIN_S if told else now_s
 
     def heard(self, spot: Spot, now_s: float) -> None:
-        """It speaks, and should not be there: it was started once more, by a launch that met its
-        end, and nobody counts on it."""
+        """Shut down an unknown worker, such as one restarted by a launch that raced its exit."""
         if spot not in self._until:
             self.asked(spot, now_s, told=False)
 
     def cut_off(self, spots: Iterable[Spot], now_s: float) -> None:
-        """They are to end when their agent is there again, of which nobody is told."""
+        """Keep retrying workers on an unreachable agent, since its return is not announced."""
         for spot in spots:
             self._until[spot] = now_s + CUT_OFF_S
             self._next_s[spot] = now_s + AGAIN_S
@@ -45,11 +43,11 @@ class Departures:
         self._next_s.pop(spot, None)
 
     def linked(self, now_s: float) -> None:
-        """Orders sent before may have been lost."""
+        """Make all requests due after reconnecting, since earlier ones may have been lost."""
         self._next_s = dict.fromkeys(self._until, now_s)
 
     def due(self, now_s: float) -> list[Spot]:
-        """Those to be told (again)."""
+        """Return the workers that are due a shutdown request, and schedule their next retry."""
         for spot in [each for each, until_s in self._until.items() if now_s >= until_s]:
             self.ended(spot)
         found = [spot for spot, at_s in self._next_s.items() if now_s >= at_s]

@@ -1,0 +1,1 @@
+"""Creation, commit and abort of job output directories."""

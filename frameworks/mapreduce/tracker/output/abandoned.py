@@ -1,8 +1,7 @@
-"""Whether the job that has made an output directory was never begun, and never will be.
+"""Detection of output directories whose job never started.
 
-A tracker makes the directory, and then writes down that it has taken the job on.  When it dies
-between the two nobody goes on with the job unless its client says it again, and a client that
-was the same process does not.  Its output then has nothing in it but the name of its owner.
+A tracker creates the directory before it journals the job. If it crashes in between and the client
+does not resubmit, the directory is left with only its owner marker.
 """
 
 from __future__ import annotations
@@ -23,12 +22,11 @@ _WRITER: Final = "adopter-"
 
 
 def is_abandoned(owner: Owner, own_state: str, is_ours: Callable[[str], bool], writer: str) -> bool:
-    """own_state: URL of the state of the tracker that asks, and `is_ours` whether it has the job,
-    or is about to take it on: nobody else can.  writer: a word that nobody else uses.
+    """Return whether the job that owns an output directory never started and never can.
 
-    In a state that is beside the output, and so of one job only, whoever may still be about to
-    begin it is kept from that.  In any other state somebody may be.  Raises what file systems
-    raise.
+    For a job in the caller's state (`own_state`), `is_ours` reports whether it is known or being
+    submitted. A temporary single-job state is fenced, using the unique id `writer`. Jobs in any
+    other state may still start. File system errors propagate.
     """
     if not owner.state:
         return False
@@ -43,13 +41,13 @@ def _kept_from_it(store: Store, job_id: str, writer: str) -> bool:
     if _has_ended(store, job_id) or knows(store.place, job_id):
         return False
     if not store.place.names():
-        # It was removed with the end of its tracker.
+        # The state was removed when its tracker stopped.
         return True
     try:
         journal, entries = Journal.take_over(store.place, f"{_WRITER}{writer}")
         journal.begin(entries)
     except MesosPyError as error:
-        log.warning("not known whether a job was begun", job=job_id, error=error.message)
+        log.warning("cannot determine whether job started", job=job_id, error=error.message)
         return False
     return not any(entry.owner == job_id for entry in entries)
 

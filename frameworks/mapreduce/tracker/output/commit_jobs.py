@@ -1,4 +1,4 @@
-"""What is done to the outputs of jobs: parts are moved into place, and outputs completed."""
+"""Background execution of task commits and job commits."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.output")
 
-# What a job that has not succeeded has left is tried to be removed for so long, at most.
+# How long to retry removing the output of an unsuccessful job.
 REMOVE_S: Final = 30.0
 
 
 class OutputWork:
-    """Carries out Commit and FinishJob, and tells the brain how it went; for the engine's thread.
+    """A runner of Commit and FinishJob effects that reports the results to the core.
 
-    later: has a call made in a round to come.  now: Unix time.
+    Use only on the engine thread. `later` schedules a call in a future round.
     """
 
     def __init__(
@@ -40,18 +40,18 @@ class OutputWork:
         self._labour = labour
         self._later = later
         self._now = now
-        # Jobs whose output is being completed or removed: no part gets in any more.
+        # Jobs being committed or aborted, which accept no more parts.
         self._closed: set[str] = set()
 
     def commit(self, order: Commit) -> None:
         spec = self._roster.specs[order.job_id]
         job_id = order.job_id
         job = (job_id, order.kind, order.task)
-        what = f"moving the part of {order.attempt} into place"
+        what = f"committing {order.attempt}"
 
         def move() -> None:
             if job_id in self._closed:
-                raise Conflict(f"job {job_id} is over", job_id=job_id)
+                raise Conflict(f"job {job_id} has ended", job_id=job_id)
             Output(spec).commit(order.part_url)
 
         def failed(why: str, given_up: Trouble | None) -> None:
@@ -72,8 +72,8 @@ class OutputWork:
     def finish(self, order: FinishJob) -> None:
         spec = self._roster.specs[order.job_id]
         job_id = order.job_id
-        what = "completing it" if order.outcome == "succeeded" else "removing what is left"
-        log.info("job is over", job=job_id, outcome=order.outcome)
+        what = "committing the job" if order.outcome == "succeeded" else "removing partial output"
+        log.info("finishing job", job=job_id, outcome=order.outcome)
         self._closed.add(job_id)
         patience_s = properties.OUTPUT_PATIENCE_S.of(spec.conf)
 
@@ -97,10 +97,10 @@ class OutputWork:
         )
 
     def drop(self, job_id: str) -> None:
-        """Nothing of the job is to be done any more."""
+        """Discard the state of a finalized job."""
         self._closed.discard(job_id)
 
-    # ---- On the threads of the labour ------------------------------------------------------
+    # --- Called on I/O pool threads --------------------------------------------------------------
 
     def _ended(self, job_id: str, what: str, tell: Callable[[], object]) -> None:
         def end() -> None:
@@ -114,7 +114,7 @@ class OutputWork:
 
     def _give_up(self, job_id: str, trouble: Trouble) -> None:
         log.error(
-            "output of a job given up",
+            "giving up on job output",
             job=job_id,
             what=trouble.what,
             tries=trouble.tries,

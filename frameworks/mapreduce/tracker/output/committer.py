@@ -1,16 +1,13 @@
-"""A job's output directory: made for it alone, filled part by part, and marked complete.
+"""The output committer: claims a job's directory, commits parts and marks success.
 
-All of this is told by a journal and may be told again, after a crash at any point: each step
-finds out what it has done already.  Nothing here decides which attempt's part it is.
+Every step is idempotent, so it can be repeated after a crash. The core decides which attempt
+commits.
 
-::
-
-    OUTPUT/_temporary/_job                whose output this is: the job, and its tracker's state
-    OUTPUT/_temporary/_after-1            whose it is instead, since that job was never begun;
-                                          after 1 there may be 2, and so on
-    OUTPUT/_temporary/ATTEMPT/part-00000  what attempts write
-    OUTPUT/part-00000                     what was committed
-    OUTPUT/_SUCCESS                       last: all is there
+    OUTPUT/_temporary/_job                owner marker: job id and tracker state URL
+    OUTPUT/_temporary/_after-N            new owner, if the previous job never started
+    OUTPUT/_temporary/ATTEMPT/part-00000  uncommitted part
+    OUTPUT/part-00000                     committed part
+    OUTPUT/_SUCCESS                       written last
 """
 
 from __future__ import annotations
@@ -39,7 +36,7 @@ _AFTER: Final = "_after-"
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """A job that has made the directory.  state: URL of its tracker's state, "" if not known."""
+    """The job that claimed an output directory, and its tracker's state URL if known."""
 
     job_id: str
     state: str = ""
@@ -54,10 +51,10 @@ def _never(owner: Owner) -> bool:
 
 
 class Output:
-    """Blocking, from any thread; what a file system raises comes through."""
+    """Blocking operations on a job's output, usable from any thread. I/O errors propagate."""
 
     def __init__(self, spec: JobSpec) -> None:
-        """Raises InvalidValue for a URL of which no file system is known."""
+        """Resolve the output URL. Raises InvalidValue for an unknown file system."""
         self.url = spec.output
         self._job_id = spec.job_id
         self._conf: Mapping[str, str] = spec.conf
@@ -71,12 +68,15 @@ class Output:
         state: str = "",
         is_abandoned: Callable[[Owner], bool] = _never,
     ) -> None:
-        """Make the directory, for this job.
+        """Create the output directory and claim it for this job.
 
-        again: this job may have made it before (its tracker died then).  state: URL of its
-        tracker's.  is_abandoned: whether another job, that has written nothing, was never begun
-        and will never be; its directory is used then.  Raises AlreadyExists for one that is
-        there, also if it is empty, and for one that another job is making.
+        Args:
+            again: This is a resubmission, so the job may have created the directory already.
+            state: The tracker's state URL, for the owner marker.
+            is_abandoned: Decides whether another job's unused directory can be taken over.
+
+        Raises:
+            AlreadyExists: The directory exists, even if empty, or another job is creating it.
         """
         there = files.entry(self._fs, self._path) is not None
         owners = self._owners() if there else []
@@ -86,55 +86,53 @@ class Output:
             return
         if owner is not None and self._is_bare() and is_abandoned(owner):
             log.warning(
-                "output of a job used that was never begun", output=self.url, job=owner.job_id
+                "reusing output of a job that never started", output=self.url, job=owner.job_id
             )
             name = _after(len(owners))
         elif there and (owner is not None or not (again and self._is_bare())):
             raise self._taken()
         if not there:
             self._make()
-        # Where directories are nothing by themselves, this is what only one can make.
+        # Object stores have no real directories, so this exclusive create is the lock.
         try:
             self._place.create(name, f"{self._job_id}\n{state}".encode())
         except AlreadyExists:
             raise self._taken() from None
 
     def undo(self) -> None:
-        """The job was not taken on: remove what `prepare` has made."""
+        """Revert `prepare` for a rejected job."""
         if self._is_ours():
             self._remove_temporary()
             self._remove_if_empty()
 
     def commit(self, part_url: str) -> None:
-        """Move a part to its name in the directory; it is there for good when this returns.
-
-        Raises NotFound if it is in neither place.
-        """
+        """Durably move a part into the output directory. Raises NotFound if it is missing."""
         _, source = files.resolve(part_url, self._conf, "part")
         name = source.rstrip("/").rpartition("/")[2]
         files.move(self._fs, source, f"{self._path}/{name}")
 
     def succeed(self) -> None:
-        """All parts are in place.  Nothing is marked where another job is writing by now."""
+        """Remove temporary files and write `_SUCCESS`, unless another job now owns the output."""
         self._remove_temporary()
         if self._owner():
             return
         self._fs.makedirs(self._path, exist_ok=True)
         if MARK_SUCCESS.of(self._conf):
-            # It is empty, so it is never half there, and leaves nothing beside it.
+            # An empty file is written atomically without a temporary file.
             self._fs.pipe_file(f"{self._path}/{SUCCESS}", b"")
         if files.is_local(self._fs):
             files.sync_directory(Path(self._path))
 
     def fail(self) -> None:
-        """Parts that were committed stay; a directory without any is removed, so that the job
-        can be run again."""
+        """Remove temporary files, keeping committed parts.
+
+        A directory left empty is removed too, so that the job can be rerun.
+        """
         self._remove_temporary()
         self._remove_if_empty()
 
     def tidy(self) -> None:
-        """Remove what attempts have left that were still writing when the job ended.  Another
-        job may be writing to the same directory by now, if this one's output was removed."""
+        """Remove files written by late attempts, without touching those of a newer job."""
         self._remove_temporary()
 
     # ---- Steps -----------------------------------------------------------------------------
@@ -149,7 +147,7 @@ class Output:
             raise self._taken() from None
 
     def _owners(self) -> list[Owner]:
-        """All but the last were never begun."""
+        """Return the directory's successive owners. All but the last never started."""
         found: list[Owner] = []
         while True:
             name = _after(len(found)) if found else _OWNER
@@ -167,7 +165,7 @@ class Output:
         return owner is not None and owner.job_id == self._job_id
 
     def _is_bare(self) -> bool:
-        """Whether there is nothing in it but names of owners."""
+        """Return whether the directory contains only owner markers."""
         names = [one.name for one in files.listing(self._fs, self._path)]
         own = _OWNER.rpartition("/")[2]
         return not names or (
@@ -181,11 +179,11 @@ class Output:
         return False
 
     def _remove_temporary(self) -> None:
-        """Of this job, and of no other."""
+        """Remove this job's temporary files only."""
         if self._is_ours():
             self._place.remove_tree(TEMPORARY)
             return
-        # Names after one that is gone are of no use: their removal was cut off.
+        # Markers without a first owner are left over from an interrupted removal.
         cut_off = not self._owners()
         for name in self._place.names(TEMPORARY):
             if self._is_mine(name) or (cut_off and name.startswith(_AFTER)):
@@ -193,7 +191,7 @@ class Output:
         directory = f"{self._path}/{TEMPORARY}"
         if files.entry(self._fs, directory) is not None:
             with suppress(OSError):
-                # It stays where it is not empty: another job's.
+                # Fails harmlessly if another job has files here.
                 self._fs.rmdir(directory)
 
     def _is_mine(self, attempt: str) -> bool:
@@ -210,12 +208,12 @@ class Output:
         job_id = "" if owner is None else owner.job_id
         by = ""
         if owner is not None:
-            of = f" (state of its tracker: {owner.state})" if owner.state else ""
+            of = f" (tracker state: {owner.state})" if owner.state else ""
             by = f": {job_id} is writing it{of}"
         elif self._is_empty():
-            by = ", and is empty: it would have to be removed first"
+            by = " and is empty: remove it first"
         return AlreadyExists(
-            f"output {self.url} exists already{by}", output=self.url, job_id=job_id
+            f"output {self.url} already exists{by}", output=self.url, job_id=job_id
         )
 
 

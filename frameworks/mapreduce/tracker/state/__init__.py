@@ -1,0 +1,1 @@
+"""Persistent tracker state: the journal, job files and history."""

@@ -1,4 +1,4 @@
-"""A directory on any file system (fsspec) in which trackers keep what must survive them."""
+"""Durable file operations on a state directory in any fsspec file system."""
 
 from __future__ import annotations
 
@@ -15,26 +15,24 @@ _BESIDE: Final = ".mesos-py-"
 
 
 def beside(output: str, job_id: str) -> str:
-    """Where the state of a job's own tracker is: on the output's file system, which agents
-    reach, and not listed as input."""
+    """Return the URL of a hidden state directory next to the output, where agents can read it."""
     parent, _, _ = files.absolute(output, {}, "output").rstrip("/").rpartition("/")
     return f"{parent}/{_BESIDE}{job_id}"
 
 
 def is_beside(state: str) -> bool:
-    """Whether a state is one of those that `beside` names, and so of one job only."""
+    """Return whether a URL names a single-job directory from `temporary_state_url`."""
     return state.rstrip("/").rpartition("/")[2].startswith(f"{_BESIDE}job_")
 
 
 class Place:
-    """`url` and what is beneath it; names are relative, with slashes.
+    """A directory whose files are addressed by relative, slash-separated names.
 
-    What is written is durable when the call returns, as far as the file system can be told
-    to: on local ones, also when the machine stops then.
+    Writes are as durable on return as the file system allows. Local writes are fsynced.
     """
 
     def __init__(self, url: str) -> None:
-        """Raises InvalidValue for a URL of which no file system is known."""
+        """Resolve the URL. Raises InvalidValue for an unknown file system."""
         self.url = files.absolute(url, {}, "state").rstrip("/")
         self._fs, root = files.resolve(self.url, {}, "state")
         self._root = root.rstrip("/")
@@ -49,11 +47,9 @@ class Place:
     # ---- Writing ---------------------------------------------------------------------------
 
     def create(self, name: str, data: bytes) -> None:
-        """Write a file that is not there yet; directories are made.
+        """Create a file exclusively, along with its parents. Raises AlreadyExists.
 
-        Of several who create the same name at the same time one succeeds, the others get
-        AlreadyExists.  Never half there on local file systems and object stores; elsewhere a
-        process that dies in between may leave a part.
+        Atomic on local file systems and object stores. Elsewhere a crash may leave a partial file.
         """
         if self._local:
             self._create_local(name, data)
@@ -64,13 +60,12 @@ class Place:
             self._fs.pipe_file(path, data, mode="create")
         except FileExistsError:
             raise _taken(self.url_of(name)) from None
-        # Not every file system can refuse to create what is there: who was overwritten, or has
-        # overwritten another in the same moment, sees it here.
+        # Some backends lack exclusive create, so read back to detect a concurrent writer.
         if self._fs.cat_file(path) != data:
             raise _taken(self.url_of(name))
 
     def replace(self, name: str, data: bytes) -> None:
-        """Write a file, whether it is there or not; readers see the old one or the new one."""
+        """Create or overwrite a file. Readers see either the old or the new contents."""
         path = self._path(name)
         if self._local:
             target = Path(path)
@@ -87,7 +82,7 @@ class Place:
         target.parent.mkdir(parents=True, exist_ok=True)
         temporary = _written(target, data)
         try:
-            # Unlike a rename, a link never replaces what is there.
+            # Unlike rename, link fails if the target exists.
             os.link(temporary, target)
         except FileExistsError:
             raise _taken(self.url_of(name)) from None
@@ -98,15 +93,15 @@ class Place:
     # ---- Reading ---------------------------------------------------------------------------
 
     def read(self, name: str) -> bytes:
-        """Raises NotFound."""
+        """Return a file's contents. Raises NotFound."""
         try:
             found: bytes = self._fs.cat_file(self._path(name))
         except (FileNotFoundError, NotADirectoryError):
-            raise NotFound("file", self.url_of(name), "is not there") from None
+            raise NotFound("file", self.url_of(name), "does not exist") from None
         return found
 
     def names(self, directory: str = "") -> list[str]:
-        """What is in a directory, in order; nothing if it is not there."""
+        """Return the sorted non-dot names in a directory, or [] if it does not exist."""
         path = self._path(directory) if directory else self._root
         try:
             found = files.listing(self._fs, path)
@@ -117,12 +112,12 @@ class Place:
     # ---- Removing --------------------------------------------------------------------------
 
     def remove(self, name: str) -> None:
-        """A file; nothing if it is not there."""
+        """Delete a file if it exists."""
         with suppress(FileNotFoundError, NotADirectoryError):
             self._fs.rm_file(self._path(name))
 
     def remove_tree(self, name: str) -> None:
-        """A directory with all that is in it; nothing if it is not there."""
+        """Delete a directory recursively if it exists."""
         with suppress(FileNotFoundError, NotADirectoryError):
             self._fs.rm(self._path(name), recursive=True)
 
@@ -131,7 +126,7 @@ class Place:
 
 
 def _written(target: Path, data: bytes) -> Path:
-    """A new file beside `target` that has the data for good."""
+    """Write and fsync a temporary file next to `target`, and return its path."""
     temporary = target.with_name(f".{target.name}.{secrets.token_hex(8)}")
     with temporary.open("xb") as file:
         file.write(data)
@@ -141,7 +136,7 @@ def _written(target: Path, data: bytes) -> Path:
 
 
 def _taken(url: str) -> AlreadyExists:
-    return AlreadyExists(f"{url} is there already", url=url)
+    return AlreadyExists(f"{url} already exists", url=url)
 
 
 __all__ = ["Place", "beside", "is_beside"]

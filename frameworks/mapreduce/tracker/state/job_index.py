@@ -1,5 +1,4 @@
-"""What the shell itself keeps of jobs, attempts and workers: read off the brain's records, as
-they are written and as they are read again.  Pure."""
+"""The tracker's in-memory index of jobs, attempts and workers, built from journal records."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ _NOTHING: Final = Resources.of()
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """An attempt that was launched and of which no end is known."""
+    """A launched attempt that is not known to have ended."""
 
     attempt: str
     agent_id: str
@@ -37,9 +36,9 @@ class Roster:
     def __init__(self) -> None:
         self.specs: dict[str, JobSpec] = {}
         self.live: dict[str, Live] = {}
-        # Workers of which no end is known.
+        # Workers not known to have exited.
         self.workers: set[Spot] = set()
-        # Where attempts of a job have been launched, and the host names there.
+        # Job id -> {worker that ran its attempts: hostname}.
         self._spots: dict[str, dict[Spot, str]] = {}
 
     def note(self, record: Line) -> None:
@@ -57,17 +56,16 @@ class Roster:
             self.workers.add((record.agent_id, record.worker_id))
 
     def spots(self, job_id: str) -> dict[Spot, str]:
-        """Where files of the job may be, with the agents' host names."""
+        """Return the workers that may hold the job's files, mapped to their hostnames."""
         return dict(self._spots.get(job_id, {}))
 
     def on_worker(self, spot: Spot) -> list[str]:
-        """Attempts that live there."""
+        """Return the ids of the live attempts on a worker."""
         return [one.attempt for one in self.live.values() if one.spot == spot]
 
     def youngest(self, agent_id: str, wanted: Resources) -> list[str]:
-        """The attempts on an agent that were launched last, as few as hold what is wanted (all
-        of them, if they do not)."""
-        # Of those launched in the same moment, the last ones.
+        """Return the newest attempts on an agent that together free `wanted`, or all of them."""
+        # Reverse first, so that ties go to the later launch.
         there = [one for one in reversed(self.live.values()) if one.agent_id == agent_id]
         there.sort(key=lambda one: one.launched_s, reverse=True)
         chosen: list[str] = []
@@ -80,19 +78,19 @@ class Roster:
         return chosen
 
     def agent_lost(self, agent_id: str) -> set[Spot]:
-        """The workers that it had."""
+        """Remove and return the workers of a lost agent."""
         gone = {spot for spot in self.workers if spot[0] == agent_id}
         self.workers -= gone
         return gone
 
     def drop(self, job_id: str) -> None:
-        """The job is over, and nothing of it is to be done."""
+        """Remove a finalized job from the index."""
         self.specs.pop(job_id, None)
         self._spots.pop(job_id, None)
         for attempt in [one for one in self.live if _job_id(one) == job_id]:
             del self.live[attempt]
 
-    # ---- Inside ----------------------------------------------------------------------------
+    # --- Internals -------------------------------------------------------------------------------
 
     def _launched(self, record: records.Launched) -> None:
         name = parse_attempt(record.attempt)

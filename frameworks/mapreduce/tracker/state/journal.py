@@ -1,20 +1,16 @@
-"""What a tracker writes down before it acts, in files that are written once.
+"""The tracker's write-ahead journal, stored as write-once files.
 
-::
+    journal/000003/00000000   begin: a tracker claimed epoch 3
+    journal/000003/00000001   snapshot of all earlier entries
+    journal/000003/00000002   entries of one round, and so on
+    journal/000003/00000009   seal: another tracker ended epoch 3
 
-    journal/000003/00000000   a tracker has begun: its epoch is 3
-    journal/000003/00000001   a snapshot: all that was true then
-    journal/000003/00000002   what has happened in one round, and so on
-    journal/000003/00000009   another tracker has sealed it: epoch 3 is over
+Files are numbered consecutively and created exclusively. A successor fences the previous tracker by
+creating its next file as a seal, so a stalled tracker fails on its next write, before it can act.
+Once a later snapshot exists, a sealed epoch's files are deleted, except for the seal.
 
-Only the tracker of an epoch adds to it, and each file's name is the next number, created
-exclusively.  Whoever takes over first creates that next file himself, as a seal.  So a tracker
-that stood still meanwhile, and does not know that it was replaced, cannot write any more: its
-next write fails, and with it whatever was to be done after it.  A sealed epoch loses its
-files when a later snapshot has what was in them; the seal stays.
-
-A file has a header line, one line per entry (`OWNER JSON`), and a last line with count and
-check sum.  Without that it is torn (its writer died): then it was never relied upon.
+A file has a header line, one `OWNER JSON` line per entry, and a trailer with a count and checksum.
+A file without a valid trailer is torn. It was never acted on and is ignored.
 """
 
 from __future__ import annotations
@@ -40,19 +36,18 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.journal")
 
-# A write that fails is tried again after these pauses, in seconds; then the tracker ends, and
-# the next one reads what is true.
+# Write retry delays in seconds. After the last one the tracker exits.
 PAUSES: Final = (0.1, 0.5, 2.0, 5.0, 10.0)
-# A snapshot is made when there are so many files since the last one, or so many bytes, and in
-# any case as much as it has itself, so that its cost is spread.
+# Compact after this many files or bytes, but only once the log is as large as the last snapshot, to
+# amortize the cost.
 FILES: Final = 1000
 BYTES: Final = 64 * 1024 * 1024
-# Many more files than this in one directory are slow to list.
+# Always compact at this count, because larger directories are slow to list.
 MOST_FILES: Final = 20_000
 
 
 class Entry(NamedTuple):
-    """One record as JSON.  owner: the job it is of, or another word without spaces."""
+    """One JSON record. `owner` is its job id, or another token without spaces."""
 
     owner: str
     data: bytes
@@ -71,7 +66,7 @@ class _File(NamedTuple):
 
 
 class Journal:
-    """Of one tracker, from `take_over` until another one takes over."""
+    """The journal writer for one epoch, valid until another tracker takes over."""
 
     def __init__(
         self, place: Place, writer: str, epoch: int, pause: Callable[[float], None]
@@ -90,43 +85,40 @@ class Journal:
     def take_over(
         cls, place: Place, writer: str, pause: Callable[[float], None] = time.sleep
     ) -> tuple[Journal, list[Entry]]:
-        """End the epoch of whoever writes to `place`, and begin one; with all that was
-        written before.
+        """Claim a new epoch, fence the previous writer, and return the journal and its entries.
 
-        writer: a word that nobody else uses.  Call `begin` with what is to be kept of the
-        entries, before anything is appended.  Raises InvalidValue for a journal that cannot be
-        read, Superseded if another one takes over at the same time and was later.
+        `writer` must be unique. Call `begin` before appending. Raises InvalidValue for a corrupt
+        journal, or Superseded if a concurrent takeover wins.
         """
         _check_format(place)
         epoch = _claim(place, writer)
         return cls(place, writer, epoch, pause), _before(place, writer, epoch)
 
     def begin(self, entries: Iterable[Entry]) -> None:
-        """What is true at the beginning; the epochs before are not needed any more.
+        """Write the epoch's initial snapshot and delete earlier epochs.
 
-        Raises Superseded, and what the file system raises when it goes on failing.
+        Raises Superseded, or the file system's error once retries are exhausted.
         """
         self._write("snapshot", list(entries))
         for epoch in _epochs(self._place):
             if epoch < self.epoch:
-                # The highest is the seal: it keeps the writer of that epoch out.
+                # Keep the last file: it is the seal that fences the old writer.
                 for number in _numbers(self._place, epoch)[:-1]:
                     self._place.remove(_name(epoch, number))
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """They are durable when this returns.  Raises as `begin`; then it may be so or not."""
+        """Append entries durably. Raises like `begin`, in which case they may still be stored."""
         if entries:
             self._write("log", entries)
 
     @property
     def is_long(self) -> bool:
-        """Whether it is time for `compact`."""
+        """Whether the log has grown enough to need `compact`."""
         enough = self._files >= FILES or self._bytes >= BYTES
         return (enough and self._bytes >= self._snapshot_bytes) or self._files >= MOST_FILES
 
     def compact(self, keep: Callable[[str], bool]) -> None:
-        """Put what is kept of all entries, by their owners, into one file.  Raises as
-        `begin`."""
+        """Replace the log with a snapshot of the entries whose owner passes `keep`."""
         found = _entries(self._place, self.epoch) or []
         number = self._write("snapshot", [one for one in found if keep(one.owner)])
         for old in range(self._oldest, number):
@@ -134,7 +126,7 @@ class Journal:
         self._oldest = number
 
     def is_over(self) -> bool:
-        """Whether another one has taken over (as a later write would find out)."""
+        """Return whether another tracker has claimed a later epoch."""
         return _epochs(self._place)[-1] != self.epoch
 
     # ---- Writing ---------------------------------------------------------------------------
@@ -151,7 +143,7 @@ class Journal:
         return number
 
     def _create(self, data: bytes) -> int:
-        """The number that it has got."""
+        """Create the next journal file, with retries, and return its number."""
         number = self._next
         for pause in (*PAUSES, None):
             name = _name(self.epoch, number)
@@ -161,7 +153,7 @@ class Journal:
             except AlreadyExists:
                 found = self._place.read(name)
                 if found == data:
-                    # It had been written, and only the answer was lost.
+                    # An earlier try succeeded, but its response was lost.
                     return number
                 if not self._is_torn_of_ours(found):
                     raise Superseded(self.epoch, _epochs(self._place)[-1]) from None
@@ -169,11 +161,11 @@ class Journal:
             except MesosPyError:
                 raise
             except Exception as error:
-                # A file system raises what it likes.
+                # Each fsspec backend has its own exception types.
                 if pause is None:
                     raise
                 log.warning(
-                    "journal could not be written", url=self._place.url_of(name), error=repr(error)
+                    "failed to write journal", url=self._place.url_of(name), error=repr(error)
                 )
                 self._pause(pause)
         raise Unavailable(f"{self._place.url_of(name)} could not be written", epoch=self.epoch)
@@ -186,8 +178,7 @@ class Journal:
 
 
 def knows(place: Place, owner: str) -> bool:
-    """Whether any entry in it is of this owner, as far as it was written by now; changes
-    nothing.  Raises as `take_over`."""
+    """Return whether the journal has any entry for `owner`, without modifying it."""
     return any(
         entry.owner == owner
         for epoch in _epochs(place)
@@ -220,19 +211,19 @@ def _claim(place: Place, writer: str) -> int:
 
 
 def _before(place: Place, writer: str, epoch: int) -> list[Entry]:
-    """All entries of the epochs before, which are sealed on the way."""
+    """Seal earlier epochs back to the latest snapshot, and return the entries from there."""
     for earlier in reversed([each for each in _epochs(place) if each < epoch]):
         _seal(place, writer, earlier)
         found = _entries(place, earlier)
         if found is not None:
             return found
-        # Its tracker had not got so far: what it began from still holds.
+        # This epoch has no snapshot, so the one before it is still current.
     return []
 
 
 def _seal(place: Place, writer: str, epoch: int) -> None:
     while True:
-        # There may be a directory with nothing in it: whoever made it died then, or goes on.
+        # The directory can be empty if its creator crashed or has not written yet.
         last = max(_numbers(place, epoch), default=-1)
         found = _read(place, epoch, last) if last >= 0 else None
         if found is not None and found.kind == "seal":
@@ -244,7 +235,7 @@ def _seal(place: Place, writer: str, epoch: int) -> None:
 
 
 def _entries(place: Place, epoch: int) -> list[Entry] | None:
-    """From the last snapshot on; None if there is none."""
+    """Return an epoch's entries from its latest snapshot on, or None if it has no snapshot."""
     parts: list[list[Entry]] = []
     for number in reversed(_numbers(place, epoch)):
         found = _read(place, epoch, number)
@@ -290,7 +281,7 @@ def _parted(data: bytes) -> tuple[bytes, bytes]:
 
 
 def _read(place: Place, epoch: int, number: int) -> _File | None:
-    """None if it is torn, or was removed since it was listed."""
+    """Read a journal file, returning None if it is torn or was deleted."""
     name = _name(epoch, number)
     try:
         data = place.read(name)
@@ -299,7 +290,7 @@ def _read(place: Place, epoch: int, number: int) -> _File | None:
     # Check the version first: a newer format may have another trailer and look torn.
     check_version(data.partition(b"\n")[0], place.url_of(name))
     if not _whole(data):
-        log.warning("torn file in a journal left out", url=place.url_of(name), size=len(data))
+        log.warning("skipping torn journal file", url=place.url_of(name), size=len(data))
         return None
     header, *lines = _parted(data)[0].removesuffix(b"\n").split(b"\n")
     try:

@@ -1,17 +1,14 @@
-"""What trackers keep beneath their state URL.
+"""Layout of a tracker's state directory.
 
-::
-
-    framework.json            the framework's id, the same for all trackers of this state
-    trackers/000003.json      the tracker of epoch 3, and how its workers are started
+    framework.json            framework id, shared by all trackers of this state
+    trackers/000003.json      the tracker of epoch 3 and its worker command
     journal/                  see `journal`
-    jobs/JOB/job.json         a job, as it was submitted
-    jobs/JOB/files/           what it ships (its client puts it there)
-    history/JOB.json          a job that has ended
+    jobs/JOB/job.json         job specification
+    jobs/JOB/files/           shipped files, uploaded by the client
+    history/JOB.json          summary of a finished job
     history/JOB.tasks.json    its tasks
 
-A job's directory is removed when it has ended and its files are gone from the agents; its
-history stays.
+`jobs/JOB` is removed after the job has finished and agents are cleaned. History is kept.
 """
 
 from __future__ import annotations
@@ -34,13 +31,15 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.store")
 
-# The owner of what is of no job.
+# Owner of journal entries that belong to no job.
 NO_JOB: Final = "-"
 
 
 class WorkerStart(msgspec.Struct, frozen=True):
-    """How the workers of a tracker are started: an executor that runs is only given tasks by
-    those who describe it in the same words, so a successor needs them."""
+    """The executor settings of a tracker's workers.
+
+    A successor needs them, because tasks for a running executor must repeat its ExecutorInfo.
+    """
 
     command: tuple[str, ...]
     env: Mapping[str, str]
@@ -58,23 +57,20 @@ class TrackerRecord(msgspec.Struct, frozen=True):
 
 
 class Cleaned(msgspec.Struct, frozen=True, tag="Cleaned"):
-    """Of the tracker, beside the brain's records: nothing of the job is left to be done."""
+    """Journal record that a job is finalized and its other records can be dropped."""
 
     job_id: str
 
 
 class WorkerKept(msgspec.Struct, frozen=True, tag="WorkerKept"):
-    """Of the tracker: a worker that lives on when the jobs that it was launched for are over."""
+    """Journal record of a worker that outlives the jobs that launched it."""
 
     agent_id: str
     worker_id: str
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
-    """A job that has ended.
-
-    agents_left: host names of agents that may have files of it still, and why.
-    """
+    """A finished job's history. `agents_left` maps hosts where cleanup failed to a reason."""
 
     view: JobView
     spec: JobSpec
@@ -86,16 +82,16 @@ class _Framework(msgspec.Struct, frozen=True):
 
 
 class Store:
-    """Blocking, from any thread.  What a file system raises comes through."""
+    """Blocking access to a state directory, usable from any thread. I/O errors propagate."""
 
     def __init__(self, url: str) -> None:
-        """Raises InvalidValue."""
+        """Open the state directory. Raises InvalidValue for an invalid URL."""
         self.place = Place(url)
 
     # ---- The framework and its trackers ----------------------------------------------------
 
     def framework_id(self) -> str:
-        """Of the framework; chosen by whoever asks first."""
+        """Return the stored framework id, creating one on first use."""
         try:
             mine = _Framework(f"mapreduce-{secrets.token_hex(8)}")
             self.place.create("framework.json", encode_versioned(mine))
@@ -105,14 +101,14 @@ class Store:
         return mine.id
 
     def forget_framework(self) -> None:
-        """It has ended for the cluster, and its id cannot be used any more."""
+        """Delete the framework id, which cannot be reused after a teardown."""
         self.place.remove("framework.json")
 
     def add_tracker(self, record: TrackerRecord) -> None:
         self.place.replace(f"trackers/{record.epoch:06}.json", encode_versioned(record))
 
     def tracker(self, epoch: int) -> TrackerRecord | None:
-        """None if nothing is known of it."""
+        """Return the record of an epoch's tracker, or None if it is missing."""
         name = f"trackers/{epoch:06}.json"
         try:
             return decode(TrackerRecord, self.place.read(name), self.place.url_of(name))
@@ -122,12 +118,14 @@ class Store:
     # ---- Jobs ------------------------------------------------------------------------------
 
     def staging(self, job_id: str) -> str:
-        """The URL of a job's own directory."""
+        """Return the URL of a job's staging directory."""
         return self.place.url_of(f"jobs/{checked_job_id('job_id', job_id)}")
 
     def put_job(self, spec: JobSpec) -> bool:
-        """Keep a job; whether it was there before.  Raises AlreadyExists if there is another
-        one with its id."""
+        """Store a job and return whether it was already stored.
+
+        Raises AlreadyExists if a different job has the same id.
+        """
         name = f"jobs/{checked_job_id('job_id', spec.job_id)}/job.json"
         try:
             self.place.create(name, encode_versioned(spec))
@@ -143,7 +141,7 @@ class Store:
         self.place.remove_tree(f"jobs/{job_id}")
 
     def withdraw_job(self, job_id: str) -> None:
-        """It was not taken on; what its client has put there is the client's."""
+        """Delete a rejected job's specification, leaving its shipped files to the client."""
         self.place.remove(f"jobs/{job_id}/job.json")
 
     # ---- History ---------------------------------------------------------------------------
@@ -158,7 +156,7 @@ class Store:
         self.place.replace(f"history/{summary.view.job_id}.json", encode_versioned(summary))
 
     def summary(self, job_id: str) -> Summary:
-        """Raises NotFound."""
+        """Return a finished job's summary. Raises NotFound."""
         name = f"history/{checked_job_id('job_id', job_id)}.json"
         try:
             data = self.place.read(name)
@@ -167,7 +165,7 @@ class Store:
         return decode(Summary, data, self.place.url_of(name))
 
     def tasks(self, job_id: str) -> list[TaskView]:
-        """Of a job that has ended.  Raises NotFound."""
+        """Return a finished job's tasks. Raises NotFound."""
         name = f"history/{checked_job_id('job_id', job_id)}.tasks.json"
         try:
             lines = self.place.read(name).split(b"\n")
@@ -176,19 +174,18 @@ class Store:
         return [decode(TaskView, line, self.place.url_of(name)) for line in lines if line]
 
     def summaries(self, limit: int) -> list[Summary]:
-        """Of the newest jobs that have ended, in the order of their ids.  One that cannot be
-        read is left out."""
+        """Return the newest `limit` job summaries in id order, skipping unreadable ones."""
         names = [each for each in self.place.names("history") if not each.endswith(".tasks.json")]
         found = []
         for name in names[-limit:] if limit else []:
             try:
                 found.append(self.summary(name.removesuffix(".json")))
             except (InvalidValue, NotFound) as error:
-                log.warning("history of a job left out", name=name, error=error.message)
+                log.warning("skipping unreadable job history", name=name, error=error.message)
         return found
 
 
-# ---- Records as entries of a journal -------------------------------------------------------
+# --- Journal encoding ----------------------------------------------------------------------------
 
 Line: TypeAlias = Record | Cleaned | WorkerKept
 
@@ -198,12 +195,12 @@ def entries_of(lines: Iterable[Line]) -> list[Entry]:
 
 
 def lines_of(entries: Iterable[Entry]) -> list[Line]:
-    """Raises InvalidValue."""
+    """Decode journal entries. Raises InvalidValue."""
     return [_line_of(entry) for entry in entries]
 
 
 def living(lines: Sequence[Line]) -> list[Line]:
-    """Without those of jobs of which nothing is left to be done, and of workers that are gone."""
+    """Filter out the records of finalized jobs and exited workers."""
     over = {line.job_id for line in lines if isinstance(line, Cleaned)}
     gone = {(line.agent_id, line.worker_id) for line in lines if isinstance(line, WorkerGone)}
     launched = {
