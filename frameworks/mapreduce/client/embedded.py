@@ -7,8 +7,7 @@ import shutil
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
-from frameworks.mapreduce.client import Target
-from frameworks.mapreduce.client.base import Client, has_ended
+from frameworks.mapreduce.client.base import Client, Target, has_ended
 from frameworks.mapreduce.core.views import JobView, TaskView
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.model.job import JobSpec

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from frameworks.mapreduce.hadoop.arguments import FAILED, Call, PathError, WrongUsage
+from frameworks.mapreduce.hadoop.arguments import FAILED, Call, WrongUsage
 from frameworks.mapreduce.hadoop.paths import Place, expanded
 
 Info = Mapping[str, Any]
@@ -280,18 +280,3 @@ def test(call: Call) -> None:
             "-z": not row.directory and row.size == 0,
         }.get(asked[0] if asked else "-w", True)
     call.code = 0 if holds else FAILED
-
-
-__all__ = [
-    "PathError",
-    "Row",
-    "count",
-    "du",
-    "dus",
-    "ls",
-    "lsr",
-    "row_of",
-    "stat",
-    "sum_of",
-    "test",
-]

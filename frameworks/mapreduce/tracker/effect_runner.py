@@ -167,6 +167,3 @@ def _fitting(offer: Offer) -> int:
     while count < 100 and left.contains(CLEANER):
         left, count = left - CLEANER, count + 1
     return count
-
-
-__all__ = ["Carrier"]

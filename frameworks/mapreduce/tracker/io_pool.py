@@ -166,6 +166,3 @@ class Labour:
 
 def _text(error: Exception) -> str:
     return error.message if isinstance(error, MesosPyError) else f"{type(error).__name__}: {error}"
-
-
-__all__ = ["Labour"]

@@ -76,6 +76,3 @@ class Numbers:
                 count = sum(getattr(phase, state) for phase in phases)
                 self._tasks.labels(kind, state).set(count)
         return self._metrics.render()
-
-
-__all__ = ["Numbers"]

@@ -35,6 +35,3 @@ def _most_s(offer: Offer, now_s: float) -> float | None:
     if offer.HasField("unavailability"):
         limits.append(max(0.0, offer.unavailability.start.nanoseconds / 1e9 - now_s))
     return min(limits, default=None)
-
-
-__all__ = ["room_of"]

@@ -70,6 +70,3 @@ class TrackerOptions:
         if os.sep in self.worker_python and not self.worker_python.startswith(os.sep):
             reason = "must be an absolute path or a command name in PATH"
             raise InvalidValue("worker_python", self.worker_python, reason)
-
-
-__all__ = ["TrackerOptions"]

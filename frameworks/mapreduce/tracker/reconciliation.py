@@ -36,6 +36,3 @@ class Unheard:
 
     def next_s(self) -> float | None:
         return self._next_s if self._agents else None
-
-
-__all__ = ["Unheard"]

@@ -51,6 +51,3 @@ def serve(
         for number, handler in before.items():
             signal.signal(number, handler)
         log.info("tracker stopped")
-
-
-__all__ = ["serve"]

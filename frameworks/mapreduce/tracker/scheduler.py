@@ -85,6 +85,3 @@ def ended_how(status: int) -> str:
         return f"killed by {signal.Signals(-code).name}"
     except ValueError:
         return f"killed by signal {-code}"
-
-
-__all__ = ["Leadership", "TrackerScheduler", "ended_how"]

@@ -214,6 +214,3 @@ def _seconds(request: web.Request, name: str) -> float:
     if not 0 <= value <= MOST_WAIT_S:
         raise InvalidValue(name, text, f"must be from 0 to {MOST_WAIT_S:g} seconds")
     return value
-
-
-__all__ = ["Server", "Service"]

@@ -80,6 +80,3 @@ def _why(status: TaskStatus) -> str:
         )
     said = ": ".join(each for each in (message, reason) if each)
     return said or f"task {short_name(status.state).lower()}"
-
-
-__all__ = ["end_of", "is_hearsay"]

@@ -456,6 +456,3 @@ class _Clock:
 def _extension(conf: Mapping[str, str]) -> str:
     codec = output_codec(conf)
     return "" if codec is None else codec.extension
-
-
-__all__ = ["Tenure"]

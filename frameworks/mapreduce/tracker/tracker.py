@@ -423,6 +423,3 @@ def _text(error: BaseException) -> str:
 def history(state: str, limit: int = 100) -> Sequence[Summary]:
     """Read recent job summaries directly from a state directory. Raises InvalidValue."""
     return Store(state).summaries(limit)
-
-
-__all__ = ["Tracker", "history"]

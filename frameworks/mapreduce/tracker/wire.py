@@ -97,17 +97,3 @@ def raised(error: Error) -> errors.MesosPyError:
         if error.code == kind.code:
             return kind(error.message, **fields)
     return errors.MesosPyError(error.message, **fields)
-
-
-__all__ = [
-    "STATUS",
-    "Accepted",
-    "Error",
-    "Jobs",
-    "Kill",
-    "Tasks",
-    "TrackerInfo",
-    "Watched",
-    "error_of",
-    "raised",
-]

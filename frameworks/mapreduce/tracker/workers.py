@@ -96,6 +96,3 @@ def _executor(worker_id: str, start: WorkerStart) -> ExecutorInfo:
         user=start.user or None,
         shutdown_grace_s=SHUTDOWN_S,
     )
-
-
-__all__ = ["Workers", "epoch_of", "prefix", "start_of"]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import resource
 import time
-import traceback
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -16,12 +15,11 @@ import msgspec
 from frameworks.mapreduce import conf
 from frameworks.mapreduce.data import files, formats
 from frameworks.mapreduce.data.parts import PartWriter, output_codec
-from frameworks.mapreduce.model import codec
 from frameworks.mapreduce.model.job import JobSpec, Program
 from frameworks.mapreduce.model.messages import Running as Report
-from frameworks.mapreduce.model.work import Failure, Work
+from frameworks.mapreduce.model.work import Work
 from frameworks.mapreduce.worker import environment, failures, jobfiles
-from frameworks.mapreduce.worker.channel import Channel, Ended, Said, ToAttempt
+from frameworks.mapreduce.worker.channel import Channel, Said, ToAttempt
 from frameworks.mapreduce.worker.failures import AttemptFailed
 from frameworks.mapreduce.worker.functions import Form, Role
 from frameworks.mapreduce.worker.programs import Launcher, Running
@@ -199,43 +197,3 @@ def _for_functions(spec: JobSpec) -> JobSpec:
     }
     kept = {name: text for name, text in spec.conf.items() if name not in drop}
     return msgspec.structs.replace(spec, conf=kept)
-
-
-def main(place: AttemptPlace, channel: Channel[ToAttempt]) -> None:
-    """Run the attempt in `work.json` and send its outcome. Raises OSError if the worker is gone."""
-    from frameworks.mapreduce.worker import maps, reduces
-
-    tally = Tally()
-    reports = Reports(tally, lambda data: os.write(LOG, data))
-    work: Work | None = None
-    try:
-        work = codec.decode(Work, place.work.read_bytes(), "work")
-        attempt = Attempt.set_up(place, work, channel, tally, reports)
-        if place.name.kind == "map":
-            ended = Ended(map=maps.run(attempt))
-        else:
-            ended = Ended(reduce=reduces.run(attempt))
-    except Exception as error:
-        if not isinstance(error, AttemptFailed):
-            _log_own(error)
-        failed = failures.of(error, "place", "running the attempt")
-        ended = Ended(failure=_failure(failed, place, work, tally))
-    channel.send(ended)
-
-
-def _failure(
-    failed: AttemptFailed, place: AttemptPlace, work: Work | None, tally: Tally
-) -> Failure:
-    return failures.finished(
-        failed,
-        where=failures.split_worded(work.split if work is not None else None),
-        log=place.place.url(place.log),
-        counters=tally.all(),
-    )
-
-
-def _log_own(error: BaseException) -> None:
-    os.write(LOG, "".join(traceback.format_exception(error)).encode("utf-8", "replace"))
-
-
-__all__ = ["Attempt", "Progress", "main"]

@@ -88,14 +88,3 @@ def for_worker(link: socket.socket) -> Channel[FromAttempt]:
 
 def for_attempt(link: socket.socket) -> Channel[ToAttempt]:
     return Channel(link, ToAttempt)
-
-
-__all__ = [
-    "Channel",
-    "Ended",
-    "FromAttempt",
-    "Said",
-    "ToAttempt",
-    "for_attempt",
-    "for_worker",
-]

@@ -123,6 +123,3 @@ def _older(name: str) -> tuple[str, ...]:
     declared = conf.ALL.get(name)
     old = declared.old if declared is not None else ()
     return (*old, *(text for text in _OLD.get(name, ()) if text not in old))
-
-
-__all__ = ["of_program", "task_properties"]

@@ -242,6 +242,3 @@ def main() -> None:
     worker.run(ExecutorDriver(worker))
     if worker.failed:
         sys.exit(1)
-
-
-__all__ = ["Worker", "main", "too_large"]

@@ -164,16 +164,3 @@ def finished(error: AttemptFailed, *, where: str, log: str, counters: Counters) 
         log=log,
         counters=counters,
     )
-
-
-__all__ = [
-    "AttemptFailed",
-    "doing",
-    "finished",
-    "is_of_the_place",
-    "of",
-    "program_failed",
-    "split_worded",
-    "told",
-    "worded",
-]

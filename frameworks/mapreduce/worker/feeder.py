@@ -133,6 +133,3 @@ def _feed(split: Split, reader: Reader, sink: int, reports: int) -> int:
     os.close(sink)
     say(msgspec.structs.replace(fed(), done=True))
     return 0
-
-
-__all__ = ["Fed", "Feeder"]

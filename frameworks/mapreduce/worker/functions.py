@@ -250,6 +250,3 @@ def _of_user(frames: TracebackType | None) -> TracebackType | None:
     while found is not None and found.tb_frame.f_code.co_filename.startswith(_OWN_CODE):
         found = found.tb_next
     return found
-
-
-__all__ = ["Form", "Records", "Role", "coded_lines", "runner", "write_all"]

@@ -154,6 +154,3 @@ def unpack(packed: Path, target: Path) -> None:
                     path.chmod(mode | 0o400)
     else:
         raise AttemptFailed("job", f"{target.name}: is not a zip or tar archive")
-
-
-__all__ = ["had", "linked", "unpack"]

@@ -370,14 +370,3 @@ class _LocalJob:
             attempt=attempt,
             failure=failure,
         )
-
-
-__all__ = [
-    "AttemptEnded",
-    "LocalEvent",
-    "LocalOutcome",
-    "Moved",
-    "Planned",
-    "Started",
-    "run_local",
-]

@@ -129,6 +129,3 @@ def _combined(attempt: Attempt, blocks: Iterator[bytes]) -> Iterator[bytes]:
     yield from streaming.counted(
         written, lambda lines, _size: tally.task("COMBINE_OUTPUT_RECORDS", lines)
     )
-
-
-__all__ = ["run"]

@@ -52,6 +52,3 @@ class Unread:
 
 def _identity(status: os.stat_result) -> tuple[int, int]:
     return status.st_dev, status.st_ino
-
-
-__all__ = ["Unread"]

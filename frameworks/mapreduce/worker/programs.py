@@ -197,6 +197,3 @@ def _not_started(role: str, command: str, program: str, error: OSError) -> Attem
         "job" if error.errno in (errno.E2BIG, errno.EACCES) else "place",
         f"{role}: {command}: cannot be started: {error.strerror}",
     )
-
-
-__all__ = ["Launcher", "Running", "pipe"]

@@ -227,6 +227,3 @@ def checked(pump: Pump, what: str, reports: Reports, own_files: set[str], strict
     if code == 0 or (code > 0 and not strict):
         return
     raise program_failed(what, code, reports.tail, own_files)
-
-
-__all__ = ["AttemptFailed", "Pump", "Watch", "checked"]

@@ -170,6 +170,3 @@ class _Listener:
                         self._shuffle.offer(maps)
                 if not self.copied:
                     self._attempt.progress.say_at_times()
-
-
-__all__ = ["run"]

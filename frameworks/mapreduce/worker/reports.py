@@ -150,6 +150,3 @@ class Stderr:
         if self._rest:
             self._reports.take(self._rest + b"\n")
             self._rest = b""
-
-
-__all__ = ["FILES", "TASKS", "Reports", "Stderr", "Tally"]

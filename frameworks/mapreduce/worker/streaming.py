@@ -62,6 +62,3 @@ def for_output(
     keys = formats.reducer_keys(conf) if reduced else Keys.of(conf)
     between = formats.output_separator(conf)
     return rejoined(blocks, keys, between, pad=formats.pads_keys(conf))
-
-
-__all__ = ["counted", "for_output", "for_reducer", "from_combiner", "rejoined"]

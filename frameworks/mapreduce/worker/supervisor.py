@@ -273,6 +273,3 @@ def _clear(place: AttemptPlace, *, keep_output: bool) -> None:
         place.clear(keep_output=keep_output)
     except OSError as error:
         log.warning("failed to remove attempt files", attempt=str(place.name), error=str(error))
-
-
-__all__ = ["Event", "Finished", "Host", "Outcome", "Reported"]

@@ -116,6 +116,3 @@ def removed(path: Path) -> None:
         for directory, _, _ in os.walk(path):
             Path(directory).chmod(0o700)
         shutil.rmtree(path)
-
-
-__all__ = ["AttemptPlace", "Place", "removed"]

@@ -183,7 +183,7 @@ class _Server:
 
 def _attempt(order: Start, fd: int, close: tuple[int, ...]) -> int:
     """Set up the forked process and run the attempt in it."""
-    from frameworks.mapreduce.worker import attempt, channel
+    from frameworks.mapreduce.worker import attempt_main, channel
     from frameworks.mapreduce.worker.work_dir import Place
 
     for other in close:
@@ -196,7 +196,7 @@ def _attempt(order: Start, fd: int, close: tuple[int, ...]) -> int:
     os.dup2(log, 1)
     os.dup2(log, 2)
     os.close(log)
-    attempt.main(place, channel.for_attempt(socket.socket(fileno=fd)))
+    attempt_main.main(place, channel.for_attempt(socket.socket(fileno=fd)))
     return 0
 
 
@@ -214,7 +214,7 @@ def _load() -> None:
     import cloudpickle  # noqa: F401
     import fsspec.implementations.local  # noqa: F401
 
-    from frameworks.mapreduce.worker import attempt, maps, reduces  # noqa: F401
+    from frameworks.mapreduce.worker import attempt_main  # noqa: F401
 
 
 def main() -> None:
@@ -233,5 +233,3 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
-
-__all__ = ["Gone", "Zygote"]

@@ -83,6 +83,3 @@ def repeated(
         size += len(line) * rest
     if held:
         yield group, b"".join(held)
-
-
-__all__ = ["Repeats", "repeated"]

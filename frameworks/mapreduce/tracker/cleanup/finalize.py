@@ -157,6 +157,3 @@ def shown(spec: JobSpec) -> JobSpec:
         combiner=bare(spec.combiner),
         reducer=bare(spec.reducer),
     )
-
-
-__all__ = ["Endings", "shown"]

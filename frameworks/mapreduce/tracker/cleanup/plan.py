@@ -190,6 +190,3 @@ class Cleaning:
             job.left[found.hostname] = left
         else:
             job.cleaned += 1
-
-
-__all__ = ["TASK_PREFIX", "Cleaning", "Command", "Done", "Spot", "Tell"]

@@ -41,6 +41,3 @@ def command(task_id: str, worker_id: str, job_id: str) -> list[str]:
     """Return the argv for cleanup task `task_id`. The command exits with 0 if no files remain."""
     attempts = f"attempt_{job_id.removeprefix('job_')}_"
     return ["sh", "-c", _SCRIPT, "sweep", task_id, worker_id, job_id, attempts]
-
-
-__all__ = ["command"]

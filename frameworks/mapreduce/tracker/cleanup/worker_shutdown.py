@@ -57,6 +57,3 @@ class Departures:
 
     def next_s(self) -> float | None:
         return min(self._next_s.values(), default=None)
-
-
-__all__ = ["Departures"]

@@ -58,6 +58,3 @@ def _has_ended(store: Store, job_id: str) -> bool:
     except NotFound:
         return False
     return True
-
-
-__all__ = ["is_abandoned"]

@@ -121,6 +121,3 @@ class OutputWork:
             error=trouble.why,
         )
         self._later(lambda: self._brain.output_failed(job_id, trouble, self._now()))
-
-
-__all__ = ["OutputWork"]

@@ -215,6 +215,3 @@ class Output:
         return AlreadyExists(
             f"output {self.url} already exists{by}", output=self.url, job_id=job_id
         )
-
-
-__all__ = ["SUCCESS", "TEMPORARY", "Output", "Owner"]

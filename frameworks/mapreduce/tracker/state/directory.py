@@ -137,6 +137,3 @@ def _written(target: Path, data: bytes) -> Path:
 
 def _taken(url: str) -> AlreadyExists:
     return AlreadyExists(f"{url} already exists", url=url)
-
-
-__all__ = ["Place", "beside", "is_beside"]

@@ -123,6 +123,3 @@ def replayed(found: Iterable[Line]) -> Roster:
     for record in found:
         roster.note(record)
     return roster
-
-
-__all__ = ["Live", "Roster", "replayed"]

@@ -306,6 +306,3 @@ def _entry(line: bytes) -> Entry:
     if not space:
         raise ValueError(f"not an entry: {line[:100]!r}")
     return Entry(owner.decode(), data)
-
-
-__all__ = ["Entry", "Journal", "knows"]

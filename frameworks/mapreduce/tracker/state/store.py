@@ -233,18 +233,3 @@ def _line_of(entry: Entry) -> Line:
     except msgspec.MsgspecError as error:
         raise InvalidValue("journal", entry.data[:200], str(error)) from None
     return found
-
-
-__all__ = [
-    "NO_JOB",
-    "Cleaned",
-    "Line",
-    "Store",
-    "Summary",
-    "TrackerRecord",
-    "WorkerKept",
-    "WorkerStart",
-    "entries_of",
-    "lines_of",
-    "living",
-]
