@@ -53,6 +53,7 @@ class OwnClient(Client):
         self.state = self._tracker.store.place.url
         self.resumed_by = f"mesos-py mapreduce resume --state {shlex.quote(self.state)}"
         self._closed = False
+        resuming = self._tracker.store.has_jobs()
         try:
             self._tracker.start()
             if not self._tracker.wait_active(ACTIVE_S):
@@ -64,8 +65,10 @@ class OwnClient(Client):
             self._tracker.stop(end=False)
             raise
         except BaseException:
-            self._tracker.stop(end=True)
-            self._remove_state()
+            # Keep the state and running tasks of existing jobs for the next resume.
+            self._tracker.stop(end=not resuming)
+            if not resuming:
+                self._remove_state()
             raise
 
     def staging(self, job_id: str) -> str:

@@ -121,6 +121,10 @@ class Store:
         """Return the URL of a job's staging directory."""
         return self.place.url_of(f"jobs/{checked_job_id('job_id', job_id)}")
 
+    def has_jobs(self) -> bool:
+        """Return whether any job is stored that has not been finalized."""
+        return bool(self.place.names("jobs"))
+
     def put_job(self, spec: JobSpec) -> bool:
         """Store a job and return whether it was already stored.
 

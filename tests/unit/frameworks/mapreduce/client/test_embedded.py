@@ -10,7 +10,9 @@ import pytest
 from frameworks.mapreduce.api import Known
 from frameworks.mapreduce.client import Target
 from frameworks.mapreduce.client.embedded import OwnClient
+from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.state import journal
+from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources
 from mesos_py.errors import MesosPyError, Unavailable
 from tests.kit.mapreduce.workers import JOB, FakeWorkers, job
@@ -59,3 +61,44 @@ def test_who_waits_for_a_tracker_that_has_ended_is_told_why(
             client.close()
         # What is not over may be gone on with.
         assert state.exists()
+
+
+def fail_start_up(monkeypatch: pytest.MonkeyPatch, error: type[BaseException]) -> None:
+    wait_active = Tracker.wait_active
+
+    def fail(tracker: Tracker, timeout_s: float) -> bool:
+        assert wait_active(tracker, timeout_s)
+        raise error
+
+    monkeypatch.setattr(Tracker, "wait_active", fail)
+
+
+@pytest.mark.parametrize("error", [RuntimeError, KeyboardInterrupt])
+def test_failed_resume_keeps_the_job_and_its_framework(tmp_path: Path, error: type[BaseException]):
+    state = tmp_path / "state"
+    with FakeWorkers(AGENTS, lambda work: None) as cluster:
+        first = Tracker(TrackerOptions(master=cluster.address, state=str(state)))
+        first.start()
+        try:
+            assert first.wait_active(30)
+            first.submit(job(tmp_path))
+        finally:
+            first.stop(end=False)
+        framework = (state / "framework.json").read_bytes()
+        target = Target(master=cluster.address)
+
+        with pytest.MonkeyPatch.context() as patch:
+            fail_start_up(patch, error)
+            with pytest.raises(error):
+                OwnClient(target, str(state), temporary=True)
+
+        assert (state / "framework.json").read_bytes() == framework
+        with OwnClient(target, str(state), temporary=True) as client:
+            assert client.view(JOB).state in ("waiting", "running")
+
+
+def test_failed_start_up_removes_a_new_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    fail_start_up(monkeypatch, RuntimeError)
+    with FakeWorkers(AGENTS, lambda work: None) as cluster, pytest.raises(RuntimeError):
+        OwnClient(Target(master=cluster.address), str(tmp_path / "state"), temporary=True)
+    assert not (tmp_path / "state").exists()
